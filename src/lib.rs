@@ -15,13 +15,14 @@ pub use storage::*;
 #[doc(inline)]
 pub use storage::{
     At, AutoCompactionStats, BoxError, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult,
-    CompareTarget, Content, DeleteRange, DeleteRangeReply, DiskWait, Entropy, Environment, Error, Event, Filters,
-    HistoryGap, HistoryPolicy, HistoryView, Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder,
+    CompareTarget, Content, DeleteRange, DeleteRangeReply, DiskWait, Entropy, Environment, Error, ErrorKind, Event,
+    Filters, HistoryGap, HistoryPolicy, HistoryView, Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder,
     LARGE_COMMAND_BYTES_MAX, LEASE_TTL_MAX_SECONDS, LeaseGrantReply, LeaseId, LeaseTimeToLive, NextBatch, Op, OpReply,
     OpenError, Options, PastVersion, Pending, PendingTransaction, Put, PutLease, PutReply, PutValue, RangeEnd,
     RangeReply, RangeRequest, RenewingLease, Revision, RevisionPair, Scan, ScanStream, SortOrder, SortTarget, StartAt,
-    Status, SystemClock, SystemEntropy, Transaction, TransactionReply, Txn, TxnReply, Update, UpdateError, UpdateReply,
-    Watch, WatchBatch, WatchId, WatchIter, WatchMessage, WatchSpec, WatchStream, WritePermit, fs, server, tools, typed,
+    Status, SystemClock, SystemEntropy, Transaction, TransactionReply, TransactionScan, Txn, TxnReply, Update,
+    UpdateError, UpdateReply, Watch, WatchBatch, WatchId, WatchIter, WatchMessage, WatchSpec, WatchStream, WritePermit,
+    fs, server, tools, typed,
 };
 
 #[cfg(feature = "server")]

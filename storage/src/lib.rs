@@ -42,6 +42,7 @@ pub use bytes::Bytes;
 pub use api::change::{Change, ChangeKind};
 pub use api::env::{Clock, Entropy, SystemClock, SystemEntropy};
 pub use api::error::Error;
+pub use api::error_kind::ErrorKind;
 pub use api::history::{HistoryGap, HistoryPolicy};
 pub use api::options::{Environment, Options};
 pub use api::reply::{
@@ -67,6 +68,7 @@ pub use keyspace::renewing_lease::RenewingLease;
 pub use keyspace::scan::{Scan, ScanStream};
 pub use keyspace::single_watch::{NextBatch, Watch, WatchBatch};
 pub use keyspace::transaction::{BoxError, PendingTransaction, Transaction, TransactionReply};
+pub use keyspace::transaction_scan::TransactionScan;
 pub use keyspace::update::{Update, UpdateError, UpdateReply};
 pub use keyspace::watch_iter::WatchIter;
 pub use keyspace::write_permit::WritePermit;

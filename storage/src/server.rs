@@ -25,5 +25,6 @@ pub use crate::keyspace::long_listing::ListingRest;
 pub use crate::keyspace::member::MemberDirectory;
 pub use crate::keyspace::member_checks::KeySample;
 pub use crate::keyspace::on_behalf::OnBehalf;
+pub use crate::keyspace::server_handle::ServerHandle;
 pub use crate::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};
 pub use crate::watch::{LargeRevision, RevisionReader};

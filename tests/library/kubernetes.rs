@@ -42,6 +42,17 @@ fn a_drop_leaves_no_process_and_no_file() {
 
 #[test]
 #[ignore = "needs a kube-apiserver"]
+fn a_privileged_pod_is_admitted() {
+    let kubernetes = block_on(Kubernetes::start()).unwrap();
+    let mut kubectl = kubernetes.kubectl().unwrap();
+    let output = kubectl.args(["run", "driver", "--image=driver", "--privileged"]).output().unwrap();
+
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(kubernetes.keyspace().unwrap().get("/registry/pods/default/driver").unwrap().is_some());
+}
+
+#[test]
+#[ignore = "needs a kube-apiserver"]
 fn a_killed_test_leaves_no_process() {
     if std::env::var_os("IS_KILLED").is_some() {
         let kubernetes = block_on(Kubernetes::start()).unwrap();

@@ -3,12 +3,16 @@
 mod crash_test;
 mod damage;
 mod embedded_server;
+mod errors;
 mod kubernetes;
 mod no_hangs;
+mod object_watches;
 mod objects;
 mod opening;
+mod range_transactions;
 mod released;
 mod requests;
+mod simulated_disk;
 mod test_server;
 mod transactions;
 mod watches;

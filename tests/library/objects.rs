@@ -1,7 +1,9 @@
 //! Typed objects under a prefix.
 
+use std::collections::HashMap;
+
 use sternpost::typed::{Encoding, Object, ObjectError, ObjectEvent};
-use sternpost::{BoxError, Error, Revision};
+use sternpost::{BoxError, Error, LeaseId, Revision};
 
 use crate::{new_keyspace, put};
 
@@ -93,4 +95,123 @@ fn the_encoding_can_be_exchanged() {
     notes.put("colour", &"blue".to_owned()).wait().unwrap();
     assert_eq!(keyspace.get("colour").unwrap().unwrap().value, "blue");
     assert_eq!(notes.list().next_back().unwrap().unwrap().value, "blue");
+}
+
+#[test]
+fn an_object_keeps_its_lease_through_writes_and_ends_with_it() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let workers = keyspace.objects::<u32>("workers/");
+    let lease = keyspace.lease_grant(None, 600).wait()?.id;
+
+    let created = workers.create_with_lease("ada", &1, lease).wait()?;
+    assert_eq!((created.lease(), workers.get("ada")?), (Some(lease), Some(created.clone())));
+    assert!(matches!(workers.create_with_lease("ada", &1, lease).wait(), Err(ObjectError::Conflict(_))));
+    assert_eq!(workers.update(&Object::seen("ada", created.mod_revision, 2)).wait()?.lease(), Some(lease));
+    assert_eq!(workers.put("ada", &3).wait()?.lease(), Some(lease));
+
+    // A new lease is a change, although the value is the same.
+    assert_eq!(workers.put("bob", &1).wait()?.lease(), None);
+    assert_eq!(workers.put_with_lease("bob", &1, lease).wait()?.version, 2);
+    assert_eq!(workers.put_with_lease("bob", &1, lease).wait()?.version, 2);
+    let detached = workers.put_with_lease("bob", &1, LeaseId(0)).wait()?;
+
+    keyspace.lease_revoke(lease).wait()?;
+    assert_eq!(workers.list().collect::<Result<Vec<_>, _>>()?, [detached]);
+    assert_eq!(workers.create_with_lease("ada", &1, lease).wait(), Err(Error::LeaseNotFound(lease).into()));
+    Ok(())
+}
+
+#[test]
+fn a_subset_is_listed_and_counted_at_one_revision() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let pods = keyspace.objects::<u32>("pods/");
+    let other = pods.create("shopping/1", &0).wait()?;
+    for number in 10..40 {
+        pods.create(&format!("shop/{number}"), &number).wait()?;
+    }
+    assert_eq!((pods.count()?, pods.prefixed("shop/").count()?, pods.prefixed("x").count()?), (31, 30, 0));
+
+    let mut list = pods.prefixed("shop/").list().after("shop/11");
+    assert_eq!(list.next().unwrap()?.name, "shop/12");
+    assert_eq!(list.next_back().unwrap()?.name, "shop/39");
+    pods.delete(&pods.get("shop/25")?.unwrap()).wait()?;
+    pods.put("shopping/1", &1).wait()?;
+    assert_eq!(pods.get_at("shopping/1", other.mod_revision)?, Some(other.clone()));
+
+    keyspace.compact(keyspace.revision().0).wait()?;
+    assert_eq!((list.remaining()?, list.count()), (26, 26));
+    assert!(matches!(pods.get_at("shopping/1", other.mod_revision), Err(ObjectError::Store(Error::Compacted { .. }))));
+    assert!(pods.list().at_revision(other.mod_revision).remaining().is_err());
+    Ok(())
+}
+
+#[test]
+fn a_closure_that_changes_nothing_keeps_the_stored_bytes() -> Result<(), BoxError> {
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    struct OldJob {
+        tags: HashMap<String, u32>,
+    }
+
+    let keyspace = new_keyspace();
+    let stored = put(&keyspace, "jobs/1", r#"{"tags": {"a": 1, "b": 2, "c": 3, "d": 4}, "tries": 3}"#);
+    let jobs = keyspace.objects::<OldJob>("jobs/");
+    jobs.modify("1", |_| ()).wait()?;
+    jobs.compute("1", async |job| Ok::<_, BoxError>(job.map(|job| job.value))).wait()?;
+    assert_eq!(keyspace.revision(), stored);
+
+    jobs.modify("1", |job| job.tags.clear()).wait()?;
+    assert_eq!(keyspace.get("jobs/1")?.unwrap().value, r#"{"tags":{}}"#);
+    Ok(())
+}
+
+#[test]
+fn compute_creates_changes_and_deletes() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let numbers = keyspace.objects::<u32>("n/");
+    let set = |value| numbers.compute("a", move |_| std::future::ready(Ok::<_, BoxError>(value))).wait();
+
+    let nothing = set(None)?;
+    assert_eq!((nothing.revision, nothing.object, nothing.previous), (Revision(1), None, None));
+    let created = set(Some(1))?;
+    assert_eq!((&created.object, created.previous), (&numbers.get("a")?, None));
+    let changed = set(Some(2))?;
+    assert_eq!((&changed.object, changed.previous), (&numbers.get("a")?, created.object));
+
+    let refusal = numbers.compute("a", async |_| Err::<_, BoxError>("not admitted".into())).wait().unwrap_err();
+    assert_eq!(refusal.to_string(), "not admitted");
+    let deleted = set(None)?;
+    assert_eq!((deleted.revision, deleted.object, deleted.previous), (Revision(4), None, changed.object));
+    Ok(())
+}
+
+#[test]
+fn compute_runs_again_after_a_write_during_its_await_until_its_bound() -> Result<(), BoxError> {
+    let numbers = new_keyspace().objects::<u32>("n/");
+    let add_ten = numbers.compute("a", async |current| {
+        let Some(current) = current else { return numbers.create("a", &1).await.map(|_| Some(0)) };
+        Ok(Some(current.value + 10))
+    });
+    assert_eq!(add_ten.wait()?.object.unwrap().value, 11);
+
+    let loser = numbers.compute("a", async |_| numbers.modify("a", |value| *value += 1).await.map(|_| None));
+    assert_eq!(loser.wait(), Err(ObjectError::Contended { name: "a".to_owned() }));
+    assert_eq!(numbers.get("a")?.unwrap().value, 1011);
+    Ok(())
+}
+
+#[test]
+fn a_deletion_checks_the_current_object_and_returns_its_own_revision() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let numbers = keyspace.objects::<u32>("n/");
+    let stored = numbers.create("a", &1).wait()?;
+    let delete_if = |wanted| {
+        let check = move |object: &Object<u32>| if object.value == wanted { Ok(()) } else { Err("another".into()) };
+        numbers.try_delete::<BoxError>("a", check).wait()
+    };
+
+    assert_eq!(delete_if(2).unwrap_err().to_string(), "another");
+    let deletion = delete_if(1)?;
+    assert_eq!((deletion.revision, deletion.last), (Revision(3), stored));
+    assert!(matches!(delete_if(1).unwrap_err().downcast_ref(), Some(ObjectError::<u32>::NotFound { .. })));
+    Ok(())
 }

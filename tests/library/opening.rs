@@ -6,8 +6,8 @@ use std::time::Duration;
 use sternpost::fs::sim::{CrashStyle, Fault, FaultKind};
 use sternpost::fs::{FileSystem, OpenMode, SimFs};
 use sternpost::{
-    COMMAND_BYTES_MAX, Environment, Error, HistoryPolicy, Keyspace, MemberDirectory, MemberId, OpenError, Options, Put,
-    RevisionPair,
+    COMMAND_BYTES_MAX, Environment, Error, ErrorKind, HistoryPolicy, Keyspace, MemberDirectory, MemberId, OpenError,
+    Options, Put, RevisionPair,
 };
 
 use crate::{builder_on, put};
@@ -103,7 +103,10 @@ fn the_data_of_another_store_and_a_plain_file_are_foreign() {
         let disk = SimFs::new();
         disk.create_dir(Path::new(file).parent().unwrap()).unwrap();
         disk.open(Path::new(file), OpenMode::CreateNew).unwrap().write_at(0, b"theirs").unwrap();
-        assert!(matches!(refusal(&disk), OpenError::Foreign(_)), "{file}");
+        assert!(
+            matches!(refusal(&disk), OpenError::Foreign(error) if error.kind() == ErrorKind::ForeignDirectory),
+            "{file}"
+        );
     }
 }
 
@@ -115,14 +118,16 @@ fn the_directory_of_a_member_is_foreign() {
     drop(directory.open_records().unwrap());
     directory.become_member(1, MemberId(2)).unwrap();
     drop(directory);
-    assert!(matches!(builder_on(&disk).open(), Err(OpenError::Foreign(_))));
+    assert!(
+        matches!(builder_on(&disk).open(), Err(OpenError::Foreign(error)) if error.kind() == ErrorKind::ForeignDirectory)
+    );
 }
 
 #[test]
 fn a_newer_identity_is_a_newer_format() {
     let disk = used_disk();
     disk.damage("/data/identity", 8, &99_u32.to_le_bytes()).unwrap();
-    assert!(matches!(refusal(&disk), OpenError::NewerFormat(_)));
+    assert!(matches!(refusal(&disk), OpenError::NewerFormat(error) if error.kind() == ErrorKind::NewerFormat));
 }
 
 #[test]
@@ -133,7 +138,7 @@ fn a_newer_log_is_a_newer_format() {
         let checksum = crc32fast::hash(&disk.contents(segment).unwrap()[..56]);
         disk.damage(segment, 56, &checksum.to_le_bytes()).unwrap();
     }
-    assert!(matches!(refusal(&disk), OpenError::NewerFormat(_)));
+    assert!(matches!(refusal(&disk), OpenError::NewerFormat(error) if error.kind() == ErrorKind::NewerFormat));
 }
 
 #[test]
@@ -154,6 +159,7 @@ fn a_newer_database_file_is_a_newer_format() {
 
     let error = builder.open().unwrap_err();
     assert!(matches!(error, OpenError::NewerFormat(_)), "{error:?}");
+    assert_eq!(error.error().kind(), ErrorKind::NewerFormat);
 }
 
 #[test]

@@ -1,13 +1,12 @@
 //! Runs reads on blocking threads. A read stops when its caller is gone or its memory is refused.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use rpc_net::memory::{MemoryAccount, MemoryBudget};
 use rpc_wire::status;
-use storage::{Error, ReadPermit};
+use storage::{Error, ErrorKind, ReadPermit};
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -18,6 +17,17 @@ pub(super) enum ReadError {
     NoMemory,
     /// The service refuses the read, with this answer.
     Refused(Status),
+}
+
+impl ReadError {
+    fn into_status(self) -> Status {
+        match self {
+            ReadError::NoMemory => status::no_memory(),
+            ReadError::Keyspace(error) if error.kind() == ErrorKind::ReadRefused => status::no_memory(),
+            ReadError::Keyspace(error) => status::of(&error),
+            ReadError::Refused(refusal) => refusal,
+        }
+    }
 }
 
 impl From<Error> for ReadError {
@@ -44,8 +54,6 @@ pub(super) struct WhileAwaited {
     memory: Arc<MemoryAccount>,
     /// True if all of the read's memory was reserved in advance.
     is_paid: bool,
-    /// True once `go_on` has ended the read.
-    refused: AtomicBool,
 }
 
 impl<T: Send + 'static> Reading<T> {
@@ -71,14 +79,13 @@ impl<T: Send + 'static> Reading<T> {
         read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
         let awaited = Arc::new(());
-        let refused = AtomicBool::new(false);
-        let permit = WhileAwaited { awaited: Arc::downgrade(&awaited), memory, is_paid, refused };
+        let permit = WhileAwaited { awaited: Arc::downgrade(&awaited), memory, is_paid };
 
         let (sender, outcome) = oneshot::channel();
         // With the box, tokio's task is compiled once, and not for each kind of read.
         let job: Box<dyn FnOnce() + Send> = Box::new(move || {
             let outcome = permit.go_on(0).map_err(ReadError::from).and_then(|()| read(&permit));
-            let outcome = outcome.map_err(|error| permit.status(error));
+            let outcome = outcome.map_err(ReadError::into_status);
             // The read's memory is free before its caller goes on.
             drop(permit);
             drop(sender.send(outcome));
@@ -102,15 +109,6 @@ impl WhileAwaited {
     pub(super) fn memory(&self) -> &Arc<MemoryAccount> {
         &self.memory
     }
-
-    fn status(&self, error: ReadError) -> Status {
-        match error {
-            ReadError::NoMemory => status::no_memory(),
-            ReadError::Keyspace(_) if self.refused.load(Ordering::Relaxed) => status::no_memory(),
-            ReadError::Keyspace(error) => status::of(&error),
-            ReadError::Refused(refusal) => refusal,
-        }
-    }
 }
 
 impl ReadPermit for WhileAwaited {
@@ -122,7 +120,6 @@ impl ReadPermit for WhileAwaited {
             return Ok(());
         }
 
-        self.refused.store(true, Ordering::Relaxed);
-        Err(Error::RequestTooLarge { size: bytes, limit: 0 })
+        Err(Error::read_refused(bytes))
     }
 }

@@ -9,7 +9,7 @@ use tracing::error;
 /// Resolves as `reason_to_end` does, or never if the directory is gone by then.
 pub(super) async fn unless_directory_is_lost<T>(node: &Node, reason_to_end: impl Future<Output = T>) -> T {
     let reason = reason_to_end.await;
-    if !node.keyspace().has_lost_directory() {
+    if !node.keyspace().server().has_lost_directory() {
         return reason;
     }
 
@@ -20,8 +20,8 @@ pub(super) async fn unless_directory_is_lost<T>(node: &Node, reason_to_end: impl
 /// Resolves with the error that has ended the keyspace. If that is the loss of the directory, it names the rescue
 /// instead, and never resolves.
 pub(super) async fn failure(node: &Node) -> Error {
-    let error = node.keyspace().failed_to_serve().await;
-    if node.keyspace().directory_loss().is_none() {
+    let error = node.keyspace().server().failed_to_serve().await;
+    if node.keyspace().server().directory_loss().is_none() {
         return error;
     }
 

@@ -135,7 +135,7 @@ impl ServerView for Server {
 
     fn read(&self, serializable: bool) -> Result<(), String> {
         // A failed liveness probe would end the last copy.
-        if !serializable && let Some(loss) = self.node.keyspace().directory_loss() {
+        if !serializable && let Some(loss) = self.node.keyspace().server().directory_loss() {
             return Err(loss.to_string());
         }
         if let Some(stall) = self.node.stall().filter(|_| !serializable) {

@@ -20,7 +20,7 @@ pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
         match &verdict {
             _ if verdict == logged => {}
             Some(error) => {
-                let effect = if keyspace.is_read_only() {
+                let effect = if keyspace.server().is_read_only() {
                     "it takes no more writes, and reads of the damaged part fail"
                 } else {
                     "reads and writes of the damaged rows fail"

@@ -25,7 +25,7 @@ pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mu
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
-        for report in keyspace.take_file_reports() {
+        for report in keyspace.server().take_file_reports() {
             error!("{report}. Find the program that changes files in the data directory");
         }
         if look == 0 || stopped {

@@ -24,7 +24,7 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
             Ok(true) => {}
             Ok(false) | Err(Error::Stopped | Error::CorruptAlarm) => return,
             // That loss has its own advice.
-            Err(_) if keyspace.directory_loss().is_some() => return,
+            Err(_) if keyspace.server().directory_loss().is_some() => return,
             // This damage has ended the writes, or the keyspace.
             Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE_WHILE_RUNNING}"),
         }

@@ -1,7 +1,7 @@
 //! Users, roles and permissions, with etcd's rules.
 //!
 //! They are part of the logged state, beside the keys. The methods of [`Keyspace`](super::Keyspace) act for its owner
-//! and check nothing. [`Keyspace::on_behalf_of`](super::Keyspace::on_behalf_of) writes for a [`Caller`]: the roles at
+//! and check nothing. `Keyspace::on_behalf_of` writes for a [`Caller`]: the roles at
 //! the write's place in the log judge it. [`Access::rights`] judges reads. Passwords and tokens are the server's job.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,6 +15,13 @@ impl Key {
     }
 }
 
+impl KeyRange {
+    /// Every key that starts with `prefix`, which may be empty.
+    pub(crate) fn prefix_or_all(prefix: &[u8]) -> KeyRange {
+        Key::copy_of(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix)
+    }
+}
+
 impl AsRef<[u8]> for Key {
     fn as_ref(&self) -> &[u8] {
         self.bytes()

@@ -2,12 +2,15 @@
 
 use std::fmt;
 
+use crate::api::error_kind::ErrorKind;
 use crate::api::types::{LeaseId, Position, WatchId};
 
 /// Why a request was not carried out, or why the keyspace cannot go on.
 ///
 /// A refused request has written nothing. `OutcomeUnknown`, `Io` and `Corrupt` are final: the keyspace refuses all
 /// further writes, and published data stays readable. Only after a write that timed out, the keyspace goes on.
+///
+/// Some variants stand for several causes. [`Error::kind`] tells them apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// A key is empty.
@@ -128,16 +131,6 @@ impl Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
-    /// The refusal of a deletion or revocation, of which only the first `keys` fit into memory and the free disk space.
-    pub fn deletion_too_large(keys: usize) -> Error {
-        Error::TooManyOps { found: usize::MAX, limit: keys }
-    }
-
-    /// The number of keys that would fit, if this error refuses a deletion or revocation for its memory.
-    pub fn deletable_keys(&self) -> Option<usize> {
-        if let Error::TooManyOps { found: usize::MAX, limit } = self { Some(*limit) } else { None }
-    }
-
     /// True if the keyspace may accept no other write after this error. It goes on if only the answer of a write could
     /// not be read.
     pub fn is_final(&self) -> bool {
@@ -152,12 +145,15 @@ impl fmt::Display for Error {
             Error::KeyNotFound => write!(f, "a put that keeps the value or the lease met no key"),
             Error::ValueProvided => write!(f, "a put that keeps the value carries one"),
             Error::LeaseProvided => write!(f, "a put that keeps the lease carries one"),
-            Error::TooManyOps { found: usize::MAX, limit } => {
+            Error::TooManyOps { limit, .. } if self.kind() == ErrorKind::DeletionTooLarge => {
                 write!(f, "too many keys to delete at once: only {limit} fit; delete them in smaller ranges")
             }
             Error::TooManyOps { found, limit } => write!(f, "{found} operations in a transaction, {limit} allowed"),
             Error::DuplicateKey => write!(f, "a transaction puts a key twice, or puts and deletes it"),
             Error::InvalidSortOption => write!(f, "unknown sort order or target"),
+            Error::RequestTooLarge { size, .. } if self.kind() == ErrorKind::ReadRefused => {
+                write!(f, "a read was refused {size} more bytes of memory, or its caller is gone")
+            }
             Error::RequestTooLarge { size, limit } => write!(f, "request of {size} bytes, {limit} allowed"),
             Error::Compacted { asked, floor } if asked == floor => write!(f, "revision {asked} is compacted already"),
             Error::Compacted { asked, floor } => write!(f, "revision {asked} is below the compacted revision {floor}"),

@@ -4,6 +4,7 @@ pub(crate) mod change;
 mod constructors;
 pub(crate) mod env;
 pub(crate) mod error;
+pub(crate) mod error_kind;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod metrics;

@@ -192,7 +192,7 @@ impl Command {
 /// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the log.
 pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
 
-/// The largest command that `Keyspace::allow_commands_up_to` can allow, in bytes.
+/// The largest command that `KeyspaceBuilder::allow_commands_up_to` can allow, in bytes.
 pub const LARGE_COMMAND_BYTES_MAX: usize = LARGE_FRAME_LEN_MAX - 1024;
 
 /// The limit for decoding, in bytes. bincode counts each number at the width of its type, up to eight bytes, even if it

@@ -80,7 +80,7 @@ impl Directory {
         admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
-        let lock = take_lock(fs.as_ref(), path, &lock_note(path, deed))?;
+        let lock = take_lock(fs.as_ref(), path, &lock_note(fs.as_ref(), path, deed))?;
         // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
         let (identity, fresh) = match admit_locked(fs.as_ref(), path, unfinished)? {
             Some((identity, COMPLETE)) => (identity, false),
@@ -302,7 +302,7 @@ impl Directory {
 
     /// The content of the lock file while a keyspace is open.
     pub(crate) fn lock_note(&self) -> String {
-        lock_note(&self.path, OPENED)
+        lock_note(self.fs.as_ref(), &self.path, OPENED)
     }
 
     /// The path of the directory.
@@ -393,8 +393,8 @@ impl Directory {
 const FILLED: &str = "was filled by process";
 const OPENED: &str = "was last opened by process";
 
-fn lock_note(path: &Path, deed: &str) -> String {
-    format!("{} {deed} {}\n", path.display(), std::process::id())
+fn lock_note(fs: &dyn FileSystem, path: &Path, deed: &str) -> String {
+    format!("{} {deed} {}\n", path.display(), fs.process_id())
 }
 
 fn end_entry(of_member: bool) -> Entry {
@@ -457,7 +457,7 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
 
 pub(super) fn take_lock(fs: &dyn FileSystem, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Refusal> {
     fs.lock_unsigned(&Entry::Lock.path(path), note).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => Refusal::locked(path, error.to_string().trim()),
+        ErrorKind::WouldBlock => Refusal::locked(path, &error),
         _ => Error::io(format!("lock {}", path.display()), &error).into(),
     })
 }

@@ -93,7 +93,7 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
         Some(format @ 1..=FORMAT_MAX) => format,
         Some(found) => {
             let reason = format!("format {found}; this version knows format 1 to format {FORMAT_MAX}");
-            return Err(Refusal::NewerFormat(Error::Io { doing: format!("open {}", place()), reason }));
+            return Err(Refusal::NewerFormat(Error::newer_format(format!("open {}", place()), &reason)));
         }
         None => return Err(corrupt(&format!("{} of {IDENTITY_LEN} bytes", bytes.len()))),
     };

@@ -23,6 +23,7 @@ mod state;
 mod tests;
 mod value_files;
 
+pub use crate::api::error_kind::HELD;
 pub(crate) use directory::Directory;
 pub use diverged::DivergedFiles;
 pub use entries::Entry;
@@ -34,7 +35,6 @@ pub use layout::{Layout, locate};
 pub use listing::{former_member_folder, remains_of_store};
 pub use migration::Migration;
 pub use nesting::{Nesting, NestingOutcome};
-pub use refusal::HELD;
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
 pub use start_ban::StartBan;

@@ -1,8 +1,10 @@
 //! Why a data directory was not opened.
 
+use std::io;
 use std::path::Path;
 
 use crate::api::error::Error;
+use crate::fs::HeldHere;
 
 /// [`Error`] is a closed enum in which these cases look alike. Each case holds the error that callers see.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,20 +21,14 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     pub(super) fn foreign(dir: &Path, reason: &str) -> Refusal {
-        Refusal::Foreign(not_opened(dir, reason.to_owned()))
+        Refusal::Foreign(Error::foreign_directory(dir, reason))
     }
 
-    /// `holder` is the note in the lock file.
-    pub(super) fn locked(dir: &Path, holder: &str) -> Refusal {
-        Refusal::Locked(not_opened(dir, format!("{HELD} ({holder})")))
+    /// `refusal` is the error of the lock. Its text is the note in the lock file.
+    pub(super) fn locked(dir: &Path, refusal: &io::Error) -> Refusal {
+        let locked = if HeldHere::is_cause_of(refusal) { Error::locked_here } else { Error::locked_elsewhere };
+        Refusal::Locked(locked(dir, refusal.to_string().trim()))
     }
-}
-
-/// The words of a locked directory, for callers that have only the text of an error.
-pub const HELD: &str = "another process holds it";
-
-fn not_opened(dir: &Path, reason: String) -> Error {
-    Error::Io { doing: format!("open data directory {}", dir.display()), reason }
 }
 
 impl From<Error> for Refusal {

@@ -356,7 +356,7 @@ impl Shared {
     /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
         self.base().keep_for_good();
-        self.fail(Error::Io { doing: "run".into(), reason: format!("the {thread} thread panicked") });
+        self.fail(Error::panicked(thread));
     }
 
     /// Records that the committer has exited. Only the maintenance thread may still write to base.

@@ -12,6 +12,7 @@ mod direct;
 pub(crate) mod hooked;
 mod io_file;
 mod overlay;
+mod own_locks;
 mod read_only;
 mod real;
 mod running_io;
@@ -25,6 +26,7 @@ pub(crate) use deferred::Repairs;
 pub(crate) use direct::Aligned;
 pub use io_file::IoFile;
 pub(crate) use overlay::Overlay;
+pub(crate) use own_locks::HeldHere;
 pub(crate) use read_only::ReadOnlyFs;
 pub use real::RealFs;
 pub use sim::SimFs;
@@ -92,6 +94,10 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     /// If it does not, a crash at the beginning of a first start can leave a `lock` that must be removed by hand.
     fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
         self.lock(path, note)
+    }
+    /// The number by which the note in a lock names this process. It is fixed on the simulated disk.
+    fn process_id(&self) -> u32 {
+        std::process::id()
     }
     /// The size and the free bytes of the volume that holds `path`, which must exist.
     fn volume(&self, path: &Path) -> io::Result<Volume>;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use crate::fs::direct::Direct;
+use crate::fs::own_locks::{HeldHere, OwnLock};
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume, system};
 
 const DIR_MODE: u32 = 0o700;
@@ -45,6 +46,8 @@ struct RealFile {
 struct RealLock {
     file: StdFile,
     note: String,
+    /// `None` for a directory.
+    _own: Option<OwnLock>,
 }
 
 impl HeldLock for RealLock {
@@ -138,16 +141,22 @@ impl FileSystem for RealFs {
         // Not truncated: until the lock is held, the note in it is another process's.
         let file = options.read(true).write(writes).create(writes).truncate(false).mode(FILE_MODE).open(path)?;
         // Readers take a shared lock, because NFS grants an exclusive lock only on a file open for writing.
-        match if writes { file.try_lock() } else { file.try_lock_shared() } {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
+        let try_lock = || if writes { file.try_lock() } else { file.try_lock_shared() };
+        let metadata = file.metadata()?;
+        let own = match OwnLock::take((metadata.dev(), metadata.ino()), try_lock) {
+            Ok(own) => own,
+            Err((TryLockError::WouldBlock, is_held_here)) => {
                 let holder = std::fs::read_to_string(path).unwrap_or_default();
-                return Err(io::Error::new(ErrorKind::WouldBlock, holder));
+                return Err(if is_held_here {
+                    HeldHere::error(holder)
+                } else {
+                    io::Error::new(ErrorKind::WouldBlock, holder)
+                });
             }
             // A file system without locks: going on could mean two writers.
-            Err(TryLockError::Error(error)) => return Err(error),
-        }
-        Ok(Box::new(RealLock { file, note: note.to_owned() }))
+            Err((TryLockError::Error(error), _)) => return Err(error),
+        };
+        Ok(Box::new(RealLock { file, note: note.to_owned(), _own: Some(own) }))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
@@ -186,7 +195,7 @@ impl FileSystem for RealFs {
     fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
         let file = StdFile::open(or_here(path))?;
         match file.try_lock() {
-            Ok(()) => Ok(Some(Box::new(RealLock { file, note: String::new() }))),
+            Ok(()) => Ok(Some(Box::new(RealLock { file, note: String::new(), _own: None }))),
             Err(TryLockError::WouldBlock) => Err(ErrorKind::WouldBlock.into()),
             // Some network file systems lock no directory.
             Err(TryLockError::Error(_)) => Ok(None),

@@ -13,6 +13,7 @@ use crate::read::range::{RangeReader, limit_comes_first};
 impl Keyspace {
     /// Estimates an upper bound for the bytes of a transaction's reply, over all branches, at the current revision.
     /// Stops soon after passing `limit`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
+    #[doc(hidden)]
     pub fn answer_bytes(&self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
         let mut size = AnswerSize { view: self.inner.shared.view(), permit, limit, bytes: 0 };
         let mut open = vec![txn];

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::env::{SystemClock, SystemEntropy};
+use crate::api::env::{Clock, SystemClock, SystemEntropy};
 use crate::api::error::Error;
 use crate::api::history::HistoryPolicy;
 use crate::api::options::{Environment, Options};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
-use crate::fs::{FileSystem, RealFs};
+use crate::fs::{FileSystem, RealFs, SimFs};
 use crate::keyspace::open_error::OpenError;
-use crate::keyspace::{Keyspace, open};
+use crate::keyspace::{Keyspace, open, simulated};
 
 /// The settings of a keyspace that is about to be opened; see [`Keyspace::builder`].
 #[derive(Clone, Debug)]
@@ -86,6 +86,24 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { environment: Environment { fs: Arc::new(fs), ..self.environment }, ..self }
     }
 
+    /// Sets the clock alone.
+    pub fn clock(self, clock: impl Clock) -> KeyspaceBuilder {
+        KeyspaceBuilder { environment: Environment { clock: Arc::new(clock), ..self.environment }, ..self }
+    }
+
+    /// Puts the keyspace on a simulated disk, for a test. It also fixes the clock, seeds the randomness from the disk's
+    /// content, and chooses small buffers unless you set [`options`](KeyspaceBuilder::options).
+    ///
+    /// The same writes from one thread then give the same bytes, so a [crash test](crate::fs::sim::CrashTest) repeats
+    /// from its seed. That holds until a background flush runs beside the writes, from 256 changes or 256 KiB on.
+    ///
+    /// No time passes: no lease expires, and no timeout or progress event fires. Add [`clock`](KeyspaceBuilder::clock)
+    /// afterwards for a test that needs them.
+    pub fn simulated_disk(self, disk: &SimFs) -> KeyspaceBuilder {
+        let options = Some(self.options.unwrap_or_else(|| Options::for_volume(0)));
+        KeyspaceBuilder { environment: simulated::environment(disk, &self.dir), options, ..self }
+    }
+
     /// Keeps compacted versions for [`Keyspace::history`]. The directory stores the policy.
     ///
     /// By default the stored policy stays, and drops history from the first write on. A new directory has none.
@@ -98,7 +116,8 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { history: HistoryChoice::Replace(None), ..self }
     }
 
-    /// Raises the size limit of one write, as [`Keyspace::allow_commands_up_to`] does.
+    /// Raises the size limit of one write from [`COMMAND_BYTES_MAX`](crate::COMMAND_BYTES_MAX), at most to
+    /// [`LARGE_COMMAND_BYTES_MAX`](crate::LARGE_COMMAND_BYTES_MAX). Other writes wait for such a large write.
     pub fn allow_commands_up_to(self, bytes: usize) -> KeyspaceBuilder {
         KeyspaceBuilder { command_bytes: bytes, ..self }
     }

@@ -26,6 +26,7 @@ pub struct ChangeHold {
 
 impl Keyspace {
     /// Holds the changes from the compacted revision on.
+    #[doc(hidden)]
     pub fn hold_changes(&self) -> ChangeHold {
         let shared = &self.inner.shared;
         let now = shared.clock.monotonic();
@@ -35,17 +36,20 @@ impl Keyspace {
     }
 
     /// The TTL of every lease, in seconds.
+    #[doc(hidden)]
     pub fn lease_ttls(&self) -> BTreeMap<LeaseId, i64> {
         let shared = &self.inner.shared;
         shared.lease_clock.all(shared.clock.monotonic()).into_iter().map(|lease| (lease.id, lease.ttl)).collect()
     }
 
     /// The TTLs of the leases that have ended since the last call; of the latest 4,096 at most.
+    #[doc(hidden)]
     pub fn take_ended_lease_ttls(&self) -> BTreeMap<LeaseId, i64> {
         self.inner.shared.lease_clock.take_gone().into_iter().rev().collect()
     }
 
     /// The estimated bytes by which puts have grown the stored data since the keyspace was opened.
+    #[doc(hidden)]
     pub fn written_bytes(&self) -> u64 {
         let meters = &self.inner.shared.meters;
         meters.put_bytes.get() + meters.puts.get() * CHANGE_OVERHEAD_BYTES
@@ -78,7 +82,7 @@ impl ChangeHold {
         Ok(())
     }
 
-    /// As [`Keyspace::stored_changes`], but no change is missing. Errors: `Compacted`, also if `from` lies below the
+    /// As `Keyspace::stored_changes`, but no change is missing. Errors: `Compacted`, also if `from` lies below the
     /// hold; `Io`, `Corrupt`.
     pub fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         if from < self.revision() {

@@ -64,11 +64,13 @@ impl<T> fmt::Debug for Committed<T> {
 
 impl Keyspace {
     /// Like `put`, but leaves reading the previous version to the caller.
+    #[doc(hidden)]
     pub fn commit_put(&self, put: Put) -> Pending<Committed<PutReply>> {
         self.commit(Command::Put(put), usize::MAX, pick_put)
     }
 
     /// Like `delete_range`, but leaves reading the previous versions to the caller.
+    #[doc(hidden)]
     pub fn commit_delete_range(&self, delete: DeleteRange) -> Pending<Committed<DeleteRangeReply>> {
         self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
     }
@@ -76,6 +78,7 @@ impl Keyspace {
     /// Like `txn`, but leaves reading ranges and previous versions to the caller. The conditions may read `effort_max`
     /// keys; each 4096 bytes of a compared value count as one more key. Errors: those of `txn`; `TooManyOps` above that
     /// limit, with nothing applied.
+    #[doc(hidden)]
     pub fn commit_txn(&self, txn: Txn, effort_max: usize) -> Pending<Committed<TxnReply>> {
         match check(&txn) {
             Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),

@@ -31,11 +31,13 @@ impl Keyspace {
     }
 
     /// The bytes by which the values in the database file are smaller than they were written.
+    #[doc(hidden)]
     pub fn bytes_saved_by_compression(&self) -> u64 {
         self.inner.shared.published().sources.base.compression().bytes.saved()
     }
 
     /// As [`Keyspace::state_pieces`], with all values decoded: for a member without the feature `compressed-values`.
+    #[doc(hidden)]
     pub fn plain_state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
         self.state_pieces(position).map(StatePieces::decoded)
     }

@@ -3,12 +3,11 @@
 use crate::api::error::Error;
 use crate::api::reply::Alarm;
 use crate::api::request::AlarmKind;
-use crate::engine::shared::Shared;
 use crate::keyspace::Keyspace;
 
 impl Keyspace {
     /// The worst corruption that a read or a scrub has found in the database file. Meanwhile [`Keyspace::status`] lists
-    /// the alarm CORRUPT, which [`Keyspace::set_alarm`] does not clear.
+    /// the alarm CORRUPT, which no client can clear.
     ///
     /// An altered value fails only the reads and writes that need its row. After any other damage the keyspace is
     /// read-only: writes fail with `CorruptAlarm`, and reads are right or fail with `Corrupt`.
@@ -17,18 +16,6 @@ impl Keyspace {
     /// scrub finds nothing, or a defragmentation succeeds.
     pub fn corruption(&self) -> Option<Error> {
         self.inner.shared.base().verdict().worst().map(|(_, error)| error)
-    }
-
-    /// True if corruption has ended the writes.
-    #[doc(hidden)]
-    pub fn is_read_only(&self) -> bool {
-        self.inner.shared.base().verdict().check_writable().is_err()
-    }
-
-    /// As [`Keyspace::failed`], for a server, which goes on with a keyspace that is read-only.
-    #[doc(hidden)]
-    pub async fn failed_to_serve(&self) -> Error {
-        self.inner.shared.failed(Shared::failure).await
     }
 
     /// Adds this member's own alarm. It is in no log, so the other members go on.

@@ -24,11 +24,13 @@ pub struct OlderFormat {
 impl Keyspace {
     /// The formats that `open` and later writes will raise. The earlier release refuses the directory afterwards.
     /// Changes nothing. Leaves out a part that cannot be read: `open` reports the reason.
+    #[doc(hidden)]
     pub fn older_formats(dir: &Path, environment: &Environment) -> Vec<OlderFormat> {
         Keyspace::older_formats_with(dir, environment, None)
     }
 
     /// The same if `keep_history` follows with this policy.
+    #[doc(hidden)]
     pub fn older_formats_with(
         dir: &Path,
         environment: &Environment,
@@ -38,6 +40,7 @@ impl Keyspace {
     }
 
     /// The same if `compress_values` follows too, with this setting.
+    #[doc(hidden)]
     pub fn older_formats_for(
         dir: &Path,
         environment: &Environment,

@@ -76,6 +76,7 @@ impl Keyspace {
     /// The same, as far back as any key has history. When room is short, the keys that change most lose their history
     /// first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`] for them.
     /// A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version before each.
+    #[doc(hidden)]
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
         let mut floors =
@@ -105,7 +106,7 @@ impl HistoryView {
         self.floors.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
     }
 
-    /// The floor of [`Keyspace::uneven_history`].
+    /// The floor of `Keyspace::uneven_history`.
     pub fn quiet_floor(&self) -> Revision {
         self.quiet_floor
     }

@@ -55,6 +55,7 @@ impl KeySize {
 impl Keyspace {
     /// The sizes of the first keys of a range, as they are now. It takes a few milliseconds, and blocks on the disk.
     /// Errors: `Io`, `Corrupt`, `Stopped`.
+    #[doc(hidden)]
     pub fn key_sizes(&self, range: &KeyRange) -> Result<KeySizes, Error> {
         self.while_open(|| self.weigh_keys(range))
     }

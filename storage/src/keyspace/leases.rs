@@ -54,7 +54,7 @@ impl Keyspace {
     /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
     /// first renewal, `TooManyRequests`, `OutcomeUnknown` if either has timed out on a stalled disk.
     ///
-    /// On a shared log only the member that [keeps the time](Keyspace::keeps_time) renews; others answer `OutcomeUnknown`.
+    /// On a shared log only the member that keeps the time renews; others answer `OutcomeUnknown`.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.unowned();
         Pending::new(async move {
@@ -101,12 +101,14 @@ impl Keyspace {
     /// Lets leases keep their remaining TTL when this member's leadership ends: from now on it logs every renewal.
     /// Call this before the first renewal, and then [`Keyspace::checkpoint_leases`] again and again, with the returned
     /// pause after each reply.
+    #[doc(hidden)]
     pub fn enable_lease_checkpoints(&self) -> Duration {
         self.inner.shared.lease_clock.log_renewals();
         lease_checkpoints::INTERVAL
     }
 
     /// Logs a checkpoint if they are enabled, this member leads, and there is a lease. Errors: those of a write.
+    #[doc(hidden)]
     pub fn checkpoint_leases(&self) -> Pending<()> {
         let shared = &self.inner.shared;
         let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());

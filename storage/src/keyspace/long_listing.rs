@@ -43,6 +43,7 @@ impl Keyspace {
     ///
     /// A request with a limit, a filter or another order than that of the keys gets all its keys in the listing.
     /// Errors: `Compacted`, `Future`, those of `permit`.
+    #[doc(hidden)]
     pub fn list_long(
         &self,
         request: &RangeRequest,

@@ -27,6 +27,7 @@ use crate::recent::rows::WriterRow;
 
 impl Keyspace {
     /// As `barrier`, without blocking. On a shared log it waits as long as there is no majority.
+    #[doc(hidden)]
     pub fn caught_up(&self) -> Pending<()> {
         let keyspace = self.unowned();
         Pending::new(async move {
@@ -43,22 +44,26 @@ impl Keyspace {
     }
 
     /// True if this keyspace renews and expires leases: it is alone, or leads and has applied the start of its term.
+    #[doc(hidden)]
     pub fn keeps_time(&self) -> bool {
         self.inner.shared.keeps_time()
     }
 
     /// True if a client has raised this alarm. Such an alarm never ends by itself.
+    #[doc(hidden)]
     pub fn is_alarm_asked_for(&self, alarm: Alarm) -> bool {
         self.inner.shared.published().alarms_asked_for.contains(&alarm)
     }
 
     /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was one.
+    #[doc(hidden)]
     pub fn clear_shortage_of(&self, member: MemberId) -> Pending<bool> {
         self.send(Command::OutOfRoom(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
     }
 
     /// The whole state at `position` or later, for [`MemberDirectory::receive`]. Blocks until the position is applied
     /// and flushed. Errors: as `flush`.
+    #[doc(hidden)]
     pub fn state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
         let shared = &self.inner.shared;
         block_on(shared.applied_up_to(position))?;

@@ -31,6 +31,7 @@ pub struct KeySample {
 impl Keyspace {
     /// Reads up to 256 keys or about 256 KiB, from `first` on, at a revision. Blocks on the disk. Errors: `Compacted`,
     /// `Future`, `Corrupt`, `Io`.
+    #[doc(hidden)]
     pub fn sample_keys(&self, first: Key, revision: Revision) -> Result<KeySample, Error> {
         // Not `view_at`: an early compaction need not spare this read.
         let view = self.inner.shared.view();
@@ -61,18 +62,21 @@ impl Keyspace {
 
     /// The state after the frame at `position`, which is equal on all sound members. `None` on a single node, and for
     /// a position that is not among the last 16,384 of this process.
+    #[doc(hidden)]
     pub fn fingerprint(&self, position: Position) -> Option<Fingerprint> {
         lock(&self.inner.shared.sequencer.agreement()?.fingerprints).at(position)
     }
 
     /// A sum over the keys, values and numbers of all changes after one position and up to another. `None` unless both
     /// have a [fingerprint](Keyspace::fingerprint).
+    #[doc(hidden)]
     pub fn changes_sum(&self, after: Position, upto: Position) -> Option<u64> {
         lock(&self.inner.shared.sequencer.agreement()?.fingerprints).changes_between(after, upto)
     }
 
     /// Resolves when a frame shows that its writer has another log than this member. Only a majority can tell which of
     /// the two is wrong. A single node never gets such a frame.
+    #[doc(hidden)]
     pub fn other_history_seen(&self) -> Pending<()> {
         let agreement = self.inner.shared.sequencer.agreement().map(Arc::clone);
         Pending::new(async move {
@@ -86,6 +90,7 @@ impl Keyspace {
 
     /// Says whether the other members with free space are no quorum. While that holds, a
     /// [short volume](Keyspace::is_volume_short) here raises NOSPACE, so that no member takes puts.
+    #[doc(hidden)]
     pub fn set_volume_needed(&self, is_needed: bool) {
         let shared = &self.inner.shared;
         let Some(agreement) = shared.sequencer.agreement() else { return };
@@ -95,6 +100,7 @@ impl Keyspace {
     }
 
     /// True while this member cannot apply the frames of the others, because its memory and its volume are full.
+    #[doc(hidden)]
     pub fn lacks_room_to_follow(&self) -> bool {
         let agreement = self.inner.shared.sequencer.agreement();
         agreement.is_some_and(|agreement| agreement.lacks_room.load(Ordering::Relaxed))

@@ -65,12 +65,15 @@ pub(crate) mod replay;
 mod retrying;
 pub(crate) mod scan;
 mod scan_pages;
+pub(crate) mod server_handle;
+mod simulated;
 mod single_keys;
 pub(crate) mod single_watch;
 pub(crate) mod space_use;
 mod stalls;
 mod timers;
 pub(crate) mod transaction;
+pub(crate) mod transaction_scan;
 mod turns;
 pub(crate) mod update;
 mod upkeep;
@@ -122,8 +125,8 @@ impl Keyspace {
     /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart. No kept history is dropped before
     /// the first write or [`Keyspace::keep_history`].
     ///
-    /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
-    /// newer format; `Corrupt`, `LogMismatch` if it is damaged.
+    /// Errors, with nothing touched: `Io` if the directory is open already, foreign, unreadable or of a newer
+    /// format; `Corrupt`, `LogMismatch` if it is damaged.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         Ok(Keyspace::new(opened, &environment))
@@ -131,12 +134,14 @@ impl Keyspace {
 
     /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a
     /// creation there never ended. Changes nothing. Errors: `Io`, `Corrupt`.
+    #[doc(hidden)]
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
     }
 
     /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
     /// `open`.
+    #[doc(hidden)]
     pub fn open_with_log(
         dir: &Path,
         options: Options,
@@ -170,7 +175,7 @@ impl Keyspace {
     }
 
     /// A handle for futures and background work, which does not keep the keyspace open.
-    fn unowned(&self) -> Keyspace {
+    pub(crate) fn unowned(&self) -> Keyspace {
         Keyspace { inner: self.inner.clone(), _owner: None }
     }
 
@@ -187,6 +192,7 @@ impl Keyspace {
 
     /// Raises the limit for one write from [`COMMAND_BYTES_MAX`] to `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
     /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
+    #[doc(hidden)]
     pub fn allow_commands_up_to(&self, bytes: usize) {
         self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
     }
@@ -234,6 +240,7 @@ impl Keyspace {
 
     /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already.
     /// Kept history stays. Blocks. Errors: `NoSpace`; the error that ended the keyspace.
+    #[doc(hidden)]
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
         self.flush()?;
@@ -254,6 +261,7 @@ impl Keyspace {
     }
 
     /// Raises (`true`) or clears an alarm. Replies with the store's revision and whether the alarm was or is raised.
+    #[doc(hidden)]
     pub fn set_alarm(&self, alarm: Alarm, raised: bool) -> Pending<(Revision, bool)> {
         let done =
             |reply| if let Reply::Done(revision, concerned) = reply { Some((revision, concerned)) } else { None };
@@ -262,13 +270,14 @@ impl Keyspace {
 
     /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
     /// Errors: the error that ended the keyspace; `Stopped` if it is closed.
+    #[doc(hidden)]
     pub fn barrier(&self) -> Result<(), Error> {
         if self.inner.shared.sequencer.is_shared() {
             return self.caught_up().wait();
         }
         // Without its directory the keyspace still has every write, and may be their last copy.
         match self.inner.shared.failure() {
-            Some(failure) if self.directory_loss().is_none() => Err(failure),
+            Some(failure) if self.server().directory_loss().is_none() => Err(failure),
             _ => self.check_open(),
         }
     }
@@ -280,11 +289,13 @@ impl Keyspace {
 
     /// Makes [`Options::recent_bytes`] an upper limit. Below it, the changes in memory take 25 % of the live data, and at
     /// least the standard size. The setting is not stored.
+    #[doc(hidden)]
     pub fn size_recent_by_data(&self) {
         self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);
     }
 
     /// A new stream of watches.
+    #[doc(hidden)]
     pub fn watch_stream(&self) -> WatchStream {
         WatchStream::open(&self.inner.hub, &self.inner.shared)
     }
@@ -292,12 +303,14 @@ impl Keyspace {
     /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call
     /// (one revision at least); empty when there are no more. Versions that compaction made unreachable may come along
     /// while they are stored. For hashing and export. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    #[doc(hidden)]
     pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.while_open(|| self.inner.shared.view().sources.changes(from, upto, max_bytes))
     }
 
     /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions
     /// included. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    #[doc(hidden)]
     pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
         let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
         Ok(found.map(|found| found.place()))
@@ -358,16 +371,19 @@ impl Keyspace {
     }
 
     /// The free bytes of the volume, including the ballast. Errors: `Io`.
+    #[doc(hidden)]
     pub fn free_bytes(&self) -> Result<u64, Error> {
         self.inner.shared.base().free_bytes()
     }
 
     /// The time of day by which the history is dated, in milliseconds since 1970.
+    #[doc(hidden)]
     pub fn wall_ms(&self) -> u64 {
         self.inner.shared.clock.wall_ms()
     }
 
     /// Makes leases and timeouts look at the clock: for clocks that only move when told to.
+    #[doc(hidden)]
     pub fn poke(&self) {
         self.inner.shared.queue.poke();
         self.inner.timers.poke();
@@ -438,7 +454,11 @@ impl Keyspace {
     ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
-            return Err(self.directory_loss().unwrap_or(if error.is_final() { Error::Stopped } else { error }));
+            return Err(self.server().directory_loss().unwrap_or(if error.is_final() {
+                Error::Stopped
+            } else {
+                error
+            }));
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         let (reply, receiver) = oneshot::channel();

@@ -294,24 +294,6 @@ fn failure(doing: &str, path: &Path, error: &std::io::Error) -> Error {
 }
 
 impl Keyspace {
-    /// The error that has ended the keyspace because its data directory is gone. Reads and snapshots still work.
-    #[doc(hidden)]
-    pub fn directory_loss(&self) -> Option<Error> {
-        self.inner.shared.base().value_files().open_files().loss()
-    }
-
-    /// The same after a look at the disk, which may block.
-    #[doc(hidden)]
-    pub fn has_lost_directory(&self) -> bool {
-        self.inner.shared.base().value_files().open_files().check_directory().is_err()
-    }
-
-    /// One line for each file that was found deleted, replaced or truncated since the last call.
-    #[doc(hidden)]
-    pub fn take_file_reports(&self) -> Vec<String> {
-        self.inner.shared.base().value_files().open_files().take_reports()
-    }
-
     /// Does now what the keyspace does twice a second: checks its files, and records the end of the WAL.
     #[doc(hidden)]
     pub fn look_after_files(&self) {

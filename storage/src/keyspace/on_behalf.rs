@@ -25,17 +25,20 @@ pub struct OnBehalf<'a> {
 
 impl Keyspace {
     /// The current users and roles.
+    #[doc(hidden)]
     pub fn access(&self) -> Arc<Access> {
         self.inner.shared.access.borrow().clone()
     }
 
     /// Resolves when `access` answers something else than `known`.
+    #[doc(hidden)]
     pub async fn access_changed(&self, known: &Arc<Access>) {
         // The sender lives as long as `self`.
         drop(self.inner.shared.access.subscribe().wait_for(|now| !Arc::ptr_eq(now, known)).await);
     }
 
     /// Begins a write for a caller. A permission that is revoked while the write is queued refuses it.
+    #[doc(hidden)]
     pub fn on_behalf_of(&self, caller: Caller) -> OnBehalf<'_> {
         OnBehalf { keyspace: self, caller }
     }

@@ -48,7 +48,11 @@ impl fmt::Display for OpenError {
     }
 }
 
-impl std::error::Error for OpenError {}
+impl std::error::Error for OpenError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(self.error())
+    }
+}
 
 /// Lets `?` pass a failed open on in a function that returns [`Error`].
 impl From<OpenError> for Error {

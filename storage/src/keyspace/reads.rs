@@ -19,6 +19,7 @@ impl Keyspace {
     /// # Panics
     ///
     /// If the transaction may write.
+    #[doc(hidden)]
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, Error> {
         let mut responses = Vec::new();
         let (revision, succeeded) = self.select_txn(txn, &ToTheEnd, &mut |selected| {
@@ -35,6 +36,7 @@ impl Keyspace {
     /// # Panics
     ///
     /// If the transaction may write.
+    #[doc(hidden)]
     pub fn list_txn(
         &self,
         txn: &Txn,
@@ -90,23 +92,27 @@ impl Keyspace {
 
     /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
     /// `permit`.
+    #[doc(hidden)]
     pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         self.while_open(|| self.select(request, permit)?.into_reply(permit))
     }
 
     /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
     /// `Future`.
+    #[doc(hidden)]
     pub fn list(&self, request: &RangeRequest) -> Result<Listing, Error> {
         self.list_with(request, &ToTheEnd)
     }
 
     /// Reads a range like `list`, as long as `permit` lets it go on. Errors: `Compacted`, `Future`, those of `permit`.
+    #[doc(hidden)]
     pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
         self.while_open(|| self.select(request, permit)).map(Listing::new)
     }
 
     /// The number of keys. The first call blocks on the disk to read them all; the count is then kept up to date. It is no range in the
     /// metrics. Errors: `Io`, `Corrupt`.
+    #[doc(hidden)]
     pub fn count_keys(&self) -> Result<i64, Error> {
         let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
         Ok(self.while_open(|| self.select_unmetered(&request, &ToTheEnd))?.count)

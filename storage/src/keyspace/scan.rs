@@ -12,7 +12,7 @@ use futures_core::Stream;
 
 use crate::api::error::Error;
 use crate::api::reply::KeyValue;
-use crate::api::request::{At, Key, KeyRange, RangeEnd};
+use crate::api::request::{At, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{check_at, place};
 use crate::engine::holds::RevisionHold;
@@ -69,7 +69,7 @@ impl Keyspace {
 
     /// Like [`scan`](Keyspace::scan), for the keys with a prefix. The empty prefix means all keys.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Scan {
-        let range = Key::copy_of(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix);
+        let range = KeyRange::prefix_or_all(prefix.as_ref());
         let end = if let RangeEnd::Before(end) = &range.end { Bound::Excluded(end.as_ref()) } else { Bound::Unbounded };
         Scan::new(self, UnreadKeys::new(Bound::Included(range.start.as_ref()), end))
     }
@@ -131,6 +131,20 @@ impl Scan {
     /// The revision that the scan shows. A watch that starts at the [next](Revision::next) one misses no change.
     pub fn revision(&self) -> Revision {
         self.revision
+    }
+
+    /// Counts the keys that the scan has yet to return, without taking them. It reads no values.
+    pub fn remaining(&self) -> Result<usize, Error> {
+        let unread = Scan {
+            keyspace: self.keyspace.unowned(),
+            revision: self.revision,
+            hold: self.hold.clone(),
+            unread: self.unread.clone(),
+            front: VecDeque::new(),
+            back: VecDeque::new(),
+            has_begun: true,
+        };
+        unread.keys_only().try_fold(self.front.len() + self.back.len(), |count, kv| kv.map(|_| count + 1))
     }
 
     /// The same items as a [`Stream`].

@@ -29,7 +29,7 @@ impl ScanSide {
 }
 
 /// The keys in [start, end) that a scan has not read yet.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct UnreadKeys {
     start: Bytes,
     end: Option<Bytes>,

@@ -152,15 +152,23 @@ impl Watch {
     }
 
     pub(crate) fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
-        let batch = match self.poll_events(context) {
-            Poll::Ready(batch) => batch,
-            Poll::Pending => ready!(self.poll_progress(context)),
-        };
+        let batch = ready!(self.poll_keeping_timer(context));
+        self.restart_progress_timer();
+        Poll::Ready(batch)
+    }
 
+    /// Like `poll_batch`, for a caller that may drop the events. Dropped events must not postpone the progress.
+    pub(crate) fn poll_keeping_timer(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
+        match self.poll_events(context) {
+            Poll::Ready(batch) => Poll::Ready(batch),
+            Poll::Pending => self.poll_progress(context),
+        }
+    }
+
+    pub(crate) fn restart_progress_timer(&mut self) {
         if let Some(progress) = &mut self.progress {
             progress.due = self.timers.sleep(progress.interval);
         }
-        Poll::Ready(batch)
     }
 
     fn poll_events(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {

@@ -21,6 +21,7 @@ pub struct RefusedPuts {
 
 impl Keyspace {
     /// What fills the store. Takes one lock and touches no file.
+    #[doc(hidden)]
     pub fn space_use(&self) -> SpaceUse {
         let head = self.inner.shared.published();
         let mut space = SpaceUse::default();
@@ -58,6 +59,7 @@ impl Keyspace {
 
     /// While this is true, a put for which no kept history can make space waits for a compaction, and is not refused.
     /// So the caller must watch [`SpaceUse::writes_wait`], and then either compact or pass false.
+    #[doc(hidden)]
     pub fn expect_compaction(&self, is_expected: bool) {
         self.expect_gain(if is_expected { u64::MAX } else { 0 });
     }
@@ -72,23 +74,27 @@ impl Keyspace {
 
     /// Adds up the stored bytes that the flushed changes after `behind` and up to `upto` have replaced or deleted. Takes
     /// one bounded step, and also returns the revision that it reached. Blocks on the disk. Errors: `Io`.
+    #[doc(hidden)]
     pub fn bytes_replaced(&self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
         self.inner.shared.view().sources.base.bytes_replaced(behind, upto)
     }
 
     /// True if the compactor of a Kubernetes apiserver uses this store: its key exists, or has a watch of its own.
     /// Blocks on the disk. Errors: `Io`, `Corrupt`.
+    #[doc(hidden)]
     pub fn has_apiserver_compactor(&self) -> Result<bool, Error> {
         let newest = self.inner.shared.view().sources.get(COMPACTOR_KEY, RevisionPair::MAX)?;
         Ok(newest.is_some_and(|newest| !newest.is_tombstone()) || self.inner.hub.is_watched(COMPACTOR_KEY))
     }
 
     /// The lowest revision from `from` on that a watch has yet to read from stored data.
+    #[doc(hidden)]
     pub fn oldest_awaited(&self, from: Revision) -> Option<Revision> {
         self.inner.hub.oldest_awaited(from)
     }
 
     /// The kept history that was dropped before its time since the last call, oldest first.
+    #[doc(hidden)]
     pub fn take_history_losses(&self) -> Vec<HistoryLoss> {
         self.inner.shared.published().retention.losses.take()
     }

@@ -23,13 +23,6 @@ impl Keyspace {
     pub fn oldest_disk_wait(&self) -> Option<DiskWait> {
         self.inner.shared.oldest_disk_wait()
     }
-
-    /// For the server of a single node. A write times out also on a sound disk, unless it deletes a range or a lease.
-    /// One that has not begun after a second is dropped if its outcome was polled and then dropped.
-    #[doc(hidden)]
-    pub fn time_out_as_server(&self) {
-        self.inner.shared.write_timeouts.serve_clients();
-    }
 }
 
 /// The watchdog runs on the thread of the timers, until the keyspace is closed. If that cannot start, the keyspace fails.

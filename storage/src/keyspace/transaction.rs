@@ -4,18 +4,22 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
 use crate::api::error::Error;
 use crate::api::reply::KeyValue;
-use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, Txn};
+use crate::api::request::{Compare, DeleteRange, Key, KeyRange, Op, Put, PutLease, PutValue, Txn};
 use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::retrying::Retrying;
+use crate::keyspace::transaction_scan::{RangeReads, TransactionScan};
 use crate::keyspace::update::UpdateError;
+use crate::locks::lock;
 
 /// Any error, as `?` and `"text".into()` make it.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -28,6 +32,7 @@ pub struct Transaction {
     keyspace: Keyspace,
     revision: Revision,
     keys: BTreeMap<Key, TouchedKey>,
+    ranges: Arc<Mutex<RangeReads>>,
     /// The first error of a read. Whatever the closure makes of it, the attempt is void.
     failure: Option<Error>,
 }
@@ -62,8 +67,10 @@ pub struct TransactionReply<T> {
 
 impl Keyspace {
     /// Changes several keys atomically. `work` reads them at one revision. Its writes get one new revision, if no key
-    /// that it has touched was written, created or deleted since. Otherwise it runs again, up to
-    /// [100 more times](PendingTransaction::max_retries), so it should have no other effects.
+    /// that it has touched or [scanned](Transaction::scan_prefix) was written, created or deleted since. Otherwise it
+    /// runs again, up to [100 more times](PendingTransaction::max_retries), so it should have no other effects.
+    ///
+    /// Only reads through the [`Transaction`] are guarded, not those through the keyspace or `Objects::list`.
     ///
     /// An error of `work` writes nothing, and comes back as [`UpdateError::Aborted`]. Reads may block on the disk.
     ///
@@ -111,8 +118,9 @@ impl Keyspace {
 
             let mut attempt = Transaction::begin(self);
             let outcome = work(&mut attempt);
-            contended = attempt.keys.keys().cloned().collect();
-            match attempt.failure.take() {
+            let scanned: Vec<Key> = lock(&attempt.ranges).starts().collect();
+            contended = attempt.keys.keys().chain(&scanned).cloned().collect();
+            match attempt.take_failure() {
                 Some(Error::Compacted { .. }) => continue,
                 Some(error) => return Err(error.into()),
                 None => {}
@@ -124,7 +132,7 @@ impl Keyspace {
                 return Ok(TransactionReply { value, revision: attempt.revision, conflicts });
             }
             // Behind another write of these keys it would lose.
-            if !turn.try_add(&changed) && conflicts < retries_max {
+            if !turn.try_add(&[changed, scanned].concat()) && conflicts < retries_max {
                 continue;
             }
 
@@ -140,7 +148,8 @@ impl Keyspace {
 impl Transaction {
     fn begin(keyspace: &Keyspace) -> Transaction {
         let revision = keyspace.revision();
-        Transaction { keyspace: keyspace.unowned(), revision, keys: BTreeMap::new(), failure: None }
+        let ranges = Arc::new(Mutex::new(RangeReads::new(keyspace.inner.command_bytes_max.load(Ordering::Relaxed))));
+        Transaction { keyspace: keyspace.unowned(), revision, keys: BTreeMap::new(), ranges, failure: None }
     }
 
     /// The revision that this attempt reads.
@@ -151,6 +160,44 @@ impl Transaction {
     /// A key's value, with the transaction's own writes. Errors, also of the writes: those of [`Keyspace::get_at`].
     pub fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
         Ok(self.touch(key)?.value.clone())
+    }
+
+    /// Like [`get`](Transaction::get), with the lease and the revisions. The transaction's own writes have no revision
+    /// yet: a key keeps the numbers that it was read with, and a new key has 0.
+    pub fn key_value(&mut self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        let key = Key::copy_of(key)?;
+        Ok(self.touch(&key)?.key_value(&key))
+    }
+
+    /// Iterates over the keys with a prefix, with the transaction's own writes up to this call. The empty prefix means
+    /// all keys.
+    ///
+    /// The commit fails if another write has created, changed or deleted a key in the part that was iterated. Each
+    /// returned key counts against the [size of the write](crate::COMMAND_BYTES_MAX), but its value does not.
+    ///
+    /// ```
+    /// # use storage::{Keyspace, fs::SimFs};
+    /// # let keyspace = Keyspace::builder("/data").simulated_disk(&SimFs::new()).open()?;
+    /// let book = |guest: &'static str| {
+    ///     keyspace.transaction(move |keys| {
+    ///         if keys.scan_prefix("seats/").count() >= 1 {
+    ///             return Err("sold out".into());
+    ///         }
+    ///         Ok(keys.put(format!("seats/{guest}"), "")?)
+    ///     })
+    /// };
+    /// book("ada").wait()?; // or .await?
+    /// assert!(book("bob").wait().is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn scan_prefix(&mut self, prefix: impl AsRef<[u8]>) -> TransactionScan {
+        let range = KeyRange::prefix_or_all(prefix.as_ref());
+        let in_range = self.keys.range(&range.start..).take_while(|(key, _)| range.contains(key.as_ref()));
+        let changed = in_range.filter(|(_, touched)| touched.is_changed());
+        let written = changed.map(|(key, touched)| (key.clone(), touched.key_value(key))).collect();
+
+        let stored = self.keyspace.scan_prefix(prefix).at_revision(self.revision);
+        TransactionScan::new(stored, range, written, &self.ranges)
     }
 
     /// Writes a key, which keeps its lease. An unchanged value writes nothing.
@@ -180,7 +227,7 @@ impl Transaction {
 
     /// True if this is a transaction of that keyspace.
     pub(crate) fn is_of(&self, keyspace: &Keyspace) -> bool {
-        std::sync::Arc::ptr_eq(&self.keyspace.inner, &keyspace.inner)
+        Arc::ptr_eq(&self.keyspace.inner, &keyspace.inner)
     }
 
     fn touch(&mut self, key: impl AsRef<[u8]>) -> Result<&mut TouchedKey, Error> {
@@ -196,12 +243,17 @@ impl Transaction {
         }
     }
 
+    fn take_failure(&mut self) -> Option<Error> {
+        self.failure.take().or_else(|| lock(&self.ranges).failure.take())
+    }
+
     fn changed_keys(&self) -> Vec<Key> {
         self.keys.iter().filter(|(_, touched)| touched.is_changed()).map(|(key, _)| key.clone()).collect()
     }
 
     fn into_txn(self) -> Result<Txn, Error> {
-        let mut txn = Txn::new();
+        let compares = lock(&self.ranges).compares(self.revision, |key| self.keys.contains_key(key))?;
+        let mut txn = Txn { compares, ..Txn::new() };
         for (key, touched) in self.keys {
             txn = txn.when(Compare::mod_revision(&key, touched.read.as_ref().map_or(0, |kv| kv.mod_revision))?);
             if touched.is_changed() {
@@ -215,6 +267,12 @@ impl Transaction {
 impl TouchedKey {
     fn lease(&self) -> LeaseId {
         self.lease.unwrap_or(LeaseId(self.read.as_ref().map_or(0, |kv| kv.lease)))
+    }
+
+    fn key_value(&self, key: &Key) -> Option<KeyValue> {
+        let value = self.value.clone()?;
+        let read = self.read.clone().unwrap_or_default();
+        Some(KeyValue { key: key.bytes().clone(), value, lease: self.lease().0, ..read })
     }
 
     fn is_changed(&self) -> bool {

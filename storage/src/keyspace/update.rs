@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::reply::KeyValue;
 use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, RangeRequest, Txn};
-use crate::api::types::Revision;
+use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::retrying::Retrying;
@@ -89,6 +89,16 @@ impl Keyspace {
     pub fn try_update<'a, V: AsRef<[u8]>, E: 'a>(
         &self,
         key: impl AsRef<[u8]>,
+        change: impl FnMut(Option<&KeyValue>) -> Result<Option<V>, E> + Send + 'a,
+    ) -> Update<'a, E> {
+        self.try_update_with_lease(key, None, change)
+    }
+
+    /// Like `try_update`. A written key is attached to `lease`; with `None` it keeps its own.
+    pub(crate) fn try_update_with_lease<'a, V: AsRef<[u8]>, E: 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        lease: Option<LeaseId>,
         mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<V>, E> + Send + 'a,
     ) -> Update<'a, E> {
         let keyspace = self.unowned();
@@ -96,12 +106,13 @@ impl Keyspace {
         let change =
             move |current: Option<&KeyValue>| Ok(change(current)?.map(|value| Bytes::copy_from_slice(value.as_ref())));
 
-        Update(Retrying::new(async move |retries_max| keyspace.run_update(key?, retries_max, change).await))
+        Update(Retrying::new(async move |retries_max| keyspace.run_update(key?, lease, retries_max, change).await))
     }
 
     async fn run_update<E>(
         &self,
         key: Key,
+        lease: Option<LeaseId>,
         retries_max: u32,
         mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<Bytes>, E>,
     ) -> Outcome<E> {
@@ -115,14 +126,15 @@ impl Keyspace {
             let mut read = self.range(&RangeRequest::key(&key)?)?;
             let prev_kv = read.kvs.pop();
             let value = change(prev_kv.as_ref()).map_err(UpdateError::Aborted)?;
-            if value.as_ref() == prev_kv.as_ref().map(|kv| &kv.value) {
+            let lease = lease.unwrap_or(LeaseId(prev_kv.as_ref().map_or(0, |kv| kv.lease)));
+            if value.as_ref().map(|value| (value, lease.0)) == prev_kv.as_ref().map(|kv| (&kv.value, kv.lease)) {
                 return Ok(UpdateReply { revision: read.revision, kv: prev_kv.clone(), prev_kv, conflicts });
             }
 
-            let swap = swap(&key, prev_kv.as_ref(), value.clone())?;
+            let swap = swap(&key, prev_kv.as_ref(), value.clone(), lease)?;
             let reply = turn.end_with(self.txn_with_room(swap)).await?;
             if reply.succeeded {
-                let kv = value.map(|value| written(&key, prev_kv.as_ref(), value, reply.revision));
+                let kv = value.map(|value| written(&key, prev_kv.as_ref(), value, lease, reply.revision));
                 return Ok(UpdateReply { revision: reply.revision, kv, prev_kv, conflicts });
             }
         }
@@ -131,8 +143,12 @@ impl Keyspace {
 }
 
 /// A transaction that writes `value` if the key is still as `seen`.
-fn swap(key: &Key, seen: Option<&KeyValue>, value: Option<Bytes>) -> Result<Txn, Error> {
-    let lease = if seen.is_some() { PutLease::Keep } else { PutLease::Detach };
+fn swap(key: &Key, seen: Option<&KeyValue>, value: Option<Bytes>, lease: LeaseId) -> Result<Txn, Error> {
+    let lease = match seen {
+        Some(seen) if seen.lease == lease.0 => PutLease::Keep,
+        _ if lease.0 == 0 => PutLease::Detach,
+        _ => PutLease::Attach(lease),
+    };
     let write = match value {
         Some(value) => Op::Put(Put { key: key.clone(), value: PutValue::Set(value), lease, prev_kv: false }),
         None => Op::DeleteRange(DeleteRange::key(key)?),
@@ -141,14 +157,14 @@ fn swap(key: &Key, seen: Option<&KeyValue>, value: Option<Bytes>) -> Result<Txn,
 }
 
 /// The key as a successful swap has left it.
-fn written(key: &Key, seen: Option<&KeyValue>, value: Bytes, revision: Revision) -> KeyValue {
+fn written(key: &Key, seen: Option<&KeyValue>, value: Bytes, lease: LeaseId, revision: Revision) -> KeyValue {
     KeyValue {
         key: key.bytes().clone(),
         create_revision: seen.map_or(revision.0, |kv| kv.create_revision),
         mod_revision: revision.0,
         version: seen.map_or(1, |kv| kv.version + 1),
         value,
-        lease: seen.map_or(0, |kv| kv.lease),
+        lease: lease.0,
     }
 }
 
@@ -186,6 +202,18 @@ impl UpdateReply {
     }
 }
 
+impl<E: From<UpdateError>> UpdateError<E> {
+    /// The closure's own error, or else this error converted to that type. Use it with `map_err`, where `E` is
+    /// [`BoxError`](crate::BoxError) or `anyhow::Error`: the caller can then downcast to the closure's error.
+    pub fn flatten(self) -> E {
+        match self {
+            UpdateError::Aborted(error) => error,
+            UpdateError::Conflict => UpdateError::Conflict.into(),
+            UpdateError::Store(error) => UpdateError::Store(error).into(),
+        }
+    }
+}
+
 impl<E> From<Error> for UpdateError<E> {
     fn from(error: Error) -> UpdateError<E> {
         UpdateError::Store(error)
@@ -202,4 +230,9 @@ impl<E: fmt::Display> fmt::Display for UpdateError<E> {
     }
 }
 
-impl<E: fmt::Debug + fmt::Display> std::error::Error for UpdateError<E> {}
+/// `Aborted` has no source, because `E` need not be an error. [`flatten`](UpdateError::flatten) returns it.
+impl<E: fmt::Debug + fmt::Display> std::error::Error for UpdateError<E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let UpdateError::Store(error) = self { Some(error) } else { None }
+    }
+}

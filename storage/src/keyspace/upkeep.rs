@@ -7,7 +7,6 @@ use crate::api::error::Error;
 use crate::api::metrics::{Metrics, RecentPart};
 use crate::api::reply::{DataLimit, ScrubStep};
 use crate::engine::slow_writes::SlowWrites;
-use crate::engine::space::offer_space;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::recent::Part;
@@ -26,6 +25,7 @@ impl Keyspace {
     ///
     /// Errors that end the writes: `Corrupt`, with the file and the place, for more than altered values; `Io`.
     /// Others: `Stopped`, `CorruptAlarm`, and the error that ended the keyspace before.
+    #[doc(hidden)]
     pub fn scrub_step(&self, bytes_max: usize) -> Pending<ScrubStep> {
         let shared = &self.inner.shared;
         let asked = shared.scrubs.add(bytes_max);
@@ -37,40 +37,39 @@ impl Keyspace {
 
 impl Keyspace {
     /// The limit at which puts are refused: the quota, or less if the volume is small or full.
+    #[doc(hidden)]
     pub fn data_limit(&self) -> DataLimit {
         self.inner.shared.published().data_limit()
     }
 
     /// True if this member refuses its clients' puts because its own volume is short, whatever the quota allows. On a
     /// shared log no alarm tells of that, and the other members go on. Takes one lock and touches no file.
+    #[doc(hidden)]
     pub fn is_volume_short(&self) -> bool {
         let disk = &self.inner.shared.published().disk;
         disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.limit().by_volume)
     }
 
-    /// Says whether the server could delete files on the volume. A put that lacks space there waits meanwhile. True if
-    /// the server is to delete them now, and then withdraw the offer.
-    #[doc(hidden)]
-    pub fn offer_space(&self, is_open: bool) -> bool {
-        offer_space(&self.inner.shared, is_open)
-    }
-
     /// How often all writes have had to wait for a flush, because the memory for recent changes was full.
+    #[doc(hidden)]
     pub fn flush_waits(&self) -> u64 {
         self.inner.shared.meters.flush_waits.get()
     }
 
     /// The length of those waits together. It grows at least once a second while one lasts.
+    #[doc(hidden)]
     pub fn flush_wait_time(&self) -> Duration {
         Duration::from_micros(self.inner.shared.meters.flush_wait_micros.get())
     }
 
     /// The slow writes since the last call, if there were any. A write that never reached the log does not count.
+    #[doc(hidden)]
     pub fn take_slow_writes(&self) -> Option<SlowWrites> {
         self.inner.shared.slow_writes.take()
     }
 
     /// The metrics. Looks at every stream of watches.
+    #[doc(hidden)]
     pub fn metrics(&self) -> Metrics {
         let shared = &self.inner.shared;
         let meters = &self.inner.shared.meters;

@@ -32,7 +32,7 @@ pub enum ObjectError<T> {
         /// The words of the encoding.
         reason: String,
     },
-    /// Each of 101 attempts lost against a plain write of the key.
+    /// Every attempt lost against another write of the key.
     Contended {
         /// The name of the object.
         name: String,
@@ -71,4 +71,8 @@ impl<T> fmt::Debug for ObjectError<T> {
     }
 }
 
-impl<T> std::error::Error for ObjectError<T> {}
+impl<T> std::error::Error for ObjectError<T> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let ObjectError::Store(error) = self { Some(error) } else { None }
+    }
+}

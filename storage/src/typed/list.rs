@@ -9,7 +9,7 @@ use futures_core::Stream;
 
 use crate::api::types::Revision;
 use crate::keyspace::scan::{Scan, ScanStream};
-use crate::typed::{Codec, Object, ObjectError, Objects};
+use crate::typed::{Codec, Object, ObjectError, ObjectSubset, Objects};
 
 /// The objects at one revision, by name. It is a [`Scan`], and has its limits. `Undecodable` is one item, and more follow.
 #[derive(Debug)]
@@ -30,7 +30,25 @@ pub struct ObjectStream<T> {
 impl<T> Objects<T> {
     /// Iterates over the objects as they are now. Later writes do not show.
     pub fn list(&self) -> ObjectList<T> {
-        ObjectList { scan: self.keyspace.scan_prefix(&self.codec.prefix), codec: Arc::clone(&self.codec) }
+        self.prefixed("").list()
+    }
+
+    /// The number of objects. It reads no values. Errors: `Store`.
+    pub fn count(&self) -> Result<usize, ObjectError<T>> {
+        self.list().remaining()
+    }
+}
+
+impl<T> ObjectSubset<T> {
+    /// As [`Objects::list`].
+    pub fn list(&self) -> ObjectList<T> {
+        let Objects { keyspace, codec } = &self.objects;
+        ObjectList { scan: keyspace.scan_prefix(self.key_prefix()), codec: Arc::clone(codec) }
+    }
+
+    /// As [`Objects::count`].
+    pub fn count(&self) -> Result<usize, ObjectError<T>> {
+        self.list().remaining()
     }
 }
 
@@ -48,6 +66,12 @@ impl<T> ObjectList<T> {
     /// Skips this name and all lower ones, as [`Scan::after`] does.
     pub fn after(self, name: &str) -> ObjectList<T> {
         ObjectList { scan: self.scan.after(self.codec.key(name)), ..self }
+    }
+
+    /// Counts the objects that the list has yet to return, as Kubernetes' `remainingItemCount` does. It reads no values.
+    /// Errors: `Store`.
+    pub fn remaining(&self) -> Result<usize, ObjectError<T>> {
+        Ok(self.scan.remaining()?)
     }
 
     /// The same items as a [`Stream`].

@@ -1,8 +1,12 @@
 //! Values of one type below a prefix, with their revisions. See [`Objects`].
 
+mod compute;
 mod encoding;
 mod error;
 mod list;
+mod selector;
+mod subset;
+mod transaction;
 mod watch;
 mod write;
 
@@ -11,21 +15,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use self::compute::Computed;
 pub use self::encoding::Encoding;
 #[cfg(feature = "json")]
 pub use self::encoding::Json;
 pub use self::error::ObjectError;
 pub use self::list::{ObjectList, ObjectStream};
+pub use self::subset::ObjectSubset;
+pub use self::transaction::TransactionList;
 pub use self::watch::{ObjectEvent, ObjectEvents, ObjectWatch};
-pub use self::write::ObjectFuture;
+pub use self::write::{Deletion, ObjectFuture};
 use crate::api::reply::KeyValue;
+use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
-use crate::keyspace::transaction::Transaction;
 
 /// The objects below one prefix. The key of an object is the prefix and its name. Clones share the keyspace, and keep it
 /// open.
 ///
-/// Reads are plain calls that may block on the disk. A write begins when it is awaited, or with `wait`.
+/// Reads are plain calls that may block on the disk. A write is lazy: it begins when it is awaited, or with `wait`. For
+/// a bulk load, poll many writes together, or write them in [one transaction](Objects::put_in).
 pub struct Objects<T> {
     keyspace: Keyspace,
     codec: Arc<Codec<T>>,
@@ -45,12 +53,23 @@ pub struct Object<T> {
     pub mod_revision: i64,
     /// 1 for a new object, and one more for each change.
     pub version: i64,
+    lease: Option<LeaseId>,
 }
 
 /// Translates between objects and keys with values.
 struct Codec<T> {
     prefix: String,
     encoding: Box<dyn Encoding<T>>,
+}
+
+/// A value before a closure has seen it.
+///
+/// Its encoding can differ from the stored bytes: `T` may lack a field, or order a map differently. Comparing with the
+/// stored bytes would take that for a change, and erase the field.
+struct Unedited {
+    stored: Bytes,
+    /// `None` if the encoding refuses the value.
+    encoded: Option<Vec<u8>>,
 }
 
 impl Keyspace {
@@ -86,41 +105,26 @@ impl<T> Objects<T> {
         self.keyspace.get(self.key(name))?.map(|kv| self.codec.object(&kv)).transpose()
     }
 
+    /// An object as it was at a revision. Errors: `Undecodable`; `Store` with `Compacted` or `Future`.
+    pub fn get_at(&self, name: &str, revision: impl Into<Revision>) -> Result<Option<Object<T>>, ObjectError<T>> {
+        self.keyspace.get_at(self.key(name), revision)?.map(|kv| self.codec.object(&kv)).transpose()
+    }
+
     /// The key of an object.
     pub fn key(&self, name: &str) -> String {
         self.codec.key(name)
-    }
-
-    /// Reads a value within a [transaction](Keyspace::transaction). Errors: `Undecodable`, `Store`.
-    ///
-    /// # Panics
-    ///
-    /// If the transaction is that of another keyspace; so do `put_in` and `delete_in`.
-    pub fn get_in(&self, transaction: &mut Transaction, name: &str) -> Result<Option<T>, ObjectError<T>> {
-        let key = self.key_in(transaction, name);
-        transaction.get(&key)?.map(|bytes| self.codec.value(key.as_bytes(), &bytes)).transpose()
-    }
-
-    /// Creates or replaces an object within a transaction. Errors: `Unencodable`, `Store`.
-    pub fn put_in(&self, transaction: &mut Transaction, name: &str, value: &T) -> Result<(), ObjectError<T>> {
-        Ok(transaction.put(self.key_in(transaction, name), self.codec.bytes(name, value)?)?)
-    }
-
-    /// Deletes an object within a transaction, if it exists. Errors: `Store`.
-    pub fn delete_in(&self, transaction: &mut Transaction, name: &str) -> Result<(), ObjectError<T>> {
-        Ok(transaction.delete(self.key_in(transaction, name))?)
-    }
-
-    fn key_in(&self, transaction: &Transaction, name: &str) -> String {
-        assert!(transaction.is_of(&self.keyspace), "the transaction is that of another keyspace");
-        self.key(name)
     }
 }
 
 impl<T> Object<T> {
     /// An object for [`Objects::update`] or [`Objects::delete`], from a revision that a client has seen.
     pub fn seen(name: impl Into<String>, mod_revision: i64, value: T) -> Object<T> {
-        Object { name: name.into(), value, create_revision: 0, mod_revision, version: 0 }
+        Object { name: name.into(), value, create_revision: 0, mod_revision, version: 0, lease: None }
+    }
+
+    /// The lease whose end deletes the object; see [`Objects::create_with_lease`].
+    pub fn lease(&self) -> Option<LeaseId> {
+        self.lease
     }
 }
 
@@ -142,7 +146,15 @@ impl<T> Codec<T> {
         let &KeyValue { create_revision, mod_revision, version, .. } = kv;
         let name = self.name(&kv.key)?;
         let value = self.value(&kv.key, &kv.value)?;
-        Ok(Object { name, value, create_revision, mod_revision, version })
+        let lease = if kv.lease == 0 { None } else { Some(LeaseId(kv.lease)) };
+        Ok(Object { name, value, create_revision, mod_revision, version, lease })
+    }
+
+    /// Decodes a stored key for a closure that may change the value.
+    fn edit(&self, kv: &KeyValue) -> Result<(Object<T>, Unedited), ObjectError<T>> {
+        let object = self.object(kv)?;
+        let unedited = Unedited { stored: kv.value.clone(), encoded: self.encoding.encode(&object.value).ok() };
+        Ok((object, unedited))
     }
 
     /// Refuses bytes that would not be read back: JSON, for example, turns NaN into `null`.
@@ -152,6 +164,13 @@ impl<T> Codec<T> {
 
         self.encoding.decode(&bytes).map_err(|error| unencodable(format!("it would not be read back: {error}")))?;
         Ok(bytes)
+    }
+}
+
+impl Unedited {
+    /// The bytes to store: the old ones if the closure has changed nothing.
+    fn or_edited(self, edited: Vec<u8>) -> Bytes {
+        if self.encoded.as_ref() == Some(&edited) { self.stored } else { edited.into() }
     }
 }
 

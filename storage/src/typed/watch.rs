@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use futures_core::Stream;
 
-use crate::api::request::{Key, KeyRange};
+use crate::api::error::Error;
+use crate::api::request::KeyRange;
 use crate::api::types::Revision;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::single_watch::Watch;
-use crate::typed::{Codec, Object, ObjectError, ObjectFuture, Objects};
+use crate::typed::selector::Selector;
+use crate::typed::{Codec, Object, ObjectError, ObjectFuture, ObjectSubset, Objects};
 use crate::watch::{Event, WatchSpec};
 
 type Next<T> = Result<ObjectEvent<T>, ObjectError<T>>;
@@ -25,7 +27,7 @@ type Next<T> = Result<ObjectEvent<T>, ObjectError<T>>;
 pub enum ObjectEvent<T> {
     /// It is new.
     Created(Object<T>),
-    /// It has a new value.
+    /// It has a new value or lease. [`ObjectWatch::previous`] gives the state before.
     Updated(Object<T>),
     /// It is gone.
     Deleted {
@@ -48,7 +50,12 @@ pub enum ObjectEvent<T> {
 pub struct ObjectWatch<T> {
     watch: Watch,
     codec: Arc<Codec<T>>,
+    selector: Selector<T>,
     unread: VecDeque<Arc<Event>>,
+    /// The event behind the last item.
+    delivered: Option<Arc<Event>>,
+    /// The error with which the selector has ended the watch.
+    failure: Option<Error>,
     /// The last revision that `unread` completes.
     received: Revision,
     resumes_after: Revision,
@@ -63,21 +70,37 @@ pub struct ObjectEvents<T>(ObjectWatch<T>);
 impl<T> Objects<T> {
     /// Watches the writes from now on.
     pub fn watch(&self) -> Result<ObjectWatch<T>, ObjectError<T>> {
-        self.watch_after(self.keyspace.revision())
+        self.prefixed("").watch()
     }
 
-    /// Watches the writes after a revision, such as that of a [list](super::ObjectList::revision). If they are
-    /// compacted, the first item is `Store(Compacted)`: list again.
+    /// Watches the writes after a revision, such as that of a [list](super::ObjectList::revision); 0 means all writes
+    /// ever. If they are compacted, the first item is `Store(Compacted)`: list again.
     pub fn watch_after(&self, revision: impl Into<Revision>) -> Result<ObjectWatch<T>, ObjectError<T>> {
+        self.prefixed("").watch_after(revision)
+    }
+}
+
+impl<T> ObjectSubset<T> {
+    /// As [`Objects::watch`].
+    pub fn watch(&self) -> Result<ObjectWatch<T>, ObjectError<T>> {
+        self.watch_after(self.objects.keyspace.revision())
+    }
+
+    /// As [`Objects::watch_after`].
+    pub fn watch_after(&self, revision: impl Into<Revision>) -> Result<ObjectWatch<T>, ObjectError<T>> {
+        let Objects { keyspace, codec } = &self.objects;
         let revision = revision.into();
-        let range = Key::copy_of(&self.codec.prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix);
+        let range = KeyRange::prefix_or_all(self.key_prefix().as_bytes());
         // A start at 0 would mean now.
         let start = if revision.0 < 0 { revision } else { Revision(revision.0.saturating_add(1)) };
 
         Ok(ObjectWatch {
-            watch: self.keyspace.watch(WatchSpec::new(range).starting_at(start).with_prev_kv())?.in_pieces(),
-            codec: Arc::clone(&self.codec),
+            watch: keyspace.watch(WatchSpec::new(range).starting_at(start).with_prev_kv())?.in_pieces(),
+            codec: Arc::clone(codec),
+            selector: Selector::new(),
             unread: VecDeque::new(),
+            delivered: None,
+            failure: None,
             received: revision,
             resumes_after: revision,
             is_terminated: false,
@@ -97,6 +120,23 @@ impl<T> ObjectWatch<T> {
         ObjectWatch { watch: self.watch.with_progress(interval), ..self }
     }
 
+    /// Gives only the changes of objects that match, as a label selector does. An object that begins to match is
+    /// `Created`. An object that stops matching is `Deleted`, and `last` is its last state that matched.
+    ///
+    /// The watch ends with `Store(Compacted)` if the state before a change is compacted. After a second call, an object
+    /// must match both predicates.
+    #[must_use]
+    pub fn matching(mut self, predicate: impl Fn(&Object<T>) -> bool + Send + Sync + 'static) -> ObjectWatch<T> {
+        self.selector.add(predicate);
+        self
+    }
+
+    /// The object before the change that was delivered last. `None` if the object is new, after `Progress`, or if that
+    /// state is compacted or does not decode.
+    pub fn previous(&self) -> Option<Object<T>> {
+        self.codec.object(&self.delivered.as_ref()?.prev_kv()?).ok()
+    }
+
     /// The last revision whose events were all delivered. Pass it to [`Objects::watch_after`] to resume: the events of one
     /// transaction share a revision, so that of the last event may not be complete.
     pub fn revision(&self) -> Revision {
@@ -104,17 +144,51 @@ impl<T> ObjectWatch<T> {
     }
 
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Next<T>> {
+        if let Some(error) = &self.failure {
+            return Poll::Ready(Err(error.clone().into()));
+        }
         if self.unread.is_empty() {
-            let batch = ready!(self.watch.poll_batch(context))?;
+            let batch = ready!(self.watch.poll_keeping_timer(context))?;
             self.received = Revision(batch.revision.0 - i64::from(batch.is_partial));
             self.unread = batch.events.into();
         }
 
-        let event = self.unread.pop_front();
-        if self.unread.is_empty() {
+        let item = if self.unread.is_empty() {
+            self.delivered = None;
+            Some(Ok(ObjectEvent::Progress(self.received)))
+        } else {
+            self.take_selected()
+        };
+        if let Some(Err(ObjectError::Store(error))) = &item {
+            self.failure = Some(error.clone());
+        } else if self.unread.is_empty() {
             self.resumes_after = self.received;
         }
-        Poll::Ready(event.map_or(Ok(ObjectEvent::Progress(self.received)), |event| self.decode(&event)))
+
+        let Some(item) = item else {
+            // Other tasks run between two batches without a match.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        };
+        self.watch.restart_progress_timer();
+        Poll::Ready(item)
+    }
+
+    /// Takes unread events until one gives an item.
+    fn take_selected(&mut self) -> Option<Next<T>> {
+        while let Some(event) = self.unread.pop_front() {
+            let item = if self.selector.is_empty() {
+                Some(self.decode(&event))
+            } else {
+                self.selector.select(&self.codec, &event).transpose()
+            };
+
+            if item.is_some() {
+                self.delivered = Some(event);
+                return item;
+            }
+        }
+        None
     }
 
     fn decode(&self, event: &Event) -> Next<T> {

@@ -56,7 +56,7 @@ impl Opening {
         let builder = Keyspace::builder(&self.dir).deletion_bytes(rpc_net::memory::deletion_bytes(&self.options));
         let keyspace =
             builder.options(self.options).environment(self.environment).open().map_err(storage::Error::from)?;
-        keyspace.time_out_as_server();
+        keyspace.server().time_out_as_server();
         if new == Some(Layout::Nested) {
             // Some installers of etcd pass the `--initial-` flags only to an empty directory.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;

@@ -86,7 +86,7 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => warn!(%error, "the files of a replaced member are not deleted"),
         }
-        member.keyspace.offer_space(false);
+        member.keyspace.server().offer_space(false);
     }
 }
 
@@ -98,7 +98,7 @@ async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
         let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         let may_go = is_published && !is_corrupt && member.with_health_table(|table| table.do_others_serve());
 
-        let is_needed = member.keyspace.offer_space(may_go || !is_published);
+        let is_needed = member.keyspace.server().offer_space(may_go || !is_published);
         let has_expired = seconds_now().saturating_sub(files.seconds) >= KEPT_FOR.as_secs();
         if may_go && is_needed {
             return "puts need their space";

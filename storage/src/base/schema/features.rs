@@ -213,6 +213,6 @@ impl StoredFormat {
             [name] => format!("it uses the feature {name}, which this release does not know"),
             names => format!("it uses the features {}, which this release does not know", names.join(", ")),
         };
-        Err(Error::Io { doing: doing.to_owned(), reason: format!("{obstacle}; use a newer release") })
+        Err(Error::newer_format(doing, &obstacle))
     }
 }

@@ -13,7 +13,7 @@ use crate::fs::sim::node::CrashStyle;
 use crate::fs::sim::paths::plain;
 use crate::fs::sim::state::{DiskState, parent};
 use crate::fs::sim::tape::{Deed, Tape};
-use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
+use crate::fs::{File, FileSystem, HeldHere, HeldLock, Metadata, OpenMode, Volume};
 use crate::locks::lock;
 
 /// A simulated file system; clones are handles to the same one.
@@ -273,7 +273,7 @@ impl FileSystem for SimFs {
         let mut state = lock(&self.state);
         state.begin(Op::Lock, path, 0)?;
         if let Some(holder) = state.locks.get(path) {
-            return Err(io::Error::new(ErrorKind::WouldBlock, holder.clone()));
+            return Err(HeldHere::error(holder.clone()));
         }
         let is_there = state.names.contains_key(path);
         let node = if is_there || note.is_empty() { state.node(path)? } else { state.link(path)? };
@@ -283,6 +283,10 @@ impl FileSystem for SimFs {
 
         let note = (!note.is_empty()).then(|| (node, note.to_owned()));
         Ok(Box::new(SimLock { state: self.state.clone(), path: path.to_owned(), note }))
+    }
+
+    fn process_id(&self) -> u32 {
+        1
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {

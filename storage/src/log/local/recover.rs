@@ -116,7 +116,7 @@ pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, lo
         Some(HeaderSector::Valid(header)) => header,
         Some(HeaderSector::Newer(format)) => {
             let reason = format!("{} has format {format}, this version reads up to {FORMAT}", path.display());
-            return Err(Error::LogMismatch { position: first, reason });
+            return Err(Error::newer_log_format(first, &reason));
         }
         Some(HeaderSector::Damaged(reason)) => return Ok(FoundFile::Damaged(reason)),
     };

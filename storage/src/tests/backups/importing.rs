@@ -230,7 +230,7 @@ fn nothing_that_is_there_is_touched() {
     let machine = Machine::new(2);
     let begin = || Import::begin(&dir(), Revision(-1), &small(), &machine.environment());
     let import = begin().unwrap();
-    assert!(begin().unwrap_err().to_string().contains("another process holds it"));
+    assert!(begin().unwrap_err().to_string().contains("this process holds it"));
     assert!(machine.open().unwrap_err().to_string().contains("an import into it did not end"));
     import.finish(Revision(7), &[]).unwrap();
     let keyspace = machine.open().unwrap();

@@ -133,7 +133,7 @@ fn a_compaction_passes_an_altered_index_row_and_brings_no_deleted_key_back() {
 
             assert!(if is_newest { is_corrupt(keyspace.get(HIT)) } else { keyspace.get(HIT) == Ok(None) });
             assert_eq!(scrub(&keyspace, 5000).unwrap().damage.len(), 1, "{life} {keeps_history}");
-            assert!(has_alarm(&keyspace) && !keyspace.is_read_only());
+            assert!(has_alarm(&keyspace) && !keyspace.server().is_read_only());
             keyspace.close().unwrap();
         }
     }
@@ -184,7 +184,7 @@ fn a_condition_that_only_an_earlier_write_leads_to_is_read_before_the_log() {
 
     first.wait().unwrap();
     assert!(is_corrupt(second.wait()));
-    assert!(!keyspace.is_read_only());
+    assert!(!keyspace.server().is_read_only());
 }
 
 #[test]

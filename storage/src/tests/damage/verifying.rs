@@ -38,7 +38,7 @@ fn a_sound_directory_is_counted_and_left_as_it_is() {
     assert!(report.rows > 330 + 70 && report.frames > 0 && report.revision == Revision(331));
     assert_eq!(files(&machine), before);
     let keyspace = machine.open().unwrap();
-    assert!(look(&machine).unwrap_err().to_string().contains("another process holds it"));
+    assert!(look(&machine).unwrap_err().to_string().contains("this process holds it"));
     keyspace.close().unwrap();
     drop(keyspace);
     let report = look(&machine).unwrap();

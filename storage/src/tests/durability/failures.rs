@@ -125,7 +125,7 @@ fn a_directory_that_is_held_foreign_or_newer_is_refused_and_not_touched() {
     let keyspace = machine.open().unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
     let held = machine.open().unwrap_err().to_string();
-    assert!(held.contains("another process holds it"), "{held}");
+    assert!(held.contains("this process holds it"), "{held}");
     keyspace.close().unwrap();
     let identity = dir().join("identity");
     machine.disk.damage(&identity, 8, &[9]).unwrap();

@@ -93,7 +93,7 @@ fn the_next_put_saves_what_a_lost_wal_held() {
 
         fill(&keyspace, 40..41, len);
         check_after_power_cut(&machine, 0..41, len);
-        assert!(keyspace.take_file_reports().iter().any(|report| report.contains(".seg")));
+        assert!(keyspace.server().take_file_reports().iter().any(|report| report.contains(".seg")));
 
         fill(&keyspace, 41..80, len);
         keyspace.close().unwrap();
@@ -193,7 +193,7 @@ fn small_files_are_written_again() {
         ["identity", "segments.end"].iter().for_each(|name| harm(&machine.disk, &dir().join(name)));
 
         look(&keyspace);
-        assert_eq!(keyspace.take_file_reports().len(), 2);
+        assert_eq!(keyspace.server().take_file_reports().len(), 2);
         check_after_power_cut(&machine, 0..5, SMALL);
     }
 }
@@ -221,7 +221,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         look(&keyspace);
         let refusal = keyspace.put(put("late", "1")).wait().unwrap_err();
         assert!(refusal.to_string().contains("save a snapshot"), "{refusal}");
-        assert_eq!(keyspace.directory_loss(), Some(refusal));
+        assert_eq!(keyspace.server().directory_loss(), Some(refusal));
 
         keyspace.barrier().unwrap();
         check(&keyspace, 0..40, LARGE);

@@ -88,7 +88,7 @@ fn on_a_sound_disk_only_the_writes_of_a_server_time_out() {
     pass_on_sound_disk(&machine, &keyspace, 60);
     assert!(still_waits(&mut of_library));
 
-    keyspace.time_out_as_server();
+    keyspace.server().time_out_as_server();
     let late = keyspace.put(put("late", ""));
     let mut deletion = keyspace.delete_range(DeleteRange::prefix("f").unwrap());
     let mut left = keyspace.put(put("its client has left", ""));

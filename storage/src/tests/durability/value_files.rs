@@ -212,7 +212,7 @@ fn a_read_from_a_truncated_file_raises_the_verdict() {
 
     assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::all())), Err(Error::Corrupt { .. })));
     keyspace.look_after_files();
-    assert!(keyspace.corruption().unwrap().to_string().contains(".val") && !keyspace.is_read_only());
+    assert!(keyspace.corruption().unwrap().to_string().contains(".val") && !keyspace.server().is_read_only());
 }
 
 #[test]

@@ -385,16 +385,16 @@ fn a_put_waits_for_offered_space_and_is_refused_only_after_the_withdrawal() {
         let old_files = Path::new("/old");
         machine.disk.open(old_files, OpenMode::CreateNew).unwrap().allocate(0, VOLUME / 2).unwrap();
         let keyspace = open(&machine, &options);
-        assert!(!keyspace.offer_space(true), "nothing needs the space yet");
+        assert!(!keyspace.server().offer_space(true), "nothing needs the space yet");
 
         let write = |number: u32| keyspace.put(put(&number.to_string(), vec![1; 100_000])).wait().map(drop);
         let outcome = std::thread::scope(|scope| {
             let writer = scope.spawn(|| (0..50).try_for_each(write));
-            await_that("a put needs the space", &keyspace, || keyspace.offer_space(true));
+            await_that("a put needs the space", &keyspace, || keyspace.server().offer_space(true));
             if frees_space {
                 machine.disk.remove(old_files).unwrap();
             }
-            keyspace.offer_space(false);
+            keyspace.server().offer_space(false);
             writer.join().unwrap()
         });
         assert_eq!(outcome, if frees_space { Ok(()) } else { Err(Error::NoSpace) });

@@ -22,11 +22,12 @@ use super::credentials::Credentials;
 /// Becomes the program, and leaves a shell that kills their process group when the test's end of the pipe closes.
 const GUARDED: &str = r#"exec 3<&0; { read -r _ <&3; kill -s KILL 0; } & exec "$@" </dev/null 3<&-"#;
 
-const FLAGS: [&str; 7] = [
+const FLAGS: [&str; 8] = [
     "--bind-address=127.0.0.1",
     // The service `kubernetes` would refuse a loopback address as its endpoint.
     "--advertise-address=127.0.0.1",
     "--endpoint-reconciler-type=none",
+    "--allow-privileged=true",
     "--authorization-mode=RBAC",
     "--service-account-issuer=https://kubernetes.default.svc",
     "--service-cluster-ip-range=10.0.0.0/24",

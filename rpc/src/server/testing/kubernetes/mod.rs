@@ -187,4 +187,8 @@ impl fmt::Debug for KubernetesError {
     }
 }
 
-impl std::error::Error for KubernetesError {}
+impl std::error::Error for KubernetesError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let KubernetesError::Store(error) = self { Some(error) } else { None }
+    }
+}

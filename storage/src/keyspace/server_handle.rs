@@ -1,0 +1,58 @@
+//! The calls that only a server makes on a keyspace.
+
+use crate::api::error::Error;
+use crate::engine::shared::Shared;
+use crate::engine::space::offer_space;
+use crate::keyspace::Keyspace;
+
+/// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
+/// methods of [`Keyspace`].
+#[derive(Clone, Copy, Debug)]
+pub struct ServerHandle<'a>(&'a Keyspace);
+
+impl Keyspace {
+    /// The calls that only a server makes.
+    #[doc(hidden)]
+    pub fn server(&self) -> ServerHandle<'_> {
+        ServerHandle(self)
+    }
+}
+
+impl ServerHandle<'_> {
+    /// For the server of a single node. A write times out also on a sound disk, unless it deletes a range or a lease.
+    /// One that has not begun after a second is dropped if its outcome was polled and then dropped.
+    pub fn time_out_as_server(self) {
+        self.0.inner.shared.write_timeouts.serve_clients();
+    }
+
+    /// Says whether the server could delete files on the volume. A put that lacks space there waits meanwhile. True if
+    /// the server is to delete them now, and then withdraw the offer.
+    pub fn offer_space(self, is_open: bool) -> bool {
+        offer_space(&self.0.inner.shared, is_open)
+    }
+
+    /// True if corruption has ended the writes.
+    pub fn is_read_only(self) -> bool {
+        self.0.inner.shared.base().verdict().check_writable().is_err()
+    }
+
+    /// As [`Keyspace::failed`], for a server, which goes on with a keyspace that is read-only.
+    pub async fn failed_to_serve(self) -> Error {
+        self.0.inner.shared.failed(Shared::failure).await
+    }
+
+    /// The error that has ended the keyspace because its data directory is gone. Reads and snapshots still work.
+    pub fn directory_loss(self) -> Option<Error> {
+        self.0.inner.shared.base().value_files().open_files().loss()
+    }
+
+    /// True if the data directory is gone. It looks at the disk, which may block.
+    pub fn has_lost_directory(self) -> bool {
+        self.0.inner.shared.base().value_files().open_files().check_directory().is_err()
+    }
+
+    /// One line for each file that was found deleted, replaced or truncated since the last call.
+    pub fn take_file_reports(self) -> Vec<String> {
+        self.0.inner.shared.base().value_files().open_files().take_reports()
+    }
+}
