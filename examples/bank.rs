@@ -4,13 +4,12 @@ use std::error::Error;
 
 use sternpost::fs::SimFs;
 use sternpost::fs::sim::CrashTest;
-use sternpost::{BoxError, Keyspace, OpenError, Options, UpdateError};
+use sternpost::{BoxError, Keyspace, OpenError, UpdateError};
 
 const ACCOUNTS: [&str; 3] = ["a", "b", "c"];
 
 fn open(disk: &SimFs) -> Result<Keyspace, OpenError> {
-    // Small buffers make a start quick, and put flushes among the steps.
-    Keyspace::builder("bank").file_system(disk.clone()).options(Options::for_volume(0)).open()
+    Keyspace::builder("bank").simulated_disk(disk).open()
 }
 
 /// Returns the revision of the transfer.

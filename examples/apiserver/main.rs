@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use sternpost::Keyspace;
-use store::{ApiError, Object, ObjectEvent, ObjectStore, Scale};
+use store::{ApiError, Object, ObjectEvent, ObjectStore, Selector};
+
+const ALL: Selector = Selector { namespace: "", label: None };
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ApiError> {
@@ -15,7 +17,7 @@ async fn main() -> Result<(), ApiError> {
     let keyspace = Keyspace::builder(&dir).auto_compact(Duration::from_secs(300)).open().expect("a new keyspace");
     a_losing_update_gets_409_and_retries(&ObjectStore::new(&keyspace, "deployments")).await?;
     only_the_spec_raises_the_generation(&ObjectStore::new(&keyspace, "statefulsets")).await?;
-    a_status_names_the_generation_that_it_answers(&ObjectStore::new(&keyspace, "replicasets")).await?;
+    a_label_moves_an_object_into_and_out_of_a_watch(&ObjectStore::new(&keyspace, "replicasets")).await?;
     concurrent_patches_all_apply(&ObjectStore::new(&keyspace, "services")).await?;
     a_bookmark_saves_a_quiet_watch_from_410(&ObjectStore::new(&keyspace, "secrets"), &keyspace).await?;
     all_pages_show_one_revision(&ObjectStore::new(&keyspace, "pods")).await?;
@@ -53,7 +55,7 @@ async fn a_losing_update_gets_409_and_retries(store: &ObjectStore) -> Result<(),
 async fn only_the_spec_raises_the_generation(store: &ObjectStore) -> Result<(), ApiError> {
     let created = store.create("db", json!({"replicas": 1})).await?;
 
-    let wanted = Object { spec: json!("ignored"), status: json!({"ready": 1}), ..created.clone() };
+    let wanted = Object { spec: json!("ignored"), status: json!({"observedGeneration": 1}), ..created.clone() };
     let reported = store.update_status(&wanted).await?;
     assert_eq!((reported.generation, &reported.spec, &reported.status), (1, &created.spec, &wanted.status));
     assert!(reported.resource_version > created.resource_version);
@@ -64,31 +66,29 @@ async fn only_the_spec_raises_the_generation(store: &ObjectStore) -> Result<(), 
 
     // An update that changes nothing writes nothing.
     assert_eq!(store.update(&scaled).await?, scaled);
-    println!("after one new status and one new spec, the generation is {}", scaled.generation);
+
+    // An autoscaler knows only the scale subresource. The status then lags behind the generation.
+    assert_eq!(store.update_scale("db", created.resource_version, 5).await, Err(ApiError::Conflict));
+    let scaled = store.update_scale("db", scaled.resource_version, 5).await?;
+    assert_eq!((scaled.generation, &scaled.spec, &scaled.status), (3, &json!({"replicas": 5}), &reported.status));
+    println!("after one new status and two new specs, the generation is {}", scaled.generation);
     Ok(())
 }
 
-/// Reports that the replicas of the spec are running, as a controller would.
-async fn reconcile(store: &ObjectStore, name: &str) -> Result<Object, ApiError> {
-    let object = store.get(name)?;
-    let status = json!({"replicas": object.spec["replicas"], "observedGeneration": object.generation});
-    store.update_status(&Object { status, ..object }).await
-}
+async fn a_label_moves_an_object_into_and_out_of_a_watch(store: &ObjectStore) -> Result<(), ApiError> {
+    let selector = Selector { namespace: "shop/", label: Some(("track", "canary")) };
+    let mut watch = store.watch(selector, store.list(selector, 0, None)?.resource_version)?;
+    let canary = |object| Object { labels: [("track".into(), "canary".into())].into(), ..object };
+    store.update(&canary(store.create("blog/web", json!({})).await?)).await?;
 
-async fn a_status_names_the_generation_that_it_answers(store: &ObjectStore) -> Result<(), ApiError> {
-    store.create("web", json!({"image": "web:1", "replicas": 1})).await?;
-    let seen = reconcile(store, "web").await?.scale();
+    let labelled = store.update(&canary(store.create("shop/web", json!({})).await?)).await?;
+    assert_eq!(watch.next().await?, ObjectEvent::Added(labelled.clone()));
+    assert_eq!(store.list(selector, 0, None)?.items, std::slice::from_ref(&labelled));
 
-    // An autoscaler knows only the scale subresource.
-    let scale = store.update_scale("web", Scale { replicas: 5, ..seen }).await?;
-    assert_eq!((scale.replicas, scale.current_replicas), (5, 1));
-    assert_eq!(store.update_scale("web", Scale { replicas: 2, ..seen }).await, Err(ApiError::Conflict));
-
-    let scaled = store.get("web")?;
-    assert_eq!(scaled.spec, json!({"image": "web:1", "replicas": 5}));
-    assert!(!scaled.is_observed());
-    assert!(reconcile(store, "web").await?.is_observed());
-    println!("scaling makes generation {}, and observedGeneration follows", scaled.generation);
+    let resource_version = store.update(&Object { labels: [].into(), ..labelled.clone() }).await?.resource_version;
+    assert_eq!(watch.next().await?, ObjectEvent::Deleted(Object { resource_version, ..labelled }));
+    assert_eq!(store.list(selector, 0, None)?.items, []);
+    println!("an object that loses its label is DELETED for the selector, at resource version {resource_version}");
     Ok(())
 }
 
@@ -112,8 +112,8 @@ async fn concurrent_patches_all_apply(store: &ObjectStore) -> Result<(), ApiErro
 }
 
 async fn a_bookmark_saves_a_quiet_watch_from_410(store: &ObjectStore, keyspace: &Keyspace) -> Result<(), ApiError> {
-    let listed = store.list(10, None)?.resource_version;
-    let mut watch = store.watch(listed)?.with_bookmarks(Duration::from_millis(10));
+    let listed = store.list(ALL, 10, None)?.resource_version;
+    let mut watch = store.watch(ALL, listed)?.with_bookmarks(Duration::from_millis(10));
 
     let busy = ObjectStore::new(keyspace, "events");
     busy.create("one", json!({})).await?;
@@ -122,8 +122,8 @@ async fn a_bookmark_saves_a_quiet_watch_from_410(store: &ObjectStore, keyspace: 
     assert_eq!(watch.next().await?, ObjectEvent::Bookmark(newest));
 
     let created = store.create("token", json!({})).await?;
-    assert_eq!(store.watch(listed)?.next().await, Err(ApiError::Gone));
-    assert_eq!(store.watch(newest)?.next().await?, ObjectEvent::Added(created));
+    assert_eq!(store.watch(ALL, listed)?.next().await, Err(ApiError::Gone));
+    assert_eq!(store.watch(ALL, newest)?.next().await?, ObjectEvent::Added(created));
     println!("resource version {listed} is compacted, but a watch resumes at its bookmark {newest}");
     Ok(())
 }
@@ -133,14 +133,14 @@ async fn all_pages_show_one_revision(store: &ObjectStore) -> Result<(), ApiError
     for name in ["a", "b", "c", "d", "e"] {
         created.push(store.create(name, json!({})).await?);
     }
-    let first = store.list(2, None)?;
-    store.delete(&store.get("d")?).await?;
+    let first = store.list(ALL, 2, None)?;
+    store.delete("d", None, None).await?;
     store.create("f", json!({})).await?;
 
     let mut listed = first.items;
     let mut next = first.next;
     while next.is_some() {
-        let page = store.list(2, next)?;
+        let page = store.list(ALL, 2, next)?;
         assert_eq!(page.resource_version, first.resource_version);
         listed.extend(page.items);
         next = page.next;
@@ -152,25 +152,27 @@ async fn all_pages_show_one_revision(store: &ObjectStore) -> Result<(), ApiError
 }
 
 async fn a_watch_resumes_until_a_compaction(store: &ObjectStore, keyspace: &Keyspace) -> Result<(), ApiError> {
-    let mut watch = store.watch(store.list(10, None)?.resource_version)?;
+    let mut watch = store.watch(ALL, store.list(ALL, 10, None)?.resource_version)?;
     let seen = store.create("conf", json!({"colour": "red"})).await?;
     assert_eq!(watch.next().await?, ObjectEvent::Added(seen.clone()));
 
     // The client loses its connection, and misses two changes.
     drop(watch);
     let blue = store.update(&Object { spec: json!({"colour": "blue"}), ..seen.clone() }).await?;
-    store.delete(&blue).await?;
-    let mut watch = store.watch(seen.resource_version)?;
-    assert_eq!(watch.next().await?, ObjectEvent::Modified(blue.clone()));
-    assert_eq!(watch.next().await?, ObjectEvent::Deleted(Object { resource_version: keyspace.revision().0, ..blue }));
+    assert_eq!(store.delete("conf", None, Some(seen.resource_version)).await, Err(ApiError::Conflict));
+    assert_eq!(store.delete("conf", Some(seen.uid + 1), None).await, Err(ApiError::Conflict));
+    let deleted = store.delete("conf", Some(seen.uid), Some(blue.resource_version)).await?;
+    let mut watch = store.watch(ALL, seen.resource_version)?;
+    assert_eq!(watch.next().await?, ObjectEvent::Modified(blue));
+    assert_eq!(watch.next().await?, ObjectEvent::Deleted(deleted));
 
     store.create("one", json!({})).await?;
     store.create("two", json!({})).await?;
-    let unfinished_list = store.list(1, None)?;
+    let unfinished_list = store.list(ALL, 1, None)?;
     let newest = store.create("three", json!({})).await?;
     keyspace.compact(newest.resource_version).await.expect("a compaction");
-    assert_eq!(store.list(1, unfinished_list.next).err(), Some(ApiError::Gone));
-    let refusal = store.watch(seen.resource_version)?.next().await.unwrap_err();
+    assert_eq!(store.list(ALL, 1, unfinished_list.next).err(), Some(ApiError::Gone));
+    let refusal = store.watch(ALL, seen.resource_version)?.next().await.unwrap_err();
     assert_eq!(refusal, ApiError::Gone);
     println!("a watch resumes where it stopped; after a compaction it gets {}", refusal as u16);
     Ok(())

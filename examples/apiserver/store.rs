@@ -1,5 +1,6 @@
 //! The storage layer of an apiserver: objects with the rules of Kubernetes, on one keyspace.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,24 +12,27 @@ use crate::merge_patch::merged;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Object {
+    /// With its namespace, as in `shop/web`.
     pub name: String,
+    /// The revision of the creation: it tells the object from an earlier one of its name.
+    #[serde(skip)]
+    pub uid: i64,
     /// Not stored: it is the revision of the key's last put.
     #[serde(skip)]
     pub resource_version: i64,
     /// 1 for a new object, and one more for each change of `spec`.
     pub generation: i64,
+    pub labels: BTreeMap<String, String>,
     pub spec: Value,
     pub status: Value,
 }
 
-/// The scale subresource: an object's replicas, for clients that do not know its type.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Scale {
-    /// That of the whole object.
-    pub resource_version: i64,
-    pub replicas: u64,
-    /// From the status. An update ignores it.
-    pub current_replicas: u64,
+/// The objects of a list or a watch.
+#[derive(Clone, Copy)]
+pub struct Selector {
+    /// With its slash, as in `shop/`.
+    pub namespace: &'static str,
+    pub label: Option<(&'static str, &'static str)>,
 }
 
 /// The discriminants are the codes of HTTP.
@@ -47,14 +51,8 @@ pub struct Page {
     pub items: Vec<Object>,
     /// The same for all pages of a list.
     pub resource_version: i64,
-    pub next: Option<Continue>,
-}
-
-/// Where the next page of a list begins.
-#[derive(Clone)]
-pub struct Continue {
-    resource_version: i64,
-    last_name: String,
+    /// The resource version and the last name, if more objects follow.
+    pub next: Option<(i64, String)>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -73,19 +71,9 @@ pub struct ObjectStore(Objects<Object>);
 
 pub struct ObjectWatch(typed::ObjectWatch<Object>);
 
-impl Object {
-    /// True if the status describes the current spec. `kubectl rollout status` waits for this first.
-    pub fn is_observed(&self) -> bool {
-        self.status["observedGeneration"] == self.generation
-    }
-
-    pub fn scale(&self) -> Scale {
-        let replicas = |part: &Value| part["replicas"].as_u64().unwrap_or(0);
-        Scale {
-            resource_version: self.resource_version,
-            replicas: replicas(&self.spec),
-            current_replicas: replicas(&self.status),
-        }
+impl Selector {
+    fn matches(&self, object: &Object) -> bool {
+        self.label.is_none_or(|(name, value)| object.labels.get(name).is_some_and(|own| own == value))
     }
 }
 
@@ -103,9 +91,10 @@ impl ObjectStore {
         Ok(self.0.create(name, &object).await?.into())
     }
 
-    /// Writes the spec, and ignores the caller's status and generation.
+    /// Writes the spec and the labels, and ignores the caller's status and generation.
     pub async fn update(&self, wanted: &Object) -> Result<Object, ApiError> {
-        self.modify(&wanted.name, Some(wanted.resource_version), |object| object.spec = wanted.spec.clone()).await
+        let apply = |object: &mut Object| (object.spec, object.labels) = (wanted.spec.clone(), wanted.labels.clone());
+        self.modify(&wanted.name, Some(wanted.resource_version), apply).await
     }
 
     /// Writes the status, and ignores the caller's spec and generation.
@@ -113,10 +102,9 @@ impl ObjectStore {
         self.modify(&wanted.name, Some(wanted.resource_version), |object| object.status = wanted.status.clone()).await
     }
 
-    /// Writes the replicas of the spec, and nothing else.
-    pub async fn update_scale(&self, name: &str, wanted: Scale) -> Result<Scale, ApiError> {
-        let patch = json!({"resourceVersion": wanted.resource_version, "spec": {"replicas": wanted.replicas}});
-        Ok(self.patch(name, &patch).await?.scale())
+    /// The scale subresource: writes the replicas of the spec, for clients that do not know the object's type.
+    pub async fn update_scale(&self, name: &str, seen: i64, replicas: u64) -> Result<Object, ApiError> {
+        self.patch(name, &json!({"resourceVersion": seen, "spec": {"replicas": replicas}})).await
     }
 
     /// Merges the patch's `spec` into the newest version. It conflicts only if the patch names a `resourceVersion`.
@@ -136,30 +124,34 @@ impl ObjectStore {
         self.modify(name, seen, apply).await
     }
 
-    pub async fn delete(&self, seen: &Object) -> Result<(), ApiError> {
-        self.0.delete(&typed::Object::seen(&seen.name, seen.resource_version, Object::default())).await?;
-        Ok(())
+    /// Deletes the object if it meets the preconditions. Returns it with the resource version of the deletion.
+    pub async fn delete(&self, name: &str, uid: Option<i64>, seen: Option<i64>) -> Result<Object, ApiError> {
+        let check =
+            |stored: &typed::Object<_>| expect(uid, stored.create_revision).and(expect(seen, stored.mod_revision));
+        let deletion = self.0.try_delete(name, check).await?;
+        Ok(Object { resource_version: deletion.revision.0, ..deletion.last.into() })
     }
 
-    /// One page of a list. Later pages show the state of the first, whatever is written meanwhile.
-    pub fn list(&self, limit: usize, from: Option<Continue>) -> Result<Page, ApiError> {
-        let mut scan = self.0.list();
-        if let Some(from) = from {
-            scan = scan.at_revision(from.resource_version).after(&from.last_name);
+    /// One page of a list; a limit of 0 means all. Later pages show the state of the first, whatever is written meanwhile.
+    pub fn list(&self, selector: Selector, limit: usize, from: Option<(i64, String)>) -> Result<Page, ApiError> {
+        let mut list = self.0.prefixed(selector.namespace).list();
+        if let Some((resource_version, last_name)) = from {
+            list = list.at_revision(resource_version).after(&last_name);
         }
-        let resource_version = scan.revision().0;
+        let resource_version = list.revision().0;
 
-        // A limit of 0 means all objects.
+        let objects = list.map(|stored| stored.map(Object::from));
+        let mut selected = objects.filter(|object| object.as_ref().map_or(true, |object| selector.matches(object)));
         let limit = if limit == 0 { usize::MAX } else { limit };
-        let items = scan.by_ref().take(limit).map(|stored| stored.map(Object::from)).collect::<Result<Vec<_>, _>>()?;
-        let last = scan.next().transpose()?.and(items.last());
-        let next = last.map(|last| Continue { resource_version, last_name: last.name.clone() });
+        let items = selected.by_ref().take(limit).collect::<Result<Vec<_>, _>>()?;
+        let next = selected.next().transpose()?.and(items.last()).map(|last| (resource_version, last.name.clone()));
         Ok(Page { items, resource_version, next })
     }
 
     /// All changes after the resource version of a list, or of the last event that the caller has seen.
-    pub fn watch(&self, after: i64) -> Result<ObjectWatch, ApiError> {
-        Ok(ObjectWatch(self.0.watch_after(after)?))
+    pub fn watch(&self, selector: Selector, after: i64) -> Result<ObjectWatch, ApiError> {
+        let watch = self.0.prefixed(selector.namespace).watch_after(after)?;
+        Ok(ObjectWatch(watch.matching(move |stored| selector.matches(&stored.value))))
     }
 
     /// Reads, changes and writes in one atomic step. An unchanged object is not written, and keeps its resource version.
@@ -170,17 +162,19 @@ impl ObjectStore {
         change: impl Fn(&mut Object) + Sync,
     ) -> Result<Object, ApiError> {
         let update = self.0.try_modify(name, |stored| {
-            if seen.is_some_and(|seen| seen != stored.mod_revision) {
-                return Err(ApiError::Conflict);
-            }
+            expect(seen, stored.mod_revision)?;
 
             let spec = stored.value.spec.clone();
             change(&mut stored.value);
             stored.value.generation += i64::from(stored.value.spec != spec);
-            Ok(())
+            Ok::<_, ApiError>(())
         });
         Ok(update.await?.into())
     }
+}
+
+fn expect(precondition: Option<i64>, stored: i64) -> Result<(), ApiError> {
+    if precondition.is_none_or(|wanted| wanted == stored) { Ok(()) } else { Err(ApiError::Conflict) }
 }
 
 impl ObjectWatch {
@@ -193,9 +187,8 @@ impl ObjectWatch {
         Ok(match self.0.next_event().await? {
             typed::ObjectEvent::Created(stored) => ObjectEvent::Added(stored.into()),
             typed::ObjectEvent::Updated(stored) => ObjectEvent::Modified(stored.into()),
-            // A compaction at the deletion itself has taken the last state.
             typed::ObjectEvent::Deleted { revision, last, .. } => {
-                ObjectEvent::Deleted(Object { resource_version: revision.0, ..last.ok_or(ApiError::Gone)?.value })
+                ObjectEvent::Deleted(Object { resource_version: revision.0, ..last.ok_or(ApiError::Internal)?.into() })
             }
             _ => ObjectEvent::Bookmark(self.0.revision().0),
         })
@@ -204,7 +197,7 @@ impl ObjectWatch {
 
 impl From<typed::Object<Object>> for Object {
     fn from(stored: typed::Object<Object>) -> Object {
-        Object { resource_version: stored.mod_revision, ..stored.value }
+        Object { uid: stored.create_revision, resource_version: stored.mod_revision, ..stored.value }
     }
 }
 
