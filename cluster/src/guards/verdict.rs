@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use storage::MemberId;
 
+use crate::store::RaftStore;
 use crate::table::MemberTable;
 
 /// The result of a comparison, for the member that asked.
@@ -15,7 +16,7 @@ pub enum Verdict {
     Unknown,
     /// A majority has another state.
     Outvoted,
-    /// Answers differ, and the voters that could decide are silent.
+    /// Answers differ, and the voters that could decide are silent, or are changing.
     Undecided,
     /// All voters have answered, and no state has a majority.
     Split,
@@ -42,5 +43,12 @@ impl Verdict {
         } else {
             Verdict::Undecided
         }
+    }
+
+    /// The verdict at the moment when the member acts. A majority of a table that is about to change decides nothing: it
+    /// may include a removed voter, without which the others are no quorum and have no snapshot.
+    #[must_use]
+    pub fn now(self, asked: &MemberTable, store: &RaftStore) -> Verdict {
+        if self == Verdict::Outvoted && store.newest_table() != *asked { Verdict::Undecided } else { self }
     }
 }

@@ -33,8 +33,8 @@ struct SimMember {
     disk_speed: u64,
     /// True if a write or sync is to fail.
     has_fault: bool,
-    /// True from a comparison that it has lost until its raft hears of that.
-    is_outvoted: bool,
+    /// The table of a comparison that it has lost, until it acts on that.
+    outvoted_by: Option<Arc<MemberTable>>,
 }
 
 struct SimCluster<'a> {
@@ -73,8 +73,8 @@ impl SimCluster<'_> {
         match RaftNode::new(NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 8 << 10 }, store) {
             Ok(node) => {
                 let (writer, disk_speed) = (SimWriter::default(), [20, 60, 100, 100][self.random.below(4) as usize]);
-                let (applied, has_fault, is_outvoted) = (flushed, false, false);
-                let member = SimMember { disk, node, applied, flushed, writer, disk_speed, has_fault, is_outvoted };
+                let (applied, has_fault, outvoted_by) = (flushed, false, None);
+                let member = SimMember { disk, node, applied, flushed, writer, disk_speed, has_fault, outvoted_by };
                 self.members.insert(id, member);
             }
             Err(departure) => assert_eq!(departure, Departure::Removed),
@@ -195,7 +195,10 @@ impl SimCluster<'_> {
             if self.random.chance(85) {
                 self.give(id, NodeInput::Tick);
             }
-            if self.members.get(&id).is_some_and(|member| member.is_outvoted) && self.random.chance(15) {
+            if let Some(member) = self.members.get_mut(&id)
+                && let Some(table) = member.outvoted_by.take_if(|_| self.random.chance(15))
+                && Verdict::Outvoted.now(&table, member.node.raw.store()) == Verdict::Outvoted
+            {
                 self.give(id, NodeInput::StartOver("its keys differ".into()));
             }
         }
@@ -309,12 +312,14 @@ impl SimCluster<'_> {
     /// A member with a state of its own asks the others. Those answer that have applied its position.
     fn compare_wrong_state(&mut self, id: MemberId) {
         let SimMember { applied, node, .. } = &self.members[&id];
-        let state = |of: MemberId, member: &SimMember| (of == id || member.is_outvoted).then_some(of);
+        let state = |of: MemberId, member: &SimMember| (of == id || member.outvoted_by.is_some()).then_some(of);
         let answering = self.members.iter().filter(|(_, other)| other.applied >= *applied);
         let answers = answering.map(|(of, other)| (*of, state(*of, other))).collect();
 
-        let verdict = Verdict::of(&Some(id), &answers, &node.view.table, PartialEq::eq);
-        self.members.get_mut(&id).unwrap().is_outvoted |= verdict == Verdict::Outvoted;
+        let table = Arc::clone(&node.view.table);
+        if Verdict::of(&Some(id), &answers, &table, PartialEq::eq) == Verdict::Outvoted {
+            self.members.get_mut(&id).unwrap().outvoted_by = Some(table);
+        }
     }
 
     /// Once the trouble is over, every member applies a new frame.

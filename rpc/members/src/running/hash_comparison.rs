@@ -33,7 +33,8 @@ impl Membership {
             let hashes: BTreeMap<_, _> = join_all(hashes).await.into_iter().flatten().flatten().collect();
             debug!(revision, members = hashes.len(), "compared the keys");
             if let Some(own) = hashes.get(&self.id()) {
-                self.obey(compare(*own, hashes.clone(), &table), &format!("the keys at revision {revision}")).await;
+                let verdict = compare(*own, hashes.clone(), &table).now(&table, self.handle.store());
+                self.obey(verdict, &format!("the keys at revision {revision}")).await;
             }
         }
     }

@@ -77,11 +77,10 @@ impl Membership {
         }
         let position = self.keyspace.status().applied;
         let since = progress.position.unwrap_or(position).max(Position(position.0.saturating_sub(FRAMES_MAX)));
-        let first_key = progress.next_key.take().unwrap_or(KeyRange::all().start);
+        let first_key = progress.next_key.clone().unwrap_or(KeyRange::all().start);
         let question = StateQuestion { since, position, first_key };
         let Some((own, next_key)) = self.look_at_state(question.clone()).await else { return Verdict::Unknown };
         let next_key = next_key.and_then(|next| shortened(&next)).filter(|next| *next != question.first_key);
-        *progress = Progress { position: Some(position), next_key };
 
         if self.is_beyond_commit(position).await {
             self.handle.depart(Departure::diverged(&format!("the quorum has not committed position {position}")));
@@ -97,7 +96,12 @@ impl Membership {
         {
             answers.extend(answer);
         }
-        let verdict = judge(&answers);
+        let verdict = judge(&answers).now(&table, self.handle.store());
+        // The next round looks at an undecided difference again.
+        if verdict != Verdict::Undecided {
+            *progress = Progress { position: Some(position), next_key };
+        }
+
         let part = answers.values().find_map(|other| own.difference(other)).unwrap_or("the state");
         self.obey(verdict, &format!("{part} at position {position}")).await;
         verdict
