@@ -17,8 +17,8 @@ impl Departure {
     #[doc(hidden)]
     pub fn diverged(reason: &str) -> Departure {
         Departure::Failed(format!(
-            "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, \
-             then remove the member, and add it again with an empty directory",
+            "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \
+             a folder in diverged/ if there is one; then remove the member, and add it again with an empty directory",
             StartBan::DIVERGED
         ))
     }

@@ -11,30 +11,27 @@ use tracing::warn;
 
 use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
-/// The leader is slow while an entry waits for its disk longer than a heartbeat, and so many times the followers' peak.
+/// The leader is slow while an entry waits for its disk longer than a heartbeat, and so many times as long as for the others.
 const SLOWER_FACTOR: usize = 4;
-/// The figures halve after so many election timeouts. A leader that is slow for over half of the time counts up to that
-/// span, and hands over.
+/// Its slow time halves after so many election timeouts. If it is slow for over half of the time, that reaches this span.
 const SPAN_ELECTIONS: usize = 5;
-
-/// The ends that are timed at once.
-const ENDS_MAX: usize = 4096;
+/// A member that leads again so soon after it has handed over stays: the leadership has gone in a circle.
+const CIRCLE_ELECTIONS: usize = 60;
 
 /// The waits of one leader, in ticks.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// The end of the log at each tick that found it longer, until leader and followers have synced it.
-    ends: VecDeque<(u64, usize)>,
-    /// The longest recent wait for the followers.
-    follower_peak: usize,
+    /// One for each tick that found the log longer, until the leader has synced it.
+    waits: VecDeque<SyncWait>,
     slow_ticks: usize,
+    /// The term and the tick of the last hand-over.
+    handed_over: Option<(u64, usize)>,
 }
 
-impl Pace {
-    /// How long the oldest entry behind `synced` has waited.
-    fn wait_behind(&self, synced: u64, now: usize) -> usize {
-        self.ends.iter().find(|(end, _)| *end > synced).map_or(0, |(_, since)| now - since)
-    }
+struct SyncWait {
+    index: u64,
+    own: usize,
+    of_followers: usize,
 }
 
 impl RaftNode {
@@ -44,32 +41,38 @@ impl RaftNode {
         let has = |id, index| id != self.settings.id && self.matched(id) >= index;
         let of_quorum = table.voters().map(|id| self.matched(id)).filter(|index| table.majority(|id| has(id, *index)));
         let (true, Some(confirmed)) = (self.leads(), of_quorum.max()) else {
-            self.pace = Pace::default();
+            self.pace = Pace { handed_over: self.pace.handed_over, ..Pace::default() };
             return;
         };
-        let last = self.store.last_queued();
-        let synced = self.store.last_synced();
-        let span = SPAN_ELECTIONS * self.settings.election_ticks;
-
+        let election = self.settings.election_ticks;
+        let term = self.raw.raft.term;
         let pace = &mut self.pace;
-        if pace.ends.len() < ENDS_MAX && pace.ends.back().is_none_or(|(end, _)| *end < last) {
-            pace.ends.push_back((last, self.ticks));
+
+        for wait in &mut pace.waits {
+            wait.own += 1;
+            wait.of_followers += usize::from(confirmed < wait.index);
         }
-        pace.ends.drain(..pace.ends.partition_point(|(end, _)| *end <= synced.min(confirmed)));
-        if self.ticks.is_multiple_of(span) {
-            pace.follower_peak /= 2;
+        let index = self.store.last_queued();
+        if pace.waits.back().is_none_or(|wait| wait.index < index) {
+            pace.waits.push_back(SyncWait { index, own: 0, of_followers: 0 });
+        }
+        let synced = self.store.last_synced();
+        pace.waits.retain(|wait| wait.index > synced);
+        if self.ticks.is_multiple_of(SPAN_ELECTIONS * election) {
             pace.slow_ticks /= 2;
         }
 
-        pace.follower_peak = pace.follower_peak.max(pace.wait_behind(confirmed, self.ticks));
-        let own_wait = pace.wait_behind(synced, self.ticks);
-        if own_wait <= (TICKS_PER_HEARTBEAT as usize).max(SLOWER_FACTOR * pace.follower_peak) {
-            return;
-        }
-
+        let is_slow =
+            |wait: &&SyncWait| wait.own > (TICKS_PER_HEARTBEAT as usize).max(SLOWER_FACTOR * wait.of_followers);
+        let Some(oldest) = pace.waits.front().filter(is_slow) else { return };
         pace.slow_ticks += 1;
-        if own_wait >= self.settings.election_ticks || pace.slow_ticks >= span {
-            self.pace = Pace::default();
+
+        // A longer wait for a hung disk would cost leases of 5 s.
+        let is_due = oldest.own >= election * 3 / 2 || pace.slow_ticks >= SPAN_ELECTIONS * election;
+        let is_circle =
+            pace.handed_over.is_some_and(|(of, at)| of < term && self.ticks - at < CIRCLE_ELECTIONS * election);
+        if is_due && !is_circle {
+            self.pace = Pace { handed_over: Some((term, self.ticks)), ..Pace::default() };
             warn!("this member hands the leadership on, because its disk is much slower than the followers'");
             self.hand_over(None);
         }

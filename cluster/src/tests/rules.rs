@@ -384,6 +384,21 @@ fn only_a_leader_that_is_much_slower_than_a_quorum_hands_over() {
 }
 
 #[test]
+fn a_hung_leader_hands_over_whatever_the_followers_did_before_but_not_in_a_circle() {
+    let mut bench = Bench::new();
+    let leaders = [C, A, C, B, A].map(|hung| {
+        bench.slow_disks = vec![hung];
+        bench.propose(hung, "new");
+        bench.pass(2 * ELECTION_TICKS);
+        bench.slow_disks.clear();
+        bench.pass(1);
+        bench.give(B, NodeInput::HandOver(Some(A)));
+        bench.leader_of(B).unwrap()
+    });
+    assert_eq!(leaders, [A, C, A, A, A]);
+}
+
+#[test]
 fn followers_fall_silent_once_their_disks_are_stalled() {
     let mut bench = Bench::new();
     bench.slow_disks = vec![B, C];
