@@ -70,17 +70,9 @@ pub fn store_departure(
     if has_lost_log || departure.is_divergence() { StartBan::impose(fs, dir, &departure.to_string()) } else { Ok(()) }
 }
 
-/// The log of a locked directory.
-#[derive(Debug)]
-pub struct OpenedLog {
-    /// The files of the records.
-    pub log: LocalLog,
-    /// Why the database file counts as missing, if this open has found that out.
-    pub corrupt_file: Option<Error>,
-}
-
-/// Opens the log, also beside a corrupt database file. Errors: `Corrupt` is about the log; `Io`.
-pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<OpenedLog, Error> {
+/// Opens the log of a locked directory, and answers it with the error of the database file if that is found corrupt.
+/// Errors: `Corrupt` is about the log; `Io`.
+pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalLog, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();
     }
@@ -88,9 +80,9 @@ pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Resu
     match directory.open_records() {
         Err(error @ Error::Corrupt { .. }) if directory.is_member() => {
             directory.overlook_database_file();
-            Ok(OpenedLog { log: directory.open_records()?, corrupt_file: Some(error) })
+            Ok((directory.open_records()?, Some(error)))
         }
-        opened => Ok(OpenedLog { log: opened?, corrupt_file: None }),
+        opened => Ok((opened?, None)),
     }
 }
 

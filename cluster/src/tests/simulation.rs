@@ -370,14 +370,6 @@ fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
     (1..cluster.network.leaders.len()).for_each(|_| cluster.count("changes of the leader"));
 }
 
-/// The command of the small run that includes the cluster of `seed`.
-fn replay_command(seed: u64) -> String {
-    let run = seed / CLUSTERS_SMALL;
-    format!(
-        "STERNPOST_TEST_SIZE=small STERNPOST_TEST_SEED={run} cargo test --workspace --lib members_agree_and_remember"
-    )
-}
-
 #[test]
 fn members_agree_and_remember_whatever_network_and_power_do() {
     let seeds = kit::size(CLUSTERS_SMALL, 10_000, 100_000);
@@ -387,7 +379,11 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
         let mut seen = BTreeMap::new();
         for seed in (0..seeds).skip(core).step_by(cores).map(|number| first.wrapping_add(number)) {
             let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| live(seed, &mut seen)));
-            assert!(lived.is_ok(), "cluster {seed} failed; to replay it: {}", replay_command(seed));
+            let run = format!("STERNPOST_TEST_SIZE=small STERNPOST_TEST_SEED={}", seed / CLUSTERS_SMALL);
+            assert!(
+                lived.is_ok(),
+                "cluster {seed} failed; to replay it: {run} cargo test --workspace --lib members_agree"
+            );
         }
         seen
     };

@@ -172,7 +172,7 @@ impl Launch {
 
     fn lock(&self) -> Result<OpenRecords, NoStart> {
         let mut directory = MemberDirectory::lock(data_dir(), options(), &self.environment)?;
-        let log = open_log(&mut directory, self.orders.defect.filter(|defect| !defect.needs_new_id()))?.log;
+        let (log, _) = open_log(&mut directory, self.orders.defect.filter(|defect| !defect.needs_new_id()))?;
         let (cluster, from) = directory.ids();
         let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
         let store = RaftStore::open(log)?;

@@ -30,7 +30,7 @@ pub(super) struct EagerTasks {
 }
 
 /// Adds tasks and gives them work, as long as they exist.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct EagerHandle(Weak<EagerTasks>);
 
 impl EagerTasks {

@@ -8,7 +8,7 @@ mod inquiry;
 use std::path::Path;
 
 use cluster::RaftStore;
-use cluster::guards::defect::{Defect, OpenedLog, keep_outvoted, open_log};
+use cluster::guards::defect::{Defect, keep_outvoted, open_log};
 use cluster::start::{LogState, LogStep};
 use storage::data_dir::Entry;
 use storage::fs::RealFs;
@@ -51,7 +51,7 @@ impl OpenRecords {
         mut directory: MemberDirectory,
         defect: Option<Defect>,
     ) -> Result<OpenRecords, StartError> {
-        let OpenedLog { log, corrupt_file } = open_log(&mut directory, defect).map_err(error_of_log)?;
+        let (log, corrupt_file) = open_log(&mut directory, defect).map_err(error_of_log)?;
         let records = OpenRecords::on(directory, log, corrupt_file)?;
 
         match records.corrupt_file {

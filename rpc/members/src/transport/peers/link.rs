@@ -27,16 +27,15 @@ const TOGETHER_MAX: usize = 16;
 const EAGER_BYTES_MAX: usize = 16 << 10;
 
 /// Both lanes to a member. They end together.
-struct PeerLink {
-    signals: LaneEntrance,
-    entries: LaneEntrance,
-    task: JoinHandle<()>,
+pub(super) struct Lanes {
+    pub(super) signals: LaneEntrance,
+    pub(super) entries: LaneEntrance,
 }
 
 /// Raft's end of a lane.
-struct LaneEntrance {
-    queue: mpsc::Sender<PeerMessage>,
-    connection: EagerHandle,
+pub(super) struct LaneEntrance {
+    pub(super) queue: mpsc::Sender<PeerMessage>,
+    pub(super) connection: EagerHandle,
 }
 
 /// The connection's end of a lane.
@@ -68,23 +67,24 @@ impl Peers {
     /// The function by which raft sends. It opens a link to a member that has none.
     pub(crate) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
         let runtime = Handle::current();
-        let mut links = BTreeMap::<_, PeerLink>::new();
+        let mut links = BTreeMap::<_, (Lanes, JoinHandle<()>)>::new();
         move |to, messages| {
-            links.retain(|_, link| !link.task.is_finished());
-            if let Some(path) = self.return_path(to) {
-                return path.send(messages);
-            }
-            let link = links.entry(to).or_insert_with(|| self.open_link(to, &runtime));
+            links.retain(|_, (_, task)| !task.is_finished());
+            let collected = self.return_path(to);
+            let link = match &collected {
+                Some(lanes) => lanes,
+                None => &links.entry(to).or_insert_with(|| self.open_link(to, &runtime)).0,
+            };
             let (entries, signals) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
             let has_sent_entries = link.entries.send(entries);
             link.signals.send(signals) && has_sent_entries
         }
     }
 
-    fn open_link(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> PeerLink {
+    fn open_link(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> (Lanes, JoinHandle<()>) {
         let (signals, signals_exit) = open_lane(Lane::Signals, runtime);
         let (entries, entries_exit) = open_lane(Lane::Entries, runtime);
-        PeerLink { signals, entries, task: runtime.spawn(Arc::clone(self).run_link(to, signals_exit, entries_exit)) }
+        (Lanes { signals, entries }, runtime.spawn(Arc::clone(self).run_link(to, signals_exit, entries_exit)))
     }
 
     async fn run_link(self: Arc<Self>, to: MemberId, signals: LaneExit, entries: LaneExit) {

@@ -5,42 +5,28 @@
 use std::convert::Infallible;
 
 use axum::body::Body;
-use cluster::{PeerMessage, packet};
+use cluster::packet;
 use futures_util::{StreamExt, stream};
 use storage::MemberId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Peers;
-use super::link::WAITING_MAX;
+use super::link::{LaneEntrance, Lanes, WAITING_MAX};
 use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
+use crate::transport::connection_tasks::EagerHandle;
 use crate::transport::dial;
-
-/// The queues from which a member collects.
-pub(super) struct ReturnPath {
-    signals: mpsc::Sender<PeerMessage>,
-    entries: mpsc::Sender<PeerMessage>,
-}
-
-impl ReturnPath {
-    /// False if a message was dropped.
-    pub(super) fn send(&self, messages: Vec<PeerMessage>) -> bool {
-        let mut has_sent_all = true;
-        for message in messages {
-            let queue = if message.belongs_with_entries() { &self.entries } else { &self.signals };
-            has_sent_all &= queue.try_send(message).is_ok();
-        }
-        has_sent_all
-    }
-}
 
 impl Peers {
     /// The path to a member that collects both lanes, as long as calls to it fail.
-    pub(super) fn return_path(&self, to: MemberId) -> Option<ReturnPath> {
+    pub(super) fn return_path(&self, to: MemberId) -> Option<Lanes> {
         let known = self.known();
         let known = known.get(&to).filter(|known| known.probe_failure.is_some())?;
-        let open = |lane| known.collected.get(&lane).filter(|queue| !queue.is_closed()).cloned();
-        Some(ReturnPath { signals: open(Lane::Signals)?, entries: open(Lane::Entries)? })
+        let open = |lane| {
+            let queue = known.collected.get(&lane).filter(|queue| !queue.is_closed())?.clone();
+            Some(LaneEntrance { queue, connection: EagerHandle::default() })
+        };
+        Some(Lanes { signals: open(Lane::Signals)?, entries: open(Lane::Entries)? })
     }
 
     /// The answer to `PeerQuestion::Collect`. It ends an earlier one for that lane.
