@@ -15,6 +15,7 @@ use super::member_folder::add_guards;
 use super::names::{self as renaming, log_folder};
 use super::refusal::Refusal;
 use super::state::Contents;
+use super::write_lock::{LogLocks, lock_for_writes};
 use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::MemberId;
@@ -32,6 +33,8 @@ pub(crate) struct Directory {
     pub(crate) identity: Identity,
     /// The directory still has to be filled and completed.
     pub(crate) fresh: bool,
+    /// Dropped before `lock`. A reader has none.
+    log_locks: LogLocks,
     lock: Option<Box<dyn HeldLock>>,
     /// The changes that wait for `accept`.
     repairs: Mutex<Vec<Arc<Repairs>>>,
@@ -80,7 +83,7 @@ impl Directory {
         admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
-        let lock = take_lock(fs.as_ref(), path, &lock_note(fs.as_ref(), path, deed))?;
+        let (lock, log_locks) = lock_for_writes(fs.as_ref(), path, &lock_note(fs.as_ref(), path, deed))?;
         // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
         let (identity, fresh) = match admit_locked(fs.as_ref(), path, unfinished)? {
             Some((identity, COMPLETE)) => (identity, false),
@@ -93,6 +96,7 @@ impl Directory {
             path: absolute,
             identity,
             fresh,
+            log_locks,
             lock: Some(lock),
             repairs: Mutex::default(),
         };
@@ -117,7 +121,9 @@ impl Directory {
     pub(crate) fn lock_complete(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
         let mut directory = Directory::open_read_only(fs, path)?;
         directory.release();
-        directory.lock = Some(take_lock(fs.as_ref(), &directory.path, &directory.lock_note())?);
+        let (lock, log_locks) = lock_for_writes(fs.as_ref(), &directory.path, &directory.lock_note())?;
+        directory.lock = Some(lock);
+        directory.log_locks = log_locks;
         directory.identity = complete_identity(fs, &directory.path)?;
         directory.log_folder = log_folder(fs.as_ref(), &directory.path);
         Ok(directory)
@@ -161,6 +167,7 @@ impl Directory {
             log_folder: log_folder(fs.as_ref(), path),
             identity: identity()?,
             fresh: false,
+            log_locks: LogLocks::default(),
             lock,
             repairs: Mutex::default(),
         })
@@ -238,6 +245,8 @@ impl Directory {
 
     /// Marks the directory complete. From now on, a missing base or log is an error.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
+        // A creation or a conversion has made the folder of the log by now.
+        self.log_locks.take_missing(self.fs.as_ref(), &self.path)?;
         self.keep_etcd_out_of_parent()?;
         self.sync()?;
         let path = end_entry(self.identity.replicated).path(&self.path);
@@ -360,8 +369,9 @@ impl Directory {
         self.sync()
     }
 
-    /// Releases the lock.
+    /// Releases the locks.
     pub(crate) fn release(&mut self) {
+        self.log_locks = LogLocks::default();
         self.lock = None;
     }
 

@@ -22,6 +22,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod value_files;
+mod write_lock;
 
 pub use crate::api::error_kind::HELD;
 pub(crate) use directory::Directory;

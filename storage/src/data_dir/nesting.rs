@@ -13,10 +13,10 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::directory::take_lock;
 use super::entries::{Entry, Fate};
 use super::files::{exists, is_folder, is_taken, lock_for_moves, move_entries};
 use super::member_folder::{MemberFolder, add_guards, remove_guards};
+use super::write_lock::lock_for_writes;
 use crate::api::error::Error;
 use crate::fs::FileSystem;
 
@@ -56,7 +56,7 @@ impl<'a> Nesting<'a> {
 
         // The lock follows its file.
         let has_lock_moved = self.is_pending() && exists(*fs, &Entry::Lock.path(folder));
-        let _open = take_lock(*fs, if has_lock_moved { folder } else { dir }, LOCK_NOTE)?;
+        let (_open, _logs) = lock_for_writes(*fs, if has_lock_moved { folder } else { dir }, LOCK_NOTE)?;
 
         let failure = |error| Error::io(format!("move the files of {} into member/", dir.display()), &error);
         if let Err(error) = self.begin().and_then(|()| move_entries(*fs, dir, folder, moving_entries())) {
@@ -74,7 +74,7 @@ impl<'a> Nesting<'a> {
         let failure = |error| Error::io(format!("move the files of {} back", folder.display()), &error);
         self.check_names(folder, dir).map_err(failure)?;
 
-        let _open = take_lock(*fs, folder, LOCK_NOTE)?;
+        let (_open, _logs) = lock_for_writes(*fs, folder, LOCK_NOTE)?;
         self.rename(&Entry::Identity.path(folder), &self.moving_identity()).and_then(|()| self.undo()).map_err(failure)
     }
 

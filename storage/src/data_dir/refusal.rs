@@ -26,8 +26,13 @@ impl Refusal {
 
     /// `refusal` is the error of the lock. Its text is the note in the lock file.
     pub(super) fn locked(dir: &Path, refusal: &io::Error) -> Refusal {
+        Refusal::locked_by(dir, refusal, refusal.to_string().trim())
+    }
+
+    /// The same for a lock without a note. `holder` stands in for it.
+    pub(super) fn locked_by(dir: &Path, refusal: &io::Error, holder: &str) -> Refusal {
         let locked = if HeldHere::is_cause_of(refusal) { Error::locked_here } else { Error::locked_elsewhere };
-        Refusal::Locked(locked(dir, refusal.to_string().trim()))
+        Refusal::Locked(locked(dir, holder))
     }
 }
 

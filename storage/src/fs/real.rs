@@ -46,8 +46,7 @@ struct RealFile {
 struct RealLock {
     file: StdFile,
     note: String,
-    /// `None` for a directory.
-    _own: Option<OwnLock>,
+    _own: OwnLock,
 }
 
 impl HeldLock for RealLock {
@@ -156,7 +155,7 @@ impl FileSystem for RealFs {
             // A file system without locks: going on could mean two writers.
             Err((TryLockError::Error(error), _)) => return Err(error),
         };
-        Ok(Box::new(RealLock { file, note: note.to_owned(), _own: Some(own) }))
+        Ok(Box::new(RealLock { file, note: note.to_owned(), _own: own }))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
@@ -194,11 +193,13 @@ impl FileSystem for RealFs {
 
     fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
         let file = StdFile::open(or_here(path))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Some(Box::new(RealLock { file, note: String::new(), _own: None }))),
-            Err(TryLockError::WouldBlock) => Err(ErrorKind::WouldBlock.into()),
+        let metadata = file.metadata()?;
+        match OwnLock::take((metadata.dev(), metadata.ino()), || file.try_lock()) {
+            Ok(own) => Ok(Some(Box::new(RealLock { file, note: String::new(), _own: own }))),
+            Err((TryLockError::WouldBlock, true)) => Err(HeldHere::error("this process has locked it".to_owned())),
+            Err((TryLockError::WouldBlock, false)) => Err(ErrorKind::WouldBlock.into()),
             // Some network file systems lock no directory.
-            Err(TryLockError::Error(_)) => Ok(None),
+            Err((TryLockError::Error(_), _)) => Ok(None),
         }
     }
 }
