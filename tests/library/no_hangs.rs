@@ -6,7 +6,7 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use sternpost::fs::SimFs;
-use sternpost::{DeleteRange, KeyValue, Options, Put, UpdateError, Watch, WatchSpec};
+use sternpost::{DeleteRange, KeyValue, Keyspace, Options, Put, UpdateError, Watch, WatchSpec};
 
 use crate::{builder_on, new_keyspace, put};
 
@@ -145,4 +145,29 @@ fn a_watch_in_pieces_never_holds_a_huge_revision() {
     assert_eq!(keys, names);
     assert_eq!(pieces.next_batch().wait().unwrap().revision, later);
     assert_eq!([(); 3].map(|()| whole.next_batch().wait().unwrap().events.len()), [1, 100, 1]);
+}
+
+#[test]
+fn under_a_fixed_clock_an_update_that_nobody_polls_blocks_no_other() {
+    within_a_minute(|| {
+        let keyspace = Keyspace::builder("/data").simulated_disk(&SimFs::new()).open().unwrap();
+        let mut parked = [keyspace.update("total", plus_one), keyspace.update("total", plus_one)];
+        keyspace.hold(true);
+        assert!(!parked.iter_mut().any(poll_once));
+        keyspace.hold(false);
+
+        assert_eq!(keyspace.update("total", plus_one).wait().unwrap().kv.unwrap().value[0], 2);
+    });
+}
+
+#[test]
+fn under_a_fixed_clock_a_put_on_a_full_store_gets_its_compaction() {
+    within_a_minute(|| {
+        let options = Options { quota_bytes: Some(4 << 20), ..Options::for_volume(0) };
+        let builder = Keyspace::builder("/data").simulated_disk(&SimFs::new()).options(options);
+        let keyspace = builder.auto_compact(Duration::ZERO).open().unwrap();
+        for number in 0..120 {
+            keyspace.put(Put::new("a", vec![number; 50_000]).unwrap()).wait().unwrap();
+        }
+    });
 }

@@ -185,6 +185,20 @@ fn compute_creates_changes_and_deletes() -> Result<(), BoxError> {
 }
 
 #[test]
+fn compute_attaches_a_lease_to_an_unchanged_value_too() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let names = keyspace.objects::<String>("n/");
+    let lease = keyspace.lease_grant(None, 600).wait()?.id;
+    let new = names.create("a", &"ada".to_owned()).wait()?.value;
+
+    let computed = names.compute_with_lease("a", lease, async |_| Ok::<_, BoxError>(Some(new.clone()))).wait()?;
+    assert_eq!(computed.object.unwrap().lease(), Some(lease));
+    keyspace.lease_revoke(lease).wait()?;
+    assert_eq!(names.get("a")?, None);
+    Ok(())
+}
+
+#[test]
 fn compute_runs_again_after_a_write_during_its_await_until_its_bound() -> Result<(), BoxError> {
     let numbers = new_keyspace().objects::<u32>("n/");
     let add_ten = numbers.compute("a", async |current| {

@@ -1,6 +1,9 @@
 //! Transactions that read a prefix.
 
 use std::error::Error as StdError;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Waker};
 
 use sternpost::fs::SimFs;
 use sternpost::fs::sim::{CrashTest, Prng};
@@ -208,4 +211,58 @@ fn concurrent_bookings_never_overbook_through_power_cuts() {
     };
     let report = CrashTest::new().starting_from(&start).samples(1).run(workload, check).unwrap();
     assert!(report.cuts > 9, "{report:?}");
+}
+
+#[test]
+fn updates_of_a_listed_key_wait_for_the_retry() {
+    let keyspace = &new_keyspace();
+    put(keyspace, "seats/a", "");
+
+    // Updates the key, unless it has to wait for its turn.
+    let meddle = || {
+        let has_turn = AtomicBool::new(false);
+        let mut update = keyspace.update("seats/a", |seat| {
+            has_turn.store(true, Ordering::Relaxed);
+            seat.map(|seat| seat.version.to_string())
+        });
+        let is_pending = Pin::new(&mut update).poll(&mut Context::from_waker(Waker::noop())).is_pending();
+        if is_pending && has_turn.load(Ordering::Relaxed) {
+            update.wait().unwrap();
+        }
+    };
+    let count = keyspace.transaction(|keys| {
+        let count = keys.scan_prefix("seats/").count();
+        std::thread::scope(|scope| _ = scope.spawn(meddle));
+        Ok(keys.put("count", count.to_string())?)
+    });
+    assert_eq!(count.wait().unwrap().conflicts, 1);
+}
+
+#[test]
+fn a_scan_shows_later_writes_to_the_keys_that_it_has_not_reached() {
+    let keyspace = new_keyspace();
+    for key in ["n/b", "n/d", "n/f"] {
+        put(&keyspace, key, "old");
+    }
+
+    let work = keyspace.transaction(|keys| {
+        let mut scan = keys.scan_prefix("n/");
+        assert_eq!(scan.next().unwrap()?.key, "n/b");
+        keys.delete("n/d")?;
+        for key in ["n/a", "n/b", "n/c", "n/f", "o"] {
+            keys.put(key, "new")?;
+        }
+        Ok(scan.map(|kv| kv.map(|kv| [kv.key, kv.value])).collect::<Result<Vec<_>, _>>()?)
+    });
+    assert_eq!(work.wait().unwrap().value, [["n/c", "new"], ["n/f", "new"]]);
+}
+
+#[test]
+fn a_compaction_during_each_attempt_is_named_as_the_cause() {
+    let keyspace = new_keyspace();
+    let read = keyspace.transaction(|keys| {
+        keyspace.compact(put(&keyspace, "other", "").0).wait()?;
+        Ok(keys.get("a")?)
+    });
+    assert_eq!(read.max_retries(2).wait().unwrap_err().kind(), Some(ErrorKind::Compacted));
 }

@@ -14,6 +14,10 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn is_real_time(&self) -> bool {
         false
     }
+    /// True if nothing ever moves this clock. The pauses that a write waits for then pass in real time.
+    fn is_fixed(&self) -> bool {
+        false
+    }
 }
 
 /// Randomness as a keyspace sees it.

@@ -94,7 +94,7 @@ impl Error {
     /// # use storage::{ErrorKind, Keyspace, fs::SimFs};
     /// # let builder = Keyspace::builder("/data").simulated_disk(&SimFs::new());
     /// let keyspace = builder.clone().open()?;
-    /// assert_eq!(builder.open().unwrap_err().error().kind(), ErrorKind::Locked);
+    /// assert_eq!(builder.open().unwrap_err().kind(), ErrorKind::Locked);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn kind(&self) -> ErrorKind {

@@ -95,10 +95,11 @@ impl KeyspaceBuilder {
     /// content, and chooses small buffers unless you set [`options`](KeyspaceBuilder::options).
     ///
     /// The same writes from one thread then give the same bytes, so a [crash test](crate::fs::sim::CrashTest) repeats
-    /// from its seed. That holds until a background flush runs beside the writes, from 256 changes or 256 KiB on.
+    /// from its seed. That holds until a background flush runs beside the writes, from 256 changes or 256 KiB on, or
+    /// until a compaction, whose sweep runs in the background too.
     ///
     /// No time passes: no lease expires, and no timeout or progress event fires. Add [`clock`](KeyspaceBuilder::clock)
-    /// afterwards for a test that needs them.
+    /// afterwards for a test that needs them. Only the pauses that a write waits for, as on a full store, take real time.
     pub fn simulated_disk(self, disk: &SimFs) -> KeyspaceBuilder {
         let options = Some(self.options.unwrap_or_else(|| Options::for_volume(0)));
         KeyspaceBuilder { environment: simulated::environment(disk, &self.dir), options, ..self }

@@ -83,6 +83,11 @@ impl KeyTurns {
         Arc::new(KeyTurns { lines: Mutex::default(), timers })
     }
 
+    /// Ends the timers, which may be other than the keyspace's, and with them all waiting.
+    pub(super) fn end(&self) {
+        self.timers.end();
+    }
+
     /// Waits for the earlier callers with one of these keys.
     pub(super) async fn take(self: &Arc<Self>, keys: &[Key]) -> Turn {
         let ticket = lock(&self.lines).next_ticket();
@@ -132,15 +137,17 @@ impl Lines {
         }
     }
 
-    /// The first in the line of a key, if it may go on.
-    fn next_at(&self, key: &Key) -> Option<Ticket> {
-        let first = *self.by_key.get(key).filter(|line| line.holder.is_none())?.waiting.first()?;
-        self.is_next(first, &self.waiters.get(&first)?.keys).then_some(first)
+    /// The first in the lines of these keys who may go on. Each is checked once: it may wait at thousands of keys.
+    fn next_at<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> BTreeSet<Ticket> {
+        let free = keys.filter_map(|key| self.by_key.get(key)).filter(|line| line.holder.is_none());
+        let mut first: BTreeSet<Ticket> = free.filter_map(|line| line.waiting.first().copied()).collect();
+        first.retain(|ticket| self.waiters.get(ticket).is_some_and(|waiter| self.is_next(*ticket, &waiter.keys)));
+        first
     }
 
     /// True if a waiter that may go on could do so at the last call too.
     fn has_late_waiter(&mut self) -> bool {
-        let next: BTreeSet<Ticket> = self.by_key.keys().filter_map(|key| self.next_at(key)).collect();
+        let next = self.next_at(self.by_key.keys());
         let mut was_late =
             |ticket| self.waiters.get_mut(ticket).is_some_and(|next| std::mem::replace(&mut next.is_late, true));
         next.iter().any(&mut was_late)
@@ -219,7 +226,7 @@ impl Drop for Turn {
         self.held.iter().for_each(|key| lines.change_line(key, |line| line.holder = None));
 
         let keys = self.held.iter().chain(waiter.iter().flat_map(|waiter| &waiter.keys));
-        let next: BTreeSet<Ticket> = keys.filter_map(|key| lines.next_at(key)).collect();
+        let next = lines.next_at(keys);
         let wakers: Vec<Waker> = next.iter().filter_map(|next| Some(lines.waiters.get(next)?.waker.clone())).collect();
         drop(lines);
 

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::api::change::Change;
 use crate::api::env::Entropy;
+use crate::api::env::{Clock, SystemClock};
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::permit::ToTheEnd;
@@ -107,6 +108,8 @@ pub(crate) struct KeyspaceInner {
     /// Later refusals are those of puts that `close` has found in the queue.
     refusals_at_close: OnceLock<usize>,
     timers: Arc<Timers>,
+    /// Times the pauses that a write waits for: the keyspace's clock, or the system's if that one is fixed.
+    pause_clock: Arc<dyn Clock>,
     /// The unused `WritePermit`s.
     write_permits: AtomicUsize,
     turns: Arc<KeyTurns>,
@@ -156,9 +159,16 @@ impl Keyspace {
         let Opened { shared, hub, directory, threads, report } = opened;
         let timers = Timers::new(shared.clock.clone());
         stalls::start_watchdog(&shared, &timers);
+        let (pause_clock, turn_timers) = if shared.clock.is_fixed() {
+            let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+            (Arc::clone(&clock), Timers::new(clock))
+        } else {
+            (Arc::clone(&shared.clock), Arc::clone(&timers))
+        };
         let inner = Arc::new(KeyspaceInner {
-            turns: KeyTurns::new(timers.clone()),
+            turns: KeyTurns::new(turn_timers),
             timers,
+            pause_clock,
             write_permits: AtomicUsize::new(0),
             shared,
             hub,
@@ -493,6 +503,7 @@ impl KeyspaceInner {
         held.threads.join(&self.shared);
         self.hub.end();
         self.timers.end();
+        self.turns.end();
         if let Some(compactor) = held.compactor.take() {
             compactor.thread().unpark();
             open::join(compactor, &self.shared);

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::api::error::Error;
+use crate::api::error_kind::ErrorKind;
 use crate::data_dir::Refusal;
 
 /// Why [`KeyspaceBuilder::open`](crate::KeyspaceBuilder::open) failed. Each case holds the error, whose text names the
@@ -29,6 +30,11 @@ impl OpenError {
             Refusal::Foreign(error) => OpenError::Foreign(error),
             Refusal::Failure(error) => OpenError::Store(error),
         }
+    }
+
+    /// The cause; see [`Error::kind`].
+    pub fn kind(&self) -> ErrorKind {
+        self.error().kind()
     }
 
     /// The error that [`Keyspace::open`](crate::Keyspace::open) gives in this case.

@@ -46,6 +46,10 @@ impl Clock for FixedClock {
     fn wall_ms(&self) -> u64 {
         WALL_MS
     }
+
+    fn is_fixed(&self) -> bool {
+        true
+    }
 }
 
 impl Entropy for SeededEntropy {

@@ -72,6 +72,8 @@ impl Keyspace {
     ///
     /// Only reads through the [`Transaction`] are guarded, not those through the keyspace or `Objects::list`.
     ///
+    /// A compaction past its revision also makes `work` run again. If that ends the last attempt, the error is `Compacted`.
+    ///
     /// An error of `work` writes nothing, and comes back as [`UpdateError::Aborted`]. Reads may block on the disk.
     ///
     /// ```
@@ -119,9 +121,9 @@ impl Keyspace {
             let mut attempt = Transaction::begin(self);
             let outcome = work(&mut attempt);
             let scanned: Vec<Key> = lock(&attempt.ranges).starts().collect();
-            contended = attempt.keys.keys().chain(&scanned).cloned().collect();
+            contended = attempt.keys.keys().chain(&scanned).chain(lock(&attempt.ranges).returned()).cloned().collect();
             match attempt.take_failure() {
-                Some(Error::Compacted { .. }) => continue,
+                Some(Error::Compacted { .. }) if conflicts < retries_max => continue,
                 Some(error) => return Err(error.into()),
                 None => {}
             }
@@ -169,8 +171,9 @@ impl Transaction {
         Ok(self.touch(&key)?.key_value(&key))
     }
 
-    /// Iterates over the keys with a prefix, with the transaction's own writes up to this call. The empty prefix means
-    /// all keys.
+    /// Iterates over the keys with a prefix, with the transaction's own writes. The empty prefix means all keys.
+    ///
+    /// The scan also shows later writes to keys that it has not reached. So a loop that always adds such a key never ends.
     ///
     /// The commit fails if another write has created, changed or deleted a key in the part that was iterated. Each
     /// returned key counts against the [size of the write](crate::COMMAND_BYTES_MAX), but its value does not.
@@ -192,18 +195,13 @@ impl Transaction {
     /// ```
     pub fn scan_prefix(&mut self, prefix: impl AsRef<[u8]>) -> TransactionScan {
         let range = KeyRange::prefix_or_all(prefix.as_ref());
-        let in_range = self.keys.range(&range.start..).take_while(|(key, _)| range.contains(key.as_ref()));
-        let changed = in_range.filter(|(_, touched)| touched.is_changed());
-        let written = changed.map(|(key, touched)| (key.clone(), touched.key_value(key))).collect();
-
         let stored = self.keyspace.scan_prefix(prefix).at_revision(self.revision);
-        TransactionScan::new(stored, range, written, &self.ranges)
+        TransactionScan::new(stored, range, &self.ranges)
     }
 
     /// Writes a key, which keeps its lease. An unchanged value writes nothing.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.touch(key)?.value = Some(Bytes::copy_from_slice(value.as_ref()));
-        Ok(())
+        self.write(key, Some(Bytes::copy_from_slice(value.as_ref())))
     }
 
     /// Writes a key, and attaches it to a lease. The transaction fails with `LeaseNotFound` if that has ended.
@@ -219,15 +217,23 @@ impl Transaction {
 
     /// Deletes a key, if it exists.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<(), Error> {
-        let touched = self.touch(key)?;
-        touched.value = None;
-        touched.lease = Some(LeaseId(0));
-        Ok(())
+        self.touch(&key)?.lease = Some(LeaseId(0));
+        self.write(key, None)
     }
 
     /// True if this is a transaction of that keyspace.
     pub(crate) fn is_of(&self, keyspace: &Keyspace) -> bool {
         Arc::ptr_eq(&self.keyspace.inner, &keyspace.inner)
+    }
+
+    fn write(&mut self, key: impl AsRef<[u8]>, value: Option<Bytes>) -> Result<(), Error> {
+        let key = Key::copy_of(key)?;
+        let touched = self.touch(&key)?;
+        touched.value = value;
+
+        let written = touched.key_value(&key);
+        lock(&self.ranges).written.insert(key, written);
+        Ok(())
     }
 
     fn touch(&mut self, key: impl AsRef<[u8]>) -> Result<&mut TouchedKey, Error> {

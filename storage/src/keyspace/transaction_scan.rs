@@ -7,8 +7,9 @@
 //! A scan that stops early guards the range up to its last key. A worker that takes the head of a queue therefore does
 //! not conflict with writes at the tail.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{FusedIterator, Peekable};
+use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -29,15 +30,15 @@ const COMPARE_BYTES_MIN: usize = 4;
 #[must_use = "a scan reads and guards nothing until it is iterated"]
 pub struct TransactionScan {
     stored: Peekable<Scan>,
-    /// The keys that the transaction had changed when the scan began; `None` for a deleted key.
-    written: VecDeque<(Key, Option<KeyValue>)>,
+    /// Where the part begins that the scan has not reached.
+    rest: Bound<Key>,
     reads: Arc<Mutex<RangeReads>>,
     /// The index of this scan in `RangeReads::scans`.
     index: usize,
     has_ended: bool,
 }
 
-/// What the scans of one attempt have read.
+/// What the scans of one attempt have read, and the writes that they show.
 #[derive(Debug, Default)]
 pub(super) struct RangeReads {
     scans: Vec<ScannedRange>,
@@ -45,6 +46,8 @@ pub(super) struct RangeReads {
     keys: BTreeSet<Key>,
     compare_bytes: usize,
     command_bytes_max: usize,
+    /// The keys that the attempt has written; `None` for a deleted key.
+    pub(super) written: BTreeMap<Key, Option<KeyValue>>,
     /// The first error of a scan.
     pub(super) failure: Option<Error>,
 }
@@ -57,33 +60,32 @@ struct ScannedRange {
 }
 
 impl TransactionScan {
-    pub(super) fn new(
-        stored: Scan,
-        range: KeyRange,
-        written: VecDeque<(Key, Option<KeyValue>)>,
-        reads: &Arc<Mutex<RangeReads>>,
-    ) -> TransactionScan {
+    pub(super) fn new(stored: Scan, range: KeyRange, reads: &Arc<Mutex<RangeReads>>) -> TransactionScan {
+        let rest = Bound::Included(range.start.clone());
         let scans = &mut lock(reads).scans;
         let index = scans.len();
         scans.push(ScannedRange { whole: range, read_until: None });
 
-        TransactionScan { stored: stored.peekable(), written, reads: Arc::clone(reads), index, has_ended: false }
+        TransactionScan { stored: stored.peekable(), rest, reads: Arc::clone(reads), index, has_ended: false }
     }
 
     /// The next key of the stored and the written ones.
     fn merge_next(&mut self) -> Result<Option<KeyValue>, Error> {
         loop {
-            let next_written = self.written.front().map(|(key, _)| key.bytes());
-            let is_before_written = |kv: &KeyValue| next_written.is_none_or(|written| kv.key < *written);
+            let next_written = lock(&self.reads).first_written(self.index, self.rest.as_ref());
+            let is_before_written = |kv: &KeyValue| next_written.as_ref().is_none_or(|(key, _)| kv.key < *key.bytes());
             if let Some(stored) = self.stored.next_if(|stored| stored.as_ref().map_or(true, is_before_written)) {
                 let stored = stored?;
-                lock(&self.reads).add_key(&stored.key)?;
+                let key = Key::copy_of(&stored.key)?;
+                lock(&self.reads).add_key(&key);
+                self.rest = Bound::Excluded(key);
                 return Ok(Some(stored));
             }
 
             // The transaction compares a written key already.
-            let Some((key, written)) = self.written.pop_front() else { return Ok(None) };
+            let Some((key, written)) = next_written else { return Ok(None) };
             self.stored.next_if(|stored| stored.as_ref().is_ok_and(|kv| kv.key == *key.bytes()));
+            self.rest = Bound::Excluded(key);
             if written.is_some() {
                 return Ok(written);
             }
@@ -123,6 +125,11 @@ impl RangeReads {
         self.scans.iter().map(|scan| scan.whole.start.clone())
     }
 
+    /// The stored keys that the scans have returned. A retry takes turns at them, so that no update of one comes between.
+    pub(super) fn returned(&self) -> impl Iterator<Item = &Key> {
+        self.keys.iter()
+    }
+
     /// The conditions that hold while all that was read is as at `revision`. It leaves out the keys that the caller
     /// compares. Errors: `RequestTooLarge`.
     pub(super) fn compares(
@@ -150,12 +157,21 @@ impl RangeReads {
         Ok(compares)
     }
 
-    fn add_key(&mut self, key: &[u8]) -> Result<(), Error> {
-        let is_full = self.compare_bytes > self.command_bytes_max;
-        if is_full || self.keys.insert(Key::copy_of(key)?) {
-            self.compare_bytes = self.compare_bytes.saturating_add(key.len() + COMPARE_BYTES_MIN);
+    /// The first written key in the range of a scan, from `rest` on.
+    fn first_written(&self, index: usize, rest: Bound<&Key>) -> Option<(Key, Option<KeyValue>)> {
+        let scan = self.scans.get(index).expect("a scan is listed from its start");
+        let (key, written) = self.written.range::<Key, _>((rest, Bound::Unbounded)).next()?;
+        if !scan.whole.contains(key.as_ref()) {
+            return None;
         }
-        Ok(())
+        Some((key.clone(), written.clone()))
+    }
+
+    fn add_key(&mut self, key: &Key) {
+        let is_full = self.compare_bytes > self.command_bytes_max;
+        if is_full || self.keys.insert(key.clone()) {
+            self.compare_bytes = self.compare_bytes.saturating_add(key.bytes().len() + COMPARE_BYTES_MIN);
+        }
     }
 
     /// Notes that a scan has returned `last`, or has reached its end.

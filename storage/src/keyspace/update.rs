@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 
 use crate::api::error::Error;
+use crate::api::error_kind::ErrorKind;
 use crate::api::reply::KeyValue;
 use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, RangeRequest, Txn};
 use crate::api::types::{LeaseId, Revision};
@@ -199,6 +200,13 @@ impl UpdateReply {
     /// True if the update has written or deleted the key.
     pub fn changed(&self) -> bool {
         self.kv != self.prev_kv
+    }
+}
+
+impl<E> UpdateError<E> {
+    /// The cause of a `Store` error; see [`Error::kind`]. `None` for the other variants.
+    pub fn kind(&self) -> Option<ErrorKind> {
+        if let UpdateError::Store(error) = self { Some(error.kind()) } else { None }
     }
 }
 

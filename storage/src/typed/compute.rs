@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::api::reply::KeyValue;
-use crate::api::types::Revision;
+use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::update::{UpdateError, UpdateReply};
 use crate::typed::{Codec, Object, ObjectError, ObjectFuture, Objects};
@@ -52,9 +52,51 @@ impl<T: Send + 'static> Objects<T> {
     /// # }
     /// # Ok::<(), BoxError>(())
     /// ```
+    ///
+    /// The future cannot borrow from the closure, so `async move |_| Ok(Some(new.clone()))` does not compile. Leave out
+    /// `move`, or clone before the future begins:
+    ///
+    /// ```
+    /// # use storage::{BoxError, typed::Objects};
+    /// # async fn set(names: Objects<String>, new: String) -> Result<(), BoxError> {
+    /// let set = names.compute("a", move |_| {
+    ///     let new = new.clone();
+    ///     async move { Ok::<_, BoxError>(Some(new)) }
+    /// });
+    /// # set.await.map(drop) }
+    /// ```
     pub fn compute<'a, E, F>(
         &self,
         name: &str,
+        change: impl FnMut(Option<Object<T>>) -> F + Send + 'a,
+    ) -> ObjectFuture<'a, Result<Computed<T>, E>>
+    where
+        E: From<ObjectError<T>> + Send + 'a,
+        F: Future<Output = Result<Option<T>, E>> + Send + 'a,
+    {
+        self.compute_and_attach(name, None, change)
+    }
+
+    /// Like [`compute`](Objects::compute), and attaches the object to a lease, even if its value is unchanged. Errors:
+    /// also `Store(LeaseNotFound)`.
+    pub fn compute_with_lease<'a, E, F>(
+        &self,
+        name: &str,
+        lease: LeaseId,
+        change: impl FnMut(Option<Object<T>>) -> F + Send + 'a,
+    ) -> ObjectFuture<'a, Result<Computed<T>, E>>
+    where
+        E: From<ObjectError<T>> + Send + 'a,
+        F: Future<Output = Result<Option<T>, E>> + Send + 'a,
+    {
+        self.compute_and_attach(name, Some(lease), change)
+    }
+
+    /// With `None`, the object keeps its lease.
+    fn compute_and_attach<'a, E, F>(
+        &self,
+        name: &str,
+        lease: Option<LeaseId>,
         mut change: impl FnMut(Option<Object<T>>) -> F + Send + 'a,
     ) -> ObjectFuture<'a, Result<Computed<T>, E>>
     where
@@ -80,7 +122,7 @@ impl<T: Send + 'static> Objects<T> {
                     None => edited.into(),
                 });
 
-                match swap(&keyspace, &key, seen.map(|kv| kv.mod_revision), bytes).await {
+                match swap(&keyspace, &key, seen.map(|kv| kv.mod_revision), bytes, lease).await {
                     Ok(reply) => return Ok(codec.computed(&reply)?),
                     Err(UpdateError::Aborted(Stale) | UpdateError::Conflict) => {}
                     Err(UpdateError::Store(error)) => return Err(ObjectError::Store(error).into()),
@@ -100,9 +142,11 @@ async fn swap(
     key: &str,
     seen: Option<i64>,
     bytes: Option<Bytes>,
+    lease: Option<LeaseId>,
 ) -> Result<UpdateReply, UpdateError<Stale>> {
     let is_as_seen = move |current: Option<&KeyValue>| current.map(|kv| kv.mod_revision) == seen;
-    keyspace.try_update(key, move |current| if is_as_seen(current) { Ok(bytes.clone()) } else { Err(Stale) }).await
+    let change = move |current: Option<&KeyValue>| if is_as_seen(current) { Ok(bytes.clone()) } else { Err(Stale) };
+    keyspace.try_update_with_lease(key, lease, change).await
 }
 
 impl<T> Codec<T> {

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::api::error::Error;
+use crate::api::error_kind::ErrorKind;
 use crate::typed::Object;
 
 /// Why a call on [`Objects`](super::Objects) failed. Only after `Store` may something have been written.
@@ -39,6 +40,13 @@ pub enum ObjectError<T> {
     },
     /// The read or the write failed. This ends a list or a watch.
     Store(Error),
+}
+
+impl<T> ObjectError<T> {
+    /// The cause of a `Store` error; see [`Error::kind`]. `None` for the other variants.
+    pub fn kind(&self) -> Option<ErrorKind> {
+        if let ObjectError::Store(error) = self { Some(error.kind()) } else { None }
+    }
 }
 
 impl<T> From<Error> for ObjectError<T> {

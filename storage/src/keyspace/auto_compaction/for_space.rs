@@ -45,7 +45,7 @@ impl SpaceCompactor {
             return None;
         }
         let current = keyspace.revision();
-        self.spared.sample(keyspace.now(), current);
+        self.spared.sample(keyspace.pause_time(), current);
 
         let deficit = keyspace.inner.shared.published().awaited_space();
         let Some(deficit) = deficit else {
@@ -54,7 +54,8 @@ impl SpaceCompactor {
             keyspace.expect_compaction(true);
             return None;
         };
-        let is_due = deficit.remedy().map_or(keyspace.now() >= self.rests_until, |remedy| remedy == Remedy::Compact);
+        let is_due =
+            deficit.remedy().map_or(keyspace.pause_time() >= self.rests_until, |remedy| remedy == Remedy::Compact);
         if !is_due {
             return None;
         }
@@ -63,7 +64,7 @@ impl SpaceCompactor {
             Ok(event) => event,
             Err(Error::Stopped | Error::TooManyRequests { .. }) => None,
             Err(error) => {
-                self.rests_until = keyspace.now() + RETRY;
+                self.rests_until = keyspace.pause_time() + RETRY;
                 keyspace.expect_compaction(false);
                 Some(UpkeepEvent::EarlyCompactionFailed(error))
             }
@@ -71,18 +72,18 @@ impl SpaceCompactor {
     }
 
     fn free(&mut self, keyspace: &Keyspace, deficit: &Deficit) -> Result<Option<UpkeepEvent>, Error> {
-        let begun = keyspace.now();
+        let begun = keyspace.pause_time();
         let status = keyspace.status();
         let (needed, gain) = self.count(keyspace, (status.compacted, status.revision), deficit.gain_needed())?;
         if gain < deficit.gain_needed() {
             self.awaited_since = None;
-            self.rests_until = keyspace.now() + keyspace.now().saturating_sub(begun) * REST_TIMES;
+            self.rests_until = keyspace.pause_time() + keyspace.pause_time().saturating_sub(begun) * REST_TIMES;
             keyspace.expect_gain(gain);
             return Ok(None);
         }
         keyspace.expect_compaction(true);
 
-        let now = keyspace.now();
+        let now = keyspace.pause_time();
         let waited = now.saturating_sub(*self.awaited_since.get_or_insert(now));
         let (wanted, _) = keyspace.revision_freeing(deficit.slack, needed)?;
         let target = EarlyTarget { needed, wanted, aged: self.spared.target_for_writes(None) };

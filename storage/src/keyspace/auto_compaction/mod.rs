@@ -133,6 +133,11 @@ impl Keyspace {
         self.inner.shared.clock.monotonic()
     }
 
+    /// Like `now`, for the pauses that a put waits for. It advances under a fixed clock too.
+    fn pause_time(&self) -> Duration {
+        self.inner.pause_clock.monotonic()
+    }
+
     /// The revision that the slowest watch from `from` on needs: the one before its next event, for previous values.
     fn oldest_watched(&self, from: Revision) -> Option<Revision> {
         self.oldest_awaited(from).map(|awaited| Revision(awaited.0 - 1))
