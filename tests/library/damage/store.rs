@@ -118,9 +118,9 @@ fn start_member(disk: &SimFs) -> Result<(Keyspace, ClusterHandle), Error> {
     }
 
     let mut directory = MemberDirectory::lock(data_dir(), options(), &environment)?;
-    let opened = open_log(&mut directory, None)?;
-    opened.corrupt_file.map_or(Ok(()), Err)?;
-    let store = RaftStore::open(opened.log)?;
+    let (log, corrupt_file) = open_log(&mut directory, None)?;
+    corrupt_file.map_or(Ok(()), Err)?;
+    let store = RaftStore::open(log)?;
     if LogState::of(&directory, &store)? != LogState::Whole {
         return Err(refusal("it needs a snapshot"));
     }
