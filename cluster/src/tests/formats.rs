@@ -90,3 +90,17 @@ fn the_terms_have_fixed_bytes_and_exclude_only_what_they_can_tell() {
         [false, false, false, false, true, true]
     );
 }
+
+/// Release 0.4.0 wrote this packet. Term 3 ended at index 3.
+#[test]
+fn the_terms_of_0_4_0_are_read() {
+    let mut reader = PacketReader::default();
+    reader.push(&[
+        40, 0, 0, 0, 199, 196, 91, 180, 2, 0, 0, 3, 3, 2, 3, 179, 142, 84, 67, 21, 254, 245, 7, 48, 17, 47, 180, 30,
+        136, 118, 204, 4, 137, 10, 137, 132, 118, 172, 31, 141, 169, 178, 99, 247, 95, 58, 55, 137,
+    ]);
+    let terms: store::TermEnds = reader.take(100).unwrap().unwrap();
+
+    let exclude = |(term, index)| terms.exclude(&LogPoint { term, index, table: table() });
+    assert_eq!([(0, 0), (3, 3), (2, 3)].map(exclude), [false, false, true]);
+}
