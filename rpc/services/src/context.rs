@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::Message;
-use rpc_members::MemberGate;
+use rpc_members::{MemberGate, Node};
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
@@ -94,13 +94,19 @@ impl Context {
         self.config.node.barrier().await.map_err(|error| status::of(&error))
     }
 
-    /// Answers a stream of requests. It ends when this member is stalled, or has no leader and the client needs one.
-    pub(super) fn while_led<R, T: Send + 'static, S: Stream<Item = Result<T, Status>> + Send + 'static>(
+    /// Answers a stream of requests. `end` learns whether the client needs a leader, and gives the error that ends it.
+    pub(super) fn while_led<R, T, S, E>(
         &self,
         request: Request<R>,
+        end: impl FnOnce(&Node, bool) -> Option<E>,
         answer: impl FnOnce(R) -> S,
-    ) -> Response<BoxStream<'static, S::Item>> {
-        let end = self.config.node.end_of_stream(MemberGate::needs_leader(request.metadata().as_ref()));
+    ) -> Response<BoxStream<'static, S::Item>>
+    where
+        T: Send + 'static,
+        S: Stream<Item = Result<T, Status>> + Send + 'static,
+        E: Future<Output = Status> + Send + 'static,
+    {
+        let end = end(&self.config.node, MemberGate::needs_leader(request.metadata().as_ref()));
         let answers = answer(request.into_inner()).boxed();
         let Some(end) = end else { return Response::new(answers) };
         let answers = answers.take_until(Box::pin(end));

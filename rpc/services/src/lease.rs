@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rpc_auth::{Credentials, caller};
+use rpc_members::Node;
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
@@ -79,7 +80,7 @@ impl Lease for LeaseService {
             let renew = move |request: Result<pb::LeaseKeepAliveRequest, Status>| {
                 let context = Arc::clone(&context);
                 let credentials = credentials.clone();
-                async move { context.config.node.unless_disk_hangs(renew(&context, &credentials, request?.id)).await }
+                async move { renew(&context, &credentials, request?.id).await }
             };
             let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
             // The first error ends the stream.
@@ -94,7 +95,10 @@ impl Lease for LeaseService {
         // At `no leader`, etcd's Go client gives its leases up, although another member would renew them.
         let node = self.context.config.node.clone();
         let cause = move |error| node.check_not_stalled().err().unwrap_or(error);
-        Ok(self.context.while_led(request, answers).map(|answers| answers.map_err(cause).boxed()))
+        Ok(self
+            .context
+            .while_led(request, Node::end_of_renewals, answers)
+            .map(|answers| answers.map_err(cause).boxed()))
     }
 
     async fn lease_time_to_live(
@@ -172,6 +176,14 @@ async fn renew(
     if let Some(renewal) = context.config.node.renew_directly(caller, LeaseId(id)).await {
         return Ok(pb::LeaseKeepAliveResponse { header: context.header(renewal.revision), id, ttl: renewal.ttl });
     }
+    context.config.node.unless_stalled(catch_up_and_renew(context, credentials, id)).await
+}
+
+async fn catch_up_and_renew(
+    context: &Arc<Context>,
+    credentials: &Credentials,
+    id: i64,
+) -> Result<pb::LeaseKeepAliveResponse, Status> {
     context.barrier().await?;
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();

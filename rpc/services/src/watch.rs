@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rpc_auth::Credentials;
+use rpc_members::Node;
 use rpc_wire::convert::Answer;
 use rpc_wire::message_stream;
 use rpc_wire::pb::etcdserverpb as pb;
@@ -51,7 +52,7 @@ impl Watch for WatchService {
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
-        Ok(message_stream::reply_in_parts(self.context.while_led(request, running).into_inner()))
+        Ok(message_stream::reply_in_parts(self.context.while_led(request, Node::end_of_stream, running).into_inner()))
     }
 }
 

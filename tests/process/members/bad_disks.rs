@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcd_client::GetOptions;
+use etcd_client::{Client, ConnectOptions, GetOptions};
 use kit::{size, skip};
 
 use super::fleet::{Fleet, check_refusal, eventually};
@@ -25,14 +25,15 @@ async fn founded_with(data: PathBuf, arguments: &[&str]) -> Fleet {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_with_a_hung_disk_renews_leases_until_it_turns_its_clients_away() {
+async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_has_a_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let mut fleet = founded_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
+    let mut events = client.watch("c", None).await.unwrap();
 
     let frozen = FrozenVolume::freeze(&path);
     let revision = fleet.client(1).await.put("b", "1", None).await.unwrap().header().unwrap().revision();
@@ -40,12 +41,23 @@ async fn a_follower_with_a_hung_disk_renews_leases_until_it_turns_its_clients_aw
     let answer = answers.message().await.unwrap().unwrap();
     assert_eq!((answer.ttl(), answer.header().unwrap().revision()), (600, revision));
 
-    check_refusal(answers.message().await, "does not keep up");
+    while let Ok(Some(_)) = events.message().await {}
     check_refusal(client.put("refused", "", None).await, "does not keep up");
     check_refusal(client.get("b", None).await, "does not keep up");
     let of_go_client = refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Put").await;
     assert_eq!(of_go_client, "there is no connection available");
     assert_eq!(client.get("b", Some(GetOptions::new().with_serializable())).await.unwrap().count(), 0);
+
+    renewals.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
+
+    fleet.client(1).await.lease_revoke(lease).await.unwrap();
+    renewals.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 0);
+
+    fleet.stop(1).await;
+    renewals.keep_alive().await.unwrap();
+    check_refusal(answers.message().await, "sternpost: ");
 
     drop(frozen);
     assert_eq!(fleet.get(0, "b").await.as_deref(), Some("1"));
@@ -53,13 +65,15 @@ async fn a_follower_with_a_hung_disk_renews_leases_until_it_turns_its_clients_aw
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a stalled follower refuses renewals, so a client without another endpoint loses its lease"]
-async fn known_fault_a_stalled_follower_passes_renewals_to_the_leader() {
+async fn a_stalled_follower_answers_the_first_renewal_of_a_new_stream() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
     let fleet = founded_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
-    let mut client = fleet.client(0).await;
+
+    // etcd's Go client requires a leader on every keep-alive stream.
+    let options = ConnectOptions::new().with_require_leader(true);
+    let mut client = Client::connect([fleet.servers[0].url()], Some(options)).await.unwrap();
     let lease = client.lease_grant(600, None).await.unwrap().id();
     let mut events = client.watch("c", None).await.unwrap();
 

@@ -73,6 +73,11 @@ impl MemberGate {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
 
+    /// True for renewals that this member can pass to a leader. That needs no log, so it works during a stall.
+    fn forwards(&self, request: &Request<Body>) -> bool {
+        request.uri().path() == "/etcdserverpb.Lease/LeaseKeepAlive" && self.1.shown_standing().leader.is_some()
+    }
+
     /// Catches up and learns the call's token, if the call needs that.
     fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
@@ -119,6 +124,7 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
+            Err(_) if self.forwards(request) => None,
             Err(stalled) if needs_log(request.uri().path()) => {
                 let refusal = status::before_start(request, stalled);
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
@@ -134,7 +140,7 @@ impl Admission for MemberGate {
         }
 
         let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
-        if MemberGate::needs_leader(request.headers()) && is_of_no_use() {
+        if MemberGate::needs_leader(request.headers()) && is_of_no_use() && !self.forwards(request) {
             return Err(status::leaderless());
         }
         self.0.admit(request)

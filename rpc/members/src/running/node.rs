@@ -175,6 +175,15 @@ impl Node {
         })
     }
 
+    /// The same for a keep-alive stream. A stall does not end it: its client may have no other endpoint.
+    pub fn end_of_renewals(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
+        let Node::Member(member) = self.clone() else { return None };
+        needs_leader.then_some(async move {
+            member.leaderless().await;
+            status::leaderless()
+        })
+    }
+
     /// The reason why this server is out of service, if it is.
     pub fn stall(&self) -> Option<String> {
         match self {
@@ -206,12 +215,13 @@ impl Node {
         Box::pin(member.renew_directly(caller()?, id)).await
     }
 
-    /// Waits for a renewal. A member whose disk delays it ends the stream instead, before a short lease runs out.
-    pub async fn unless_disk_hangs<T>(&self, renewal: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    /// Waits for a renewal that needs the log. A stall or a hung disk refuses it, before a short lease runs out.
+    pub async fn unless_stalled<T>(&self, renewal: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
         let Node::Member(member) = self else { return renewal.await };
         tokio::select! {
             biased;
             renewed = renewal => renewed,
+            stall = member.stalled() => Err(member.stall_refusal(stall)),
             refusal = Box::pin(member.disk_delays_renewal()) => Err(refusal),
         }
     }

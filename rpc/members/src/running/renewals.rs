@@ -15,9 +15,14 @@ const WAIT_SHARE: u32 = 4;
 impl Membership {
     /// `None` sends the caller the long way: the leader has refused, is changing, or runs an older release.
     pub(super) async fn renew_directly(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
-        let asked = self.ask(self.standing().leader?, PeerQuestion::RenewWithRevision(caller, id));
+        let asked = self.ask(self.shown_standing().leader?, PeerQuestion::RenewWithRevision(caller, id));
         let election = self.peers.settings.election;
-        let Ok(PeerAnswer::Renewed(renewal)) = timeout(election, asked).await else { return None };
+        let answer = tokio::select! {
+            biased;
+            answer = timeout(election, asked) => answer.ok()?,
+            _ = self.disk_delays_renewal() => return None,
+        };
+        let PeerAnswer::Renewed(renewal) = answer else { return None };
 
         let catch_up = async { self.keyspace.caught_up().await };
         self.revision_wait.wait(self.keyspace.revision(), renewal.revision, election / WAIT_SHARE, catch_up).await;
