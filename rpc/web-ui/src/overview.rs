@@ -24,6 +24,7 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
         alarms: &keyspace.status().alarms,
         full_store: full_store.as_deref(),
         certificates: &server.state.metrics.certificates.all(),
+        tls_problems: &server.state.metrics.certificates.problems(),
         now_seconds: keyspace.wall_ms() / 1000,
     };
     json!({

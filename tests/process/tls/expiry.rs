@@ -1,4 +1,4 @@
-//! An expiry shows in the log, the metrics, the web UI and the errors of commands.
+//! An expiry or an unusable file shows in the log, the metrics, the web UI and the errors of commands.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -58,6 +58,25 @@ async fn an_expiry_is_announced_until_the_certificate_is_renewed() {
     assert_eq!(problems(&ui).await, "[]");
     let seconds = end.duration_since(UNIX_EPOCH).unwrap().as_secs() as f64;
     assert_eq!(expiries(&secured).await, BTreeMap::from([("cert server".to_owned(), seconds)]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unusable_file_is_announced_until_it_is_replaced() {
+    let ui = format!("http://127.0.0.1:{}", free_port());
+    let secured = Secured::start(&["--listen-ui-urls", &ui]).await;
+    let status = format!("status --endpoints {} --cacert {}", secured.target.url(), secured.file("ca").display());
+
+    write(&secured.file("cert"), "damaged");
+    secured.server.await_line("cannot be loaded").await;
+    sternpost(&status).run().check(0, "a TLS file is unusable");
+
+    secured.show(&secured.authority.issue("server", &["127.0.0.1"], |own| own.not_before = own.not_after));
+    secured.server.await_line("new connections may refuse").await;
+    let shown = problems(&ui).await;
+    assert!(shown.contains("not valid yet") && !shown.contains("cannot be loaded"), "{shown}");
+
+    secured.show(&secured.authority.server());
+    assert!(!sternpost(&status).run().printed().contains("unusable"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

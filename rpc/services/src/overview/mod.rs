@@ -47,6 +47,7 @@ impl Overview {
             backup: backup.as_ref(),
             full_store: full_store.as_deref(),
             certificates: &certificates,
+            tls_problems: &config.state.metrics.certificates.problems(),
             now_seconds: now_ms / 1000,
         };
         let problems = if request.asks_members { facts.problems() } else { Vec::new() };

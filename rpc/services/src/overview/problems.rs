@@ -42,6 +42,8 @@ pub struct HealthFacts<'a> {
     pub full_store: Option<&'a str>,
     /// Those of this member, sorted.
     pub certificates: &'a [CertificateExpiry],
+    /// What is wrong with this member's TLS files, apart from an expiry.
+    pub tls_problems: &'a [String],
     pub now_seconds: u64,
 }
 
@@ -84,6 +86,9 @@ impl HealthFacts<'_> {
         problems.extend(self.of_backup());
         problems.extend(self.of_space());
         problems.extend(self.of_certificates());
+        problems.extend(self.tls_problems.iter().map(|why| {
+            HealthProblem::mild("a TLS file is unusable", format!("Replace it before any restart: {why}."))
+        }));
         problems.sort_by_key(|problem| !problem.grave);
         problems
     }
@@ -223,7 +228,15 @@ mod tests {
     }
 
     fn facts(members: &[Attendee]) -> HealthFacts<'_> {
-        HealthFacts { members, alarms: &[], backup: None, full_store: None, certificates: &[], now_seconds: 0 }
+        HealthFacts {
+            members,
+            alarms: &[],
+            backup: None,
+            full_store: None,
+            certificates: &[],
+            tls_problems: &[],
+            now_seconds: 0,
+        }
     }
 
     fn headlines(facts: &HealthFacts<'_>) -> String {

@@ -23,7 +23,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// The contents of the TLS files, and the configuration built from them.
 #[derive(Debug)]
 pub(super) struct LoadedFiles {
-    own: Arc<CertifiedKey>,
+    pub(super) own: Arc<CertifiedKey>,
     /// For calls to other members.
     pub(super) caller: Arc<CertifiedKey>,
     pub(super) verifier: Option<Arc<Verifier>>,
@@ -51,14 +51,14 @@ impl TlsSettings {
     /// Checks the files that must exist before the start; the error is one line.
     pub fn check(&self) -> Result<(), String> {
         if self.self_signed.is_none() {
-            return self.build(None).map(drop);
+            return self.build(None, &mut Vec::new()).map(drop);
         }
-        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, self.flags, None).map(drop))
+        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, self.flags, None, &mut Vec::new()).map(drop))
     }
 
     /// Reads every file; the error is one line. Key pair, authorities and revocations each fall back to their `old` value, so that one
-    /// damaged file does not hold back a revocation in another.
-    pub(super) fn build(&self, old: Option<&LoadedFiles>) -> Result<LoadedFiles, String> {
+    /// damaged file does not hold back a revocation in another. `failures` gets the cause of each fallback.
+    pub(super) fn build(&self, old: Option<&LoadedFiles>, failures: &mut Vec<String>) -> Result<LoadedFiles, String> {
         let provider = Arc::new(self.provider());
         let versions: Vec<&SupportedProtocolVersion> = [(self.versions.tls12, &TLS12), (self.versions.tls13, &TLS13)]
             .into_iter()
@@ -69,14 +69,15 @@ impl TlsSettings {
             .with_protocol_versions(&versions)
             .map_err(|error| format!("--cipher-suites and the versions of TLS do not fit together: {error}"))?;
         let old_verifier = old.and_then(|old| old.verifier.as_deref());
-        let verifier = self.clients.as_ref().map(|clients| verifier(clients, self.flags, old_verifier)).transpose()?;
+        let verifier =
+            self.clients.as_ref().map(|clients| verifier(clients, self.flags, old_verifier, failures)).transpose()?;
         let builder = match verifier.clone() {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
-        let own = or_old(self.certified_key(&provider).map(Arc::new), old.map(|old| &old.own))?;
+        let own = or_old(self.certified_key(&provider).map(Arc::new), old.map(|old| &old.own), failures)?;
         let caller = match &self.caller {
-            Some(files) => or_old(key_pair(files, &provider), old.map(|old| &old.caller))?,
+            Some(files) => or_old(key_pair(files, &provider), old.map(|old| &old.caller), failures)?,
             None => Arc::clone(&own),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
@@ -136,17 +137,22 @@ pub(super) fn key_pair(files: &[(&str, PathBuf); 2], provider: &CryptoProvider) 
     cert.with_key(key, provider).map(Arc::new)
 }
 
-fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>) -> Result<T, String> {
+fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>, failures: &mut Vec<String>) -> Result<T, String> {
     if let (Err(why), Some(old)) = (&new, old) {
-        warn!("certificates changed and cannot be loaded, the old ones stay in use: {why}");
+        failures.push(why.clone());
         return Ok(old.clone());
     }
     new
 }
 
-fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifier>) -> Result<Arc<Verifier>, String> {
+fn verifier(
+    clients: &ClientCertificates,
+    flags: &TlsFlags,
+    old: Option<&Verifier>,
+    failures: &mut Vec<String>,
+) -> Result<Arc<Verifier>, String> {
     let trusted = Named { flag: flags.trusted_ca_file, path: &clients.trusted_ca_file };
-    let authorities = or_old(authorities(trusted), old.map(|old| &old.authorities))?;
+    let authorities = or_old(authorities(trusted), old.map(|old| &old.authorities), failures)?;
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
         let file = Named { flag: flags.crl_file, path };
@@ -161,7 +167,7 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
         let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use).map_err(refusal);
         file.revocation_lists()?.iter().map(|list| read(list)).collect()
     };
-    let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use)?;
+    let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use, failures)?;
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 

@@ -138,6 +138,13 @@ impl LoadedCertificates {
         self.listeners.lock().insert(role, Arc::downgrade(tls));
         // The start may be about to fail because of an expiry.
         self.log_due();
+        tls.log_problems();
+    }
+
+    /// The files that failed to reload, and the certificates that the other side would refuse, one line each.
+    pub fn problems(&self) -> Vec<String> {
+        let listeners: Vec<Arc<Tls>> = self.listeners.lock().values().filter_map(Weak::upgrade).collect();
+        listeners.iter().flat_map(|tls| tls.problems()).collect()
     }
 
     /// Adds the CA file of the backup, which is read only at the start. Blocks.

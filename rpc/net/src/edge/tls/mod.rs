@@ -13,6 +13,7 @@ mod name;
 mod peer_trust;
 mod refusals;
 mod reload;
+mod self_check;
 mod self_signed;
 mod settings;
 pub mod suites;

@@ -62,7 +62,7 @@ pub(super) fn explained(error: io::Error, flags: &TlsFlags, loaded: &[Certificat
     io::Error::new(error.kind(), Disagreement { why, is_expiry })
 }
 
-fn names_expiry(error: &rustls::Error) -> bool {
+pub(super) fn names_expiry(error: &rustls::Error) -> bool {
     matches!(
         error,
         rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })
@@ -84,7 +84,9 @@ pub(in crate::edge) fn tell(error: &io::Error, from: impl Display) {
 pub(super) fn reason(error: &rustls::Error, flags: &TlsFlags) -> String {
     let partner = flags.partner;
     match error {
-        rustls::Error::InvalidCertificate(error) => refused_certificate(error, flags),
+        rustls::Error::InvalidCertificate(error) => {
+            format!("the {partner}'s certificate is refused: {}", certificate_flaw(error, flags))
+        }
         rustls::Error::InvalidMessage(_) => format!("the {partner} does not speak TLS; it needs an https:// URL"),
         rustls::Error::PeerIncompatible(_) => {
             format!("the {partner} shares no TLS version, cipher suite or signature scheme with this server")
@@ -99,7 +101,7 @@ pub(super) fn reason(error: &rustls::Error, flags: &TlsFlags) -> String {
     }
 }
 
-fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
+pub(super) fn certificate_flaw(error: &CertificateError, flags: &TlsFlags) -> String {
     let why: &dyn Display = match error {
         CertificateError::ExpiredContext { not_after, .. } => &format!("it has expired on {}", date(*not_after)),
         CertificateError::NotValidYetContext { not_before, .. } => {
@@ -119,7 +121,7 @@ fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
         CertificateError::Other(why) => why,
         other => other,
     };
-    format!("the {}'s certificate is refused: {why}", flags.partner)
+    why.to_string()
 }
 
 fn date(time: UnixTime) -> DateTime {

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use super::config::LoadedFiles;
 use super::files::{Stamp, stamp};
 use super::refusals::reason;
+use super::self_check::SelfCheck;
 use super::self_signed;
 use super::settings::TlsSettings;
 use crate::threads::on_own_thread;
@@ -28,6 +29,9 @@ pub struct Tls {
     /// The files' stamps before the last attempt to load them. Locked during a check.
     stamps: Mutex<Vec<Stamp>>,
     pub(super) loaded: watch::Sender<Arc<LoadedFiles>>,
+    /// Why the last reload kept old files.
+    failures: Mutex<Vec<String>>,
+    pub(super) self_check: SelfCheck,
 }
 
 impl Tls {
@@ -38,8 +42,10 @@ impl Tls {
             self_signed::prepare(&settings, &wanted)?;
         }
         let stamps = stamps(&settings);
-        let loaded = watch::Sender::new(Arc::new(settings.build(None)?));
-        Ok(Tls { settings, stamps: Mutex::new(stamps), loaded })
+        let loaded = settings.build(None, &mut Vec::new())?;
+        let self_check = SelfCheck::at_start(&settings, &loaded);
+        let loaded = watch::Sender::new(Arc::new(loaded));
+        Ok(Tls { settings, stamps: Mutex::new(stamps), loaded, failures: Mutex::default(), self_check })
     }
 
     /// Puts a self-signed certificate in the place of etcd's, once the data directory is ours. Blocks.
@@ -55,16 +61,33 @@ impl Tls {
         if stamps != *seen {
             *seen = stamps;
             let old = Arc::clone(&self.loaded.borrow());
-            match self.settings.build(Some(&old)) {
+            let mut failures = Vec::new();
+            match self.settings.build(Some(&old), &mut failures) {
                 Ok(new) if new == *old => {}
                 Ok(new) => {
                     self.loaded.send_replace(Arc::new(new));
                     info!("certificates loaded again");
                 }
-                Err(why) => warn!("certificates changed and cannot be loaded, the old ones stay in use: {why}"),
+                Err(why) => failures.push(why),
             }
+            *self.failures.lock() = failures;
+            self.log_problems();
         }
         self.in_use()
+    }
+
+    /// What will fail at the next start or the next connection, one line each.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let describe = |why| format!("certificates changed and cannot be loaded, the old ones stay in use: {why}");
+        let failures = self.failures.lock().clone();
+        let loaded = Arc::clone(&self.loaded.borrow());
+        failures.into_iter().map(describe).chain(self.self_check.findings(&self.settings, &loaded)).collect()
+    }
+
+    pub(super) fn log_problems(&self) {
+        for problem in self.problems() {
+            warn!("{problem}");
+        }
     }
 
     /// The configuration loaded last.

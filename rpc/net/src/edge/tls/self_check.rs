@@ -1,0 +1,114 @@
+//! Judges a server's own certificates as the other side will. Open connections hide a bad rotation until they close.
+
+use std::path::Path;
+
+use certificates::{Purpose, TrustedCertificates};
+use rustls::Error;
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+use super::config::LoadedFiles;
+use super::expiry::CertificateRole;
+use super::refusals::{certificate_flaw, names_expiry};
+use super::settings::TlsSettings;
+
+/// What the other side is known to check.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SelfCheck {
+    /// Dates, key size and key usage.
+    CertificateOnly,
+    /// Also this member's CAs, revocation lists and allowed names.
+    PeerRules,
+}
+
+impl SelfCheck {
+    /// A member's rules may list only the others. So they judge its own certificates only if those pass at the start.
+    pub(super) fn at_start(settings: &TlsSettings, loaded: &LoadedFiles) -> SelfCheck {
+        if is_mutual_peer_tls(settings) && SelfCheck::PeerRules.findings(settings, loaded).is_empty() {
+            SelfCheck::PeerRules
+        } else {
+            SelfCheck::CertificateOnly
+        }
+    }
+
+    /// One line for each flaw. `expiry.rs` reports an expiry.
+    pub(super) fn findings(self, settings: &TlsSettings, loaded: &LoadedFiles) -> Vec<String> {
+        let finding = |purpose: Purpose, file: &Path, chain: &[CertificateDer<'static>]| {
+            let error = self.verify(loaded, purpose, chain).err().filter(|error| !names_expiry(error))?;
+            let Error::InvalidCertificate(error) = error else { return None };
+            let flaw = certificate_flaw(&error, settings.flags);
+            Some(format!("new connections may refuse the certificate in {}: {flaw}", file.display()))
+        };
+
+        let mut findings = Vec::from_iter(finding(Purpose::Server, &settings.cert_file, &loaded.own.cert));
+        if is_mutual_peer_tls(settings) {
+            let file = settings.caller.as_ref().map_or(&settings.cert_file, |[(_, file), _]| file);
+            findings.extend(finding(Purpose::Client, file, &loaded.caller.cert));
+        }
+        findings.dedup();
+        findings
+    }
+
+    fn verify(self, loaded: &LoadedFiles, purpose: Purpose, chain: &[CertificateDer<'static>]) -> Result<(), Error> {
+        let (own, intermediates) = chain.split_first().expect("a key pair has a certificate");
+        let now = UnixTime::now();
+        match (self, &loaded.verifier) {
+            (SelfCheck::PeerRules, Some(verifier)) => verifier.check(purpose, own, intermediates, now),
+            _ => TrustedCertificates::new(vec![own.clone()])?.verify(purpose, own, intermediates, now).map(drop),
+        }
+    }
+}
+
+fn is_mutual_peer_tls(settings: &TlsSettings) -> bool {
+    settings.flags.roles.contains(&CertificateRole::Peer) && settings.clients.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use kit::pki::{Authority, Pair, expired};
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    use tempfile::TempDir;
+
+    use super::super::tests::{settings, write};
+    use super::super::{Allowed, ClientCertificates, Tls};
+    use super::*;
+
+    fn member(trusted: &Authority, own: &Pair) -> (TempDir, Tls) {
+        let dir = TempDir::new().expect("a directory");
+        let trusted_ca_file = dir.path().join("ca");
+        fs::write(&trusted_ca_file, &trusted.pem).expect("a file");
+        write(dir.path(), own);
+
+        let peers =
+            ClientCertificates { trusted_ca_file, crl_file: None, allowed: Allowed::Anyone, names_the_user: false };
+        let settings = TlsSettings { flags: TlsSettings::PEER_FLAGS, clients: Some(peers), ..settings(dir.path()) };
+        (dir, Tls::load(settings).expect("sound files"))
+    }
+
+    #[test]
+    fn a_peer_certificate_that_the_others_would_refuse_is_found() {
+        let ca = Authority::new("ca");
+        let (dir, tls) = member(&ca, &ca.issue("m", &[], |_| ()));
+        for (pair, expected) in [
+            (ca.issue("m", &[], |own| own.extended_key_usages = vec![ServerAuth]), Some("lacks clientAuth")),
+            (ca.issue("m", &[], |own| own.extended_key_usages = vec![ClientAuth]), Some("lacks serverAuth")),
+            (ca.issue("m", &[], |own| own.not_before = own.not_after), Some("not valid yet")),
+            (Authority::new("other").issue("m", &[], |_| ()), Some("no authority of --peer-trusted-ca-file")),
+            (ca.issue("m", &[], expired), None),
+            (ca.issue("m", &[], |_| ()), None),
+        ] {
+            write(dir.path(), &pair);
+            let loaded = tls.settings.build(None, &mut Vec::new()).expect("a key pair");
+            let found = tls.self_check.findings(&tls.settings, &loaded);
+            assert_eq!(found.len(), usize::from(expected.is_some()), "{expected:?}: {found:?}");
+            assert!(found.concat().contains(expected.unwrap_or_default()), "{expected:?}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_may_trust_only_the_others() {
+        let (_dir, tls) = member(&Authority::new("others"), &Authority::new("own").issue("m", &[], |_| ()));
+        assert_eq!(tls.problems(), [""; 0]);
+    }
+}
