@@ -39,7 +39,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The pause between two attempts grows with the outage, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// A restarted server gives each lease its TTL again, which may be 2 s. `lease keep-alive` must be back by then.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The connection of one command. It also has the calls of `PastClient`, which have no deadline.
 pub(crate) struct Client {
