@@ -89,6 +89,9 @@ fn unknown(name: &str) -> Stop {
 }
 
 fn not_a_flag(argument: &str) -> Stop {
+    if ["true", "false"].contains(&argument) {
+        return Stop::usage(format!("{argument:?} is not a flag; as in etcd, write a boolean as --FLAG={argument}"));
+    }
     Stop::usage(format!("{argument:?} is not a flag, and no command at this place"))
 }
 

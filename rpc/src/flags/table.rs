@@ -171,7 +171,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",
         "How long compacted versions stay readable for `sternpost history` and `undo`, deleted Secrets too; 0 keeps none"),
-    flag(HISTORY, "history-max-bytes", Kind::Size, "BYTES", "", "Size of kept history above which the busiest keys lose theirs [default: what fills 3/4 of the quota, and 1/8 at least]"),
+    flag(HISTORY, "history-max-bytes", Kind::Size, "BYTES", "", "Size of kept history above which the busiest keys lose theirs [default: 3/4 of the quota minus other data; at least 1/8]"),
     flag(HISTORY, "history-skip", Kind::Text, "PREFIXES", "/registry/leases/,/registry/masterleases/,/registry/events/",
         "Keys that keep no compacted versions, comma-separated"),
     flag(WEB_UI, "listen-ui-urls", Kind::Text, "URLS", "", "Addresses for the web UI, such as http://127.0.0.1:2378 [default: no web UI]"),

@@ -63,6 +63,7 @@ fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     let run = |line: &str| run_in(scratch.path(), line);
     run("import etcd --help").check(0, "--skip-hash-check");
     run("import etcd f").check(2, "--data-dir");
+    run("--compress-values false").check(2, "--FLAG=false");
     run("serve").check(2, "\"serve\" is not a flag, and no command");
     std::fs::write(scratch.path().join("f"), vec![1; 8192 + 32]).expect("a file");
     run("import etcd f --data-dir d").check_refusal("f is damaged: it does not match the SHA-256 at its end");

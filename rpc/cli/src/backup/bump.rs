@@ -151,7 +151,8 @@ pub(crate) fn limit_warning(end: Revision, raised: Revision) -> Option<String> {
     };
     Some(format!(
         "the new revision {raised} exceeds {harm}. A revision cannot be lowered: if you have such clients, restore again \
-         with {smaller} before they connect"
+         with {smaller} before they connect. If the store was restored before, that can reuse revisions: then restart \
+         all clients"
     ))
 }
 
@@ -280,6 +281,7 @@ mod tests {
         let warning = |end, raised| limit_warning(Revision(end), Revision(raised)).unwrap_or_default();
 
         assert!(warning(2, 1 << 40).contains("32 bits") && warning(2, 1 << 40).contains("--bump-revision=1000000000"));
+        assert!(warning(2, 1 << 40).contains("can reuse revisions"));
         assert!(warning(2 * BUMP, 3 * BUMP).contains("a smaller --bump-revision"));
         assert!(warning(1 << 40, 100_000_000_000_000).contains("14 digits"));
         assert_eq!([warning(2, i32::MAX.into()), warning(1 << 40, 1 << 41)], ["", ""]);

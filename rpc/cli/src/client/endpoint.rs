@@ -181,7 +181,8 @@ impl ChosenEndpoint {
         } else if status::is_corruption(refusal) {
             "`sternpost health` shows whether the alarm CORRUPT is raised; if it is not, the server's log has the cause"
         } else if status::is_not_ready(refusal) {
-            "wait until `sternpost health` passes, or name another member in --endpoints"
+            "wait until `sternpost health` passes, or name another member in --endpoints; if it lasts, the server's log \
+             has the cause"
         } else if !self.has_leader {
             "it had no leader: start the other members, or name them in --endpoints"
         } else {

@@ -15,9 +15,10 @@ use crate::console::print;
 use crate::error::CommandError;
 use crate::maintenance::alarm_in;
 
-const HELP: &str = "Space and certificates are those of the endpoint that answers. Only a login needs a leader.
+const HELP: &str =
+    "Space and certificates are those of the endpoint that answers. Once it has started, only a login needs a leader.
 An etcd tells neither the kinds of its space, nor a backup or certificates.
-The exit code is 1 if the store refuses clients or its data is in danger, and 0 after mere warnings.";
+The exit code is 1 after an ERROR, such as an alarm, and 0 after mere warnings.";
 
 #[derive(Args)]
 #[command(after_help = HELP)]
