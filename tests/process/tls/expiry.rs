@@ -68,7 +68,7 @@ async fn an_unusable_file_is_announced_until_it_is_replaced() {
 
     write(&secured.file("cert"), "damaged");
     secured.server.await_line("cannot be loaded").await;
-    sternpost(&status).run().check(0, "a TLS file is unusable");
+    sternpost(&status).run().check(0, "a TLS file has a problem");
 
     secured.show(&secured.authority.issue("server", &["127.0.0.1"], |own| own.not_before = own.not_after));
     secured.server.await_line("new connections may refuse").await;
@@ -76,7 +76,7 @@ async fn an_unusable_file_is_announced_until_it_is_replaced() {
     assert!(shown.contains("not valid yet") && !shown.contains("cannot be loaded"), "{shown}");
 
     secured.show(&secured.authority.server());
-    assert!(!sternpost(&status).run().printed().contains("unusable"));
+    assert!(!sternpost(&status).run().printed().contains("a TLS file"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

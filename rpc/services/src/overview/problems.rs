@@ -87,7 +87,7 @@ impl HealthFacts<'_> {
         problems.extend(self.of_space());
         problems.extend(self.of_certificates());
         problems.extend(self.tls_problems.iter().map(|why| {
-            HealthProblem::mild("a TLS file is unusable", format!("Replace it before any restart: {why}."))
+            HealthProblem::mild("a TLS file has a problem", format!("Check it before any restart: {why}."))
         }));
         problems.sort_by_key(|problem| !problem.grave);
         problems

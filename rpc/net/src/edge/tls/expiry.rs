@@ -1,6 +1,6 @@
 //! The expiry of the certificates that a server has loaded, for its metrics, its log and its web UI.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -144,7 +144,8 @@ impl LoadedCertificates {
     /// The files that failed to reload, and the certificates that the other side would refuse, one line each.
     pub fn problems(&self) -> Vec<String> {
         let listeners: Vec<Arc<Tls>> = self.listeners.lock().values().filter_map(Weak::upgrade).collect();
-        listeners.iter().flat_map(|tls| tls.problems()).collect()
+        let distinct: BTreeSet<String> = listeners.iter().flat_map(|tls| tls.problems()).collect();
+        distinct.into_iter().collect()
     }
 
     /// Adds the CA file of the backup, which is read only at the start. Blocks.

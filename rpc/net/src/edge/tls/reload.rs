@@ -31,7 +31,7 @@ pub struct Tls {
     pub(super) loaded: watch::Sender<Arc<LoadedFiles>>,
     /// Why the last reload kept old files.
     failures: Mutex<Vec<String>>,
-    pub(super) self_check: SelfCheck,
+    self_check: Mutex<SelfCheck>,
 }
 
 impl Tls {
@@ -42,9 +42,8 @@ impl Tls {
             self_signed::prepare(&settings, &wanted)?;
         }
         let stamps = stamps(&settings);
-        let loaded = settings.build(None, &mut Vec::new())?;
-        let self_check = SelfCheck::at_start(&settings, &loaded);
-        let loaded = watch::Sender::new(Arc::new(loaded));
+        let loaded = watch::Sender::new(Arc::new(settings.build(None, &mut Vec::new())?));
+        let self_check = Mutex::new(SelfCheck::CertificateOnly);
         Ok(Tls { settings, stamps: Mutex::new(stamps), loaded, failures: Mutex::default(), self_check })
     }
 
@@ -61,6 +60,8 @@ impl Tls {
         if stamps != *seen {
             *seen = stamps;
             let old = Arc::clone(&self.loaded.borrow());
+            self.self_check.lock().learn_from(&self.settings, &old);
+
             let mut failures = Vec::new();
             match self.settings.build(Some(&old), &mut failures) {
                 Ok(new) if new == *old => {}
@@ -81,7 +82,8 @@ impl Tls {
         let describe = |why| format!("certificates changed and cannot be loaded, the old ones stay in use: {why}");
         let failures = self.failures.lock().clone();
         let loaded = Arc::clone(&self.loaded.borrow());
-        failures.into_iter().map(describe).chain(self.self_check.findings(&self.settings, &loaded)).collect()
+        let findings = self.self_check.lock().findings(&self.settings, &loaded);
+        failures.into_iter().map(describe).chain(findings).collect()
     }
 
     pub(super) fn log_problems(&self) {

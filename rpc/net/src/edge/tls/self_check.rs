@@ -21,12 +21,10 @@ pub(super) enum SelfCheck {
 }
 
 impl SelfCheck {
-    /// A member's rules may list only the others. So they judge its own certificates only if those pass at the start.
-    pub(super) fn at_start(settings: &TlsSettings, loaded: &LoadedFiles) -> SelfCheck {
-        if is_mutual_peer_tls(settings) && SelfCheck::PeerRules.findings(settings, loaded).is_empty() {
-            SelfCheck::PeerRules
-        } else {
-            SelfCheck::CertificateOnly
+    /// A member's rules may list only the others. So they judge its own certificates only once such have passed.
+    pub(super) fn learn_from(&mut self, settings: &TlsSettings, replaced: &LoadedFiles) {
+        if is_mutual_peer_tls(settings) && SelfCheck::PeerRules.findings(settings, replaced).is_empty() {
+            *self = SelfCheck::PeerRules;
         }
     }
 
@@ -86,11 +84,21 @@ mod tests {
         (dir, Tls::load(settings).expect("sound files"))
     }
 
+    /// New inodes show the change, however coarse the file times are.
+    fn replace(dir: &TempDir, pair: &Pair) {
+        let next = TempDir::new_in(dir).expect("a directory");
+        write(next.path(), pair);
+        for name in ["cert", "key"] {
+            fs::rename(next.path().join(name), dir.path().join(name)).expect("a file");
+        }
+    }
+
     #[test]
     fn a_peer_certificate_that_the_others_would_refuse_is_found() {
         let ca = Authority::new("ca");
-        let (dir, tls) = member(&ca, &ca.issue("m", &[], |_| ()));
+        let (dir, tls) = member(&ca, &ca.issue("m", &[], |own| own.not_before = own.not_after));
         for (pair, expected) in [
+            (ca.issue("m", &[], |_| ()), None),
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ServerAuth]), Some("lacks clientAuth")),
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ClientAuth]), Some("lacks serverAuth")),
             (ca.issue("m", &[], |own| own.not_before = own.not_after), Some("not valid yet")),
@@ -98,9 +106,9 @@ mod tests {
             (ca.issue("m", &[], expired), None),
             (ca.issue("m", &[], |_| ()), None),
         ] {
-            write(dir.path(), &pair);
-            let loaded = tls.settings.build(None, &mut Vec::new()).expect("a key pair");
-            let found = tls.self_check.findings(&tls.settings, &loaded);
+            replace(&dir, &pair);
+            tls.current();
+            let found = tls.problems();
             assert_eq!(found.len(), usize::from(expected.is_some()), "{expected:?}: {found:?}");
             assert!(found.concat().contains(expected.unwrap_or_default()), "{expected:?}: {found:?}");
         }
@@ -108,7 +116,10 @@ mod tests {
 
     #[test]
     fn a_member_may_trust_only_the_others() {
-        let (_dir, tls) = member(&Authority::new("others"), &Authority::new("own").issue("m", &[], |_| ()));
+        let own = Authority::new("own");
+        let (dir, tls) = member(&Authority::new("others"), &own.server());
+        replace(&dir, &own.server());
+        tls.current();
         assert_eq!(tls.problems(), [""; 0]);
     }
 }
