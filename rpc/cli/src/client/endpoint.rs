@@ -183,6 +183,9 @@ impl ChosenEndpoint {
         } else if status::is_not_ready(refusal) {
             "wait until `sternpost health` passes, or name another member in --endpoints; if it lasts, the server's log \
              has the cause"
+        } else if !self.has_leader && refusal.message().starts_with(status::stalled(&"").message()) {
+            // A stalled member answers the probe as if it had no leader.
+            "name another member in --endpoints"
         } else if !self.has_leader {
             "it had no leader: start the other members, or name them in --endpoints"
         } else {
@@ -322,6 +325,13 @@ mod tests {
         let endpoint = ChosenEndpoint { name: "http://a:2379".to_owned(), has_leader: true };
         let line = endpoint.explain(&Status::failed_precondition("etcdserver: rpc not supported for learner").into());
         assert!(line.contains("name a voter in --endpoints"), "{line}");
+    }
+
+    #[test]
+    fn a_stalled_member_does_not_blame_the_others() {
+        let endpoint = ChosenEndpoint { name: "http://a:2379".to_owned(), has_leader: false };
+        let line = endpoint.explain(&status::stalled(&"its disk hangs").into());
+        assert!(line.ends_with("its disk hangs; name another member in --endpoints"), "{line}");
     }
 
     #[test]
