@@ -162,8 +162,13 @@ async fn a_member_that_was_forced_by_mistake_ends_no_quorum_even_at_a_restart() 
     fleet.start(&[1]).await;
     assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
 
-    // A member that looks for a snapshot asks the forced one too.
+    // A member that looks for a snapshot asks the forced one too, and reads its table if nobody else leads.
     fleet.stop(0).await;
+    eventually(async || match fleet.client(1).await.status().await {
+        Ok(status) if status.leader() == 0 => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
     std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
     fleet.start(&[0]).await;
     assert_eq!(fleet.get(0, "b").await.unwrap(), "2");

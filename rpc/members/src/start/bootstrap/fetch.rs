@@ -120,7 +120,7 @@ impl Bootstrap<'_> {
         }
         known.leader = None;
         for report in reports {
-            if report.id == known.id && report.table.may_follow(&known.table) {
+            if report.id == known.id && report.table.may_follow(&known.table) && !inquiry.is_overruled(&report.table) {
                 known.leader = report.leader.or(known.leader);
                 known.table = report.table;
             }

@@ -1,5 +1,6 @@
 //! Questions to other members before raft runs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -79,7 +80,7 @@ impl Inquiry<'_> {
         let reply = self.call(&to.url, greeting, question, patience);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
             && let Some(departure) = self.own.departure_after(*refusal, &to.table)
-            && !DirectoryNote(Entry::Overruled).read_ids(self.dir).unwrap_or_default().contains(&to.id)
+            && !self.overruled().contains(&to.id)
         {
             return Err(departure.into());
         }
@@ -94,6 +95,15 @@ impl Inquiry<'_> {
     /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
     pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterSight> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
+    }
+
+    /// True for the table of a member that was forced by mistake. It has the highest edition, and lacks the real peers.
+    pub(super) fn is_overruled(&self, table: &MemberTable) -> bool {
+        table.removed.contains(&self.own.from) && self.overruled().iter().any(|id| table.members.contains_key(id))
+    }
+
+    fn overruled(&self) -> BTreeSet<MemberId> {
+        DirectoryNote(Entry::Overruled).read_ids(self.dir).unwrap_or_default()
     }
 
     fn call(
