@@ -24,6 +24,15 @@ async fn founded_with(data: PathBuf, arguments: &[&str]) -> Fleet {
     fleet
 }
 
+/// Renews at the first member as etcd's Go client does, which requires a leader and retries. Returns the TTL.
+async fn renew_on_new_stream(fleet: &Fleet, lease: i64) -> i64 {
+    let options = ConnectOptions::new().with_require_leader(true);
+    let mut client = Client::connect([fleet.servers[0].url()], Some(options)).await.unwrap();
+    let (mut renewals, mut answers) = eventually(async || client.lease_keep_alive(lease).await).await;
+    renewals.keep_alive().await.unwrap();
+    answers.message().await.unwrap().unwrap().ttl()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_has_a_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
@@ -65,7 +74,7 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stalled_follower_answers_the_first_renewal_of_a_new_stream() {
+async fn a_stalled_follower_renews_on_a_new_stream_and_under_a_new_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
     let fleet = founded_with(path.join("data"), &[]).await;
@@ -84,10 +93,13 @@ async fn a_stalled_follower_answers_the_first_renewal_of_a_new_stream() {
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
     renewals.keep_alive().await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
+
+    fleet.move_leader(2, &[1, 2]).await;
+    assert_eq!(renew_on_new_stream(&fleet, lease).await, 600);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_hung_disk_hands_over_and_ends_a_renewal_before_it_stalls() {
+async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
     let fleet = founded_with(path.join("data"), &[]).await;
@@ -99,10 +111,15 @@ async fn a_leader_with_a_hung_disk_hands_over_and_ends_a_renewal_before_it_stall
     let _frozen = FrozenVolume::freeze(&path);
     fleet.put(1, "b", "1").await;
     renewals.keep_alive().await.unwrap();
-    check_refusal(answers.message().await, "has not finished");
+    // The renewal does not wait for the stall. It succeeds if the successor leads already.
+    match answers.message().await {
+        Ok(answer) => assert_eq!(answer.unwrap().ttl(), 600),
+        refused => check_refusal(refused, "has not finished"),
+    }
 
     fleet.servers[0].await_line("much slower than the followers'").await;
     fleet.leader_among(&[1, 2]).await;
+    assert_eq!(renew_on_new_stream(&fleet, lease).await, 600);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,7 +75,7 @@ impl MemberGate {
 
     /// True for renewals that this member can pass to a leader. That needs no log, so it works during a stall.
     fn forwards(&self, request: &Request<Body>) -> bool {
-        request.uri().path() == "/etcdserverpb.Lease/LeaseKeepAlive" && self.1.shown_standing().leader.is_some()
+        request.uri().path() == "/etcdserverpb.Lease/LeaseKeepAlive" && self.1.can_forward_renewals()
     }
 
     /// Catches up and learns the call's token, if the call needs that.

@@ -179,8 +179,12 @@ impl Node {
     pub fn end_of_renewals(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
         needs_leader.then_some(async move {
-            member.leaderless().await;
-            status::leaderless()
+            loop {
+                member.leaderless().await;
+                if !member.can_forward_renewals() {
+                    return status::leaderless();
+                }
+            }
         })
     }
 

@@ -1,8 +1,10 @@
 //! The short way of a lease's renewal: one question, which the leader judges and answers. It outlasts a hung disk here.
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use rpc_wire::status;
-use storage::LeaseId;
 use storage::access::Caller;
+use storage::{DiskWait, LeaseId, MemberId};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -15,28 +17,55 @@ const WAIT_SHARE: u32 = 4;
 impl Membership {
     /// `None` sends the caller the long way: the leader has refused, is changing, or runs an older release.
     pub(super) async fn renew_directly(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
-        let asked = self.ask(self.shown_standing().leader?, PeerQuestion::RenewWithRevision(caller, id));
-        let election = self.peers.settings.election;
-        let answer = tokio::select! {
+        let question = PeerQuestion::RenewWithRevision(caller, id);
+        let known_leader = Vec::from_iter(self.shown_standing().leader);
+        let mut renewal = tokio::select! {
             biased;
-            answer = timeout(election, asked) => answer.ok()?,
-            _ = self.disk_delays_renewal() => return None,
+            renewal = self.first_renewal(known_leader, &question) => renewal,
+            _ = self.disk_delays_renewal() => None,
         };
-        let PeerAnswer::Renewed(renewal) = answer else { return None };
 
+        // A member whose vote waits for the disk cannot follow a new leader.
+        if renewal.is_none() && self.hung_disk().is_some() {
+            renewal = self.first_renewal(self.others(), &question).await;
+        }
+        let renewal = renewal?;
+
+        let wait_max = self.peers.settings.election / WAIT_SHARE;
         let catch_up = async { self.keyspace.caught_up().await };
-        self.revision_wait.wait(self.keyspace.revision(), renewal.revision, election / WAIT_SHARE, catch_up).await;
+        self.revision_wait.wait(self.keyspace.revision(), renewal.revision, wait_max, catch_up).await;
         Some(renewal)
     }
 
-    /// Resolves once a call to the disk has run for an election timeout while a quorum is ahead. A stall comes too late
-    /// for a lease of 5 s: a member whose vote waits for the disk cannot follow a new leader.
+    /// True if `renew_directly` has a member to ask.
+    pub(super) fn can_forward_renewals(&self) -> bool {
+        self.shown_standing().leader.is_some() || self.hung_disk().is_some()
+    }
+
+    /// Asks these members at once. Only a leader renews.
+    async fn first_renewal(&self, members: Vec<MemberId>, question: &PeerQuestion) -> Option<Renewal> {
+        let ask = |member: MemberId| timeout(self.peers.settings.election, self.ask(member, question.clone()));
+        let mut answers: FuturesUnordered<_> = members.into_iter().map(ask).collect();
+        while let Some(answer) = answers.next().await {
+            if let Ok(PeerAnswer::Renewed(renewal)) = answer {
+                return Some(renewal);
+            }
+        }
+        None
+    }
+
+    /// A call to the disk that has run for an election timeout while a quorum is ahead. A stall comes too late for a
+    /// lease of 5 s.
+    fn hung_disk(&self) -> Option<DiskWait> {
+        let wait = self.keyspace.oldest_disk_wait().filter(|wait| wait.age >= self.peers.settings.election)?;
+        self.with_health_table(|table| table.applied_by_others() > Some(table.own.applied)).then_some(wait)
+    }
+
+    /// Resolves once the disk hangs.
     pub(super) async fn disk_delays_renewal(&self) -> Status {
         loop {
             sleep(2 * self.peers.settings.heartbeat).await;
-            if let Some(wait) = self.keyspace.oldest_disk_wait().filter(|wait| wait.age >= self.peers.settings.election)
-                && self.with_health_table(|table| table.applied_by_others() > Some(table.own.applied))
-            {
+            if let Some(wait) = self.hung_disk() {
                 return status::stalled(&wait);
             }
         }
