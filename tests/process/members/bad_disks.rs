@@ -123,6 +123,34 @@ async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "known fault: a client that must log in again at its only endpoint loses its lease if that disk hangs"]
+async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
+    let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
+    let path = volume.path();
+    let fleet = founded_with(path.join("data"), &[]).await;
+    fleet.move_leader(1, &[0, 1, 2]).await;
+
+    let mut client = fleet.client(0).await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    client.user_add("root", "secret", None).await.unwrap();
+    client.user_grant_role("root", "root").await.unwrap();
+    client.auth_enable().await.unwrap();
+
+    let login = ConnectOptions::new().with_user("root", "secret");
+    let log_in = |nth: usize| Client::connect([fleet.servers[nth].url()], Some(login.clone()));
+    let mut events = log_in(0).await.unwrap().watch("c", None).await.unwrap();
+    let mut writer = log_in(1).await.unwrap();
+
+    let _frozen = FrozenVolume::freeze(&path);
+    writer.put("b", "1", None).await.unwrap();
+    while let Ok(Some(_)) = events.message().await {}
+
+    let (mut renewals, mut answers) = log_in(0).await.unwrap().lease_keep_alive(lease).await.unwrap();
+    renewals.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_replaced_member_yield_to_puts_only_while_the_others_serve() {
     if size(0, 1, 1) == 0 || !volume::fixture::Volume::can_be_made() {
         return skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");

@@ -50,6 +50,8 @@ pub struct Membership {
     pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_desk: Mutex<LeaveDesk>,
     pub(crate) revision_wait: RevisionWait,
+    /// The leader that granted the last renewal.
+    pub(crate) last_renewer: Mutex<Option<MemberId>>,
     pub(crate) started: Instant,
     /// Only an operator clears NOSPACE.
     pub(crate) has_sticky_alarms: bool,

@@ -18,14 +18,11 @@ impl Membership {
     /// `None` sends the caller the long way: the leader has refused, is changing, or runs an older release.
     pub(super) async fn renew_directly(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let question = PeerQuestion::RenewWithRevision(caller, id);
-        let known_leader = Vec::from_iter(self.shown_standing().leader);
         let mut renewal = tokio::select! {
             biased;
-            renewal = self.first_renewal(known_leader, &question) => renewal,
+            renewal = self.first_renewal(Vec::from_iter(self.likely_leader()), &question) => renewal,
             _ = self.disk_delays_renewal() => None,
         };
-
-        // A member whose vote waits for the disk cannot follow a new leader.
         if renewal.is_none() && self.hung_disk().is_some() {
             renewal = self.first_renewal(self.others(), &question).await;
         }
@@ -42,12 +39,22 @@ impl Membership {
         self.shown_standing().leader.is_some() || self.hung_disk().is_some()
     }
 
+    /// A member whose vote waits for the disk cannot follow a new leader. If each renewal waited for the old one first,
+    /// a stream with many leases would fall behind.
+    fn likely_leader(&self) -> Option<MemberId> {
+        if self.hung_disk().is_some() { *self.last_renewer.lock() } else { self.shown_standing().leader }
+    }
+
     /// Asks these members at once. Only a leader renews.
     async fn first_renewal(&self, members: Vec<MemberId>, question: &PeerQuestion) -> Option<Renewal> {
-        let ask = |member: MemberId| timeout(self.peers.settings.election, self.ask(member, question.clone()));
+        let ask = |member: MemberId| async move {
+            (member, timeout(self.peers.settings.election, self.ask(member, question.clone())).await)
+        };
+
         let mut answers: FuturesUnordered<_> = members.into_iter().map(ask).collect();
-        while let Some(answer) = answers.next().await {
+        while let Some((member, answer)) = answers.next().await {
             if let Ok(PeerAnswer::Renewed(renewal)) = answer {
+                *self.last_renewer.lock() = Some(member);
                 return Some(renewal);
             }
         }

@@ -128,6 +128,7 @@ pub(crate) fn serve(
         is_on_probation: was_outvoted.into(),
         leave_desk: Mutex::default(),
         revision_wait: RevisionWait::default(),
+        last_renewer: None.into(),
         started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,
         hash,
