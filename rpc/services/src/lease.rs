@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rpc_auth::{Credentials, caller};
 use rpc_members::Node;
+use rpc_net::edge::RevisionFloor;
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
@@ -75,12 +76,14 @@ impl Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
+        let floor: RevisionFloor = request.extensions().get().cloned().unwrap_or_default();
         let stopping = context.stopping();
         let answers = |requests: Streaming<pb::LeaseKeepAliveRequest>| {
             let renew = move |request: Result<pb::LeaseKeepAliveRequest, Status>| {
                 let context = Arc::clone(&context);
                 let credentials = credentials.clone();
-                async move { renew(&context, &credentials, request?.id).await }
+                let floor = floor.clone();
+                async move { renew(&context, &credentials, &floor, request?.id).await }
             };
             let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
             // The first error ends the stream.
@@ -170,10 +173,12 @@ impl Lease for LeaseService {
 async fn renew(
     context: &Arc<Context>,
     credentials: &Credentials,
+    floor: &RevisionFloor,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
     if let Some(renewal) = context.config.node.renew_directly(caller, LeaseId(id)).await {
+        floor.raise(renewal.revision);
         return Ok(pb::LeaseKeepAliveResponse { header: context.header(renewal.revision), id, ttl: renewal.ttl });
     }
     context.config.node.unless_stalled(catch_up_and_renew(context, credentials, id)).await

@@ -55,7 +55,11 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
     check_refusal(client.get("b", None).await, "does not keep up");
     let of_go_client = refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Put").await;
     assert_eq!(of_go_client, "there is no connection available");
-    assert_eq!(client.get("b", Some(GetOptions::new().with_serializable())).await.unwrap().count(), 0);
+
+    // The renewal has told only the first connection the revision of "b".
+    let serializable = Some(GetOptions::new().with_serializable());
+    check_refusal(client.get("b", serializable.clone()).await, "does not keep up");
+    assert_eq!(fleet.client(0).await.get("b", serializable).await.unwrap().count(), 0);
 
     renewals.keep_alive().await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);

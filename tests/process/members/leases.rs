@@ -1,7 +1,7 @@
 //! Renewals through a follower, and the TTL of a lease across elections.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use etcd_client::GetOptions;
 
@@ -64,13 +64,8 @@ async fn a_follower_has_the_revision_with_which_it_answers_a_renewal() {
 
     let mut revisions = BTreeSet::new();
     for _ in 0..100_000 {
-        let begun = Instant::now();
         renewals.keep_alive().await.unwrap();
         let renewed = answers.message().await.unwrap().unwrap().header().unwrap().revision();
-        if begun.elapsed() >= Duration::from_secs(1) {
-            // The wait may have timed out. A linearizable read ends the lag.
-            eventually(async || client.get("a", None).await).await;
-        }
 
         let found = client.get("a", Some(GetOptions::new().with_serializable())).await.unwrap();
         let read = found.header().unwrap().revision();

@@ -3,6 +3,7 @@
 //! The answer to a renewal has the leader's revision, and the client's next serializable read here should not be older.
 //! But a lagging follower must not cost a lease. So the wait has a timeout. After one timeout, nobody waits until the
 //! follower has that revision: a stream renews only a few leases at once, and the others would expire in its queue.
+//! Meanwhile `RevisionFloor` guards the reads of the same connection, which then need a quorum.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
