@@ -19,6 +19,7 @@ pub(super) async fn repeat_shared(
     client: &PastClient,
     registry: &KubeRegistry,
     steps: &[&UndoStep],
+    mut progress: impl FnMut(usize, usize),
 ) -> Result<(), PastError> {
     let mut sharing = HashMap::<(i64, &str), Vec<&UndoStep>>::new();
     for step in steps {
@@ -26,6 +27,7 @@ pub(super) async fn repeat_shared(
     }
 
     let shared: Vec<&UndoStep> = sharing.into_values().filter(|steps| steps.len() > 1).flatten().collect();
+    let mut done = 0;
     for some in shared.chunks(READS_AT_ONCE) {
         let mut puts = Vec::new();
         for step in some {
@@ -35,6 +37,9 @@ pub(super) async fn repeat_shared(
             }
         }
         try_join_all(puts).await?;
+
+        done += some.len();
+        progress(done, shared.len());
     }
     Ok(())
 }

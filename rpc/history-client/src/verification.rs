@@ -143,10 +143,19 @@ impl<'a> UndoCheck<'a> {
     }
 
     /// First makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
-    pub async fn run(mut self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
-        let steps: Vec<&UndoStep> = self.objects.iter().map(|object| object.step).collect();
-        own_revisions::repeat_shared(client, self.registry, &steps).await?;
+    pub async fn run(self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
+        self.rewrite(client, |_, _| ()).await?;
+        self.watch(client).await
+    }
 
+    /// The first half of `run`. `progress` gets the number of rewritten objects, and their total.
+    pub async fn rewrite(&self, client: &PastClient, progress: impl FnMut(usize, usize)) -> Result<(), PastError> {
+        let steps: Vec<&UndoStep> = self.objects.iter().map(|object| object.step).collect();
+        own_revisions::repeat_shared(client, self.registry, &steps, progress).await
+    }
+
+    /// The second half of `run`.
+    pub async fn watch(mut self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
         let began = Instant::now();
         let mut end = began + self.time();
         let mut found = 0;

@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
-use etcd_client::Client;
+use etcd_client::{Client, Txn, TxnOp, WatchOptions};
 use kit::support::program::Run;
 use kit::support::server::Server;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::connected;
 use super::history::{controlled_by, object, stored, write, write_all};
@@ -351,4 +352,29 @@ async fn the_last_deleted_value_shows_that_a_key_is_retired() {
     write_all(&mut client, &[encrypted("secrets/a/db", "two", "x"), deleted("secrets")]).await;
 
     check(&server, &format!("-n a --to {to}"), 1, &["which its resource no longer uses"]);
+}
+
+#[tokio::test]
+async fn an_interrupted_rewrite_says_that_controllers_may_miss_objects() {
+    let (server, mut client) = connected().await;
+    for batch in 0..30 {
+        let put = |nth: usize| {
+            let line = object(&format!("configmaps/shop/c{batch}-{nth}"), "", "");
+            let (key, value) = line.split_once('=').unwrap();
+            TxnOp::put(key, value, None)
+        };
+        client.txn(Txn::new().and_then(Vec::from_iter((0..100).map(put)))).await.unwrap();
+    }
+    let to = write(&mut client, &["/registry/"]).await - 1;
+
+    let mut events = client.watch("/registry/", Some(WatchOptions::new().with_prefix())).await.unwrap();
+    let mut undo = server.client_command(&format!("undo -n shop configmaps --to {to} --yes"));
+    let undo = undo.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    while !events.message().await.unwrap().unwrap().events().iter().any(|event| event.kv().unwrap().version() == 2) {}
+    kill_process(Pid::from_child(&undo), Signal::INT).unwrap();
+
+    let ended = undo.wait_with_output().unwrap();
+    let said = String::from_utf8(ended.stderr).unwrap();
+    assert_eq!(ended.status.code(), Some(1), "{said}");
+    assert!(said.contains("interrupted; controllers may have missed some") && !said.contains("watching"), "{said}");
 }

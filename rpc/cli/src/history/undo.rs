@@ -187,18 +187,34 @@ async fn carry_out(
         return Ok(None);
     }
 
+    let Some(check) = UndoCheck::of(plan, &inquiry.selection) else { return Ok(None) };
+    if !plan.has_late_owners() {
+        signals = CaughtSignals::catch()?;
+    }
+    if let Err(cause) = rewrite(inquiry, &check, &mut signals).await {
+        let advice = "controllers may have missed some, so restart kube-controller-manager";
+        return Ok(Some(format!("the keys are written, but not checked: {cause}; {advice}")));
+    }
+
     let unchecked = || Ok(Some("the keys are written, but not checked: interrupted".to_owned()));
-    signals.unless_interrupted(verify(inquiry, plan)).await.unwrap_or_else(unchecked)
+    signals.unless_interrupted(verify(inquiry, plan, check)).await.unwrap_or_else(unchecked)
+}
+
+/// Gives each object a revision of its own. The error is the cause of an early end.
+async fn rewrite(inquiry: &Inquiry<'_>, check: &UndoCheck<'_>, signals: &mut CaughtSignals) -> Result<(), String> {
+    let mut progress = ProgressLine::new("rewrote", "objects");
+    let rewriting = check.rewrite(inquiry.client, move |done, total| progress.show(done, Some(total)));
+    let outcome = signals.unless_interrupted(rewriting).await.ok_or("interrupted")?;
+    outcome.map_err(|error| inquiry.client.explain(error).to_string())
 }
 
 /// Watches the written objects, and prints those that have not held. Returns the line of that failure.
-async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<Option<String>, CommandError> {
-    let Some(check) = UndoCheck::of(plan, &inquiry.selection) else { return Ok(None) };
+async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Result<Option<String>, CommandError> {
     let objects = counted(check.objects() as u64, "object");
     // A closed stderr must not stop the command.
     drop(writeln!(stderr(), "watching {objects} for {} s; --no-wait skips this", check.time().as_secs()));
 
-    let relapses = match check.run(inquiry.client).await {
+    let relapses = match check.watch(inquiry.client).await {
         Ok(relapses) => relapses,
         Err(error) => {
             return Ok(Some(format!("the keys are written, but not checked: {}", inquiry.client.explain(error))));
