@@ -3,7 +3,7 @@
 use kit::support::page::{Metrics, ask_with};
 use kit::support::server::{Server, free_port};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
 use super::{others_are_served, put};
@@ -57,6 +57,20 @@ async fn answers_that_nobody_reads_are_charged_until_the_page_refuses() {
     // Each byte becomes five in the answer, which then exceeds the buffers of a socket.
     put(&server.channel(), "/x", vec![1; 1_200_000]).await.unwrap();
     let request = format!("{HEAD}\r\ncontent-length: {}\r\n\r\n{VALUE}", VALUE.len());
+    let held = r#"sternpost_request_memory_bytes{kind="requests"}"#;
+
+    // An unread answer breaks off after 30 s, and a slow machine makes too few in that time to fill the budget.
+    // So unfinished calls take most of it first.
+    let unfinished = format!("{HEAD}\r\ncontent-length: 250001\r\n\r\n{}", " ".repeat(250_000));
+    let mut callers = Vec::new();
+    for _ in 0..130 {
+        let mut stream = TcpStream::connect(&page["http://".len()..]).await.unwrap();
+        stream.write_all(unfinished.as_bytes()).await.unwrap();
+        callers.push(stream);
+    }
+    let of_calls = 130.0 * (2.0 * 250_000.0 + 16_384.0);
+    Metrics::reach(&server.url(), held, of_calls).await;
+
     let mut idle = Vec::new();
     loop {
         let socket = TcpSocket::new_v4().unwrap();
@@ -69,10 +83,9 @@ async fn answers_that_nobody_reads_are_charged_until_the_page_refuses() {
         idle.push(stream);
         assert!(idle.len() < 40, "{} answers of 6 MB wait", idle.len());
     }
-    let held = r#"sternpost_request_memory_bytes{kind="requests"}"#;
-    assert!(Metrics::of(&server.url()).await.value(held) > 6e6);
+    assert!(Metrics::of(&server.url()).await.value(held) > of_calls + 6e6);
     others_are_served(&server.channel()).await;
-    drop(idle);
+    drop((idle, callers));
     Metrics::reach(&server.url(), held, 0.0).await;
     let (status, answer) = ask_with(&page, HEAD, VALUE).await;
     assert!(status == 200 && answer.len() > 6_000_000, "{status} {answer:.200}");
