@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use etcd_client::{Client, ConnectOptions, GetOptions};
 use kit::{size, skip};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::fleet::{Fleet, check_refusal, eventually};
 use super::starts::refusal_of_go_client;
@@ -33,6 +35,24 @@ async fn renew_on_new_stream(fleet: &Fleet, lease: i64) -> i64 {
     answers.message().await.unwrap().unwrap().ttl()
 }
 
+/// Renews at the first member's gateway, and then reads without a quorum on the same connection. Returns both answers.
+async fn renew_and_read_as_json(fleet: &Fleet, lease: i64) -> String {
+    let post = |path: &str, connection: &str, body: &str| {
+        let length = body.len();
+        format!(
+            "POST /v3/{path} HTTP/1.1\r\nhost: a\r\nconnection: {connection}\r\ncontent-length: {length}\r\n\r\n{body}"
+        )
+    };
+    let renewal = post("lease/keepalive", "keep-alive", &format!(r#"{{"ID":"{lease}"}}"#));
+    let read = post("kv/range", "close", r#"{"key":"Yg==","serializable":true}"#);
+
+    let mut stream = TcpStream::connect(fleet.servers[0].url().trim_start_matches("http://")).await.unwrap();
+    stream.write_all((renewal + &read).as_bytes()).await.unwrap();
+    let mut answers = String::new();
+    stream.read_to_string(&mut answers).await.unwrap();
+    answers
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_has_a_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
@@ -60,6 +80,8 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
     let serializable = Some(GetOptions::new().with_serializable());
     check_refusal(client.get("b", serializable.clone()).await, "does not keep up");
     assert_eq!(fleet.client(0).await.get("b", serializable).await.unwrap().count(), 0);
+    let json = renew_and_read_as_json(&fleet, lease).await;
+    assert!(json.contains(r#""TTL":"600""#) && json.contains("does not keep up"), "{json}");
 
     renewals.keep_alive().await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);

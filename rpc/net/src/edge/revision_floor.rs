@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use http::Request;
 use storage::Revision;
 
-/// An extension of a gRPC call: the highest revision that a renewal has told its connection. Clones share it.
+/// An extension of a call: the highest revision that a renewal has told its connection. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct RevisionFloor(Arc<AtomicI64>);
 
@@ -26,7 +26,8 @@ impl RevisionFloor {
 
     /// An extension costs an allocation, so a connection without renewals gets none.
     pub(super) fn attach<B>(&self, request: &mut Request<B>) {
-        if self.is_above(Revision(0)) || request.uri().path() == "/etcdserverpb.Lease/LeaseKeepAlive" {
+        let is_renewal = ["/LeaseKeepAlive", "/lease/keepalive"].iter().any(|end| request.uri().path().ends_with(end));
+        if is_renewal || self.is_above(Revision(0)) {
             request.extensions_mut().insert(self.clone());
         }
     }
