@@ -354,8 +354,8 @@ async fn the_last_deleted_value_shows_that_a_key_is_retired() {
     check(&server, &format!("-n a --to {to}"), 1, &["which its resource no longer uses"]);
 }
 
-#[tokio::test]
-async fn an_interrupted_rewrite_says_that_controllers_may_miss_objects() {
+/// Interrupts an undo of 3,000 objects after this many writes. Returns its stderr.
+async fn interrupted_after(writes: usize) -> String {
     let (server, mut client) = connected().await;
     for batch in 0..30 {
         let put = |nth: usize| {
@@ -370,11 +370,23 @@ async fn an_interrupted_rewrite_says_that_controllers_may_miss_objects() {
     let mut events = client.watch("/registry/", Some(WatchOptions::new().with_prefix())).await.unwrap();
     let mut undo = server.client_command(&format!("undo -n shop configmaps --to {to} --yes"));
     let undo = undo.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    while !events.message().await.unwrap().unwrap().events().iter().any(|event| event.kv().unwrap().version() == 2) {}
+    let mut seen = 0;
+    while seen < writes {
+        seen += events.message().await.unwrap().unwrap().events().len();
+    }
     kill_process(Pid::from_child(&undo), Signal::INT).unwrap();
 
     let ended = undo.wait_with_output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert_eq!(ended.status.code(), Some(1), "{said}");
+    said
+}
+
+#[tokio::test]
+async fn an_interrupted_undo_says_that_controllers_may_miss_objects() {
+    let said = interrupted_after(300).await;
+    assert!(said.contains("interrupted; ") && said.contains("restart kube-controller-manager"), "{said}");
+
+    let said = interrupted_after(3001).await;
     assert!(said.contains("interrupted; controllers may have missed some") && !said.contains("watching"), "{said}");
 }

@@ -5,8 +5,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::error::CommandError;
 
-/// The signals that no longer end the process. By default there are none.
-#[derive(Default)]
+/// The signals that no longer end the process.
 pub(super) struct CaughtSignals(Vec<Signal>);
 
 impl CaughtSignals {
@@ -19,10 +18,6 @@ impl CaughtSignals {
 
     /// `None` if a signal has cancelled the work.
     pub(super) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
-        if self.0.is_empty() {
-            return Some(work.await);
-        }
-
         tokio::select! {
             done = work => Some(done),
             _ = select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))) => None,

@@ -38,6 +38,9 @@ retained, is corrupt, cannot be judged or would harm the cluster. The other keys
 
 const ADMISSION: &str = "note: these writes bypass admission control; `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does not";
 
+/// For an undo that ends while objects still share a revision. A second run does not write those again.
+const MISSED_OBJECTS: &str = "controllers may have missed some, so restart kube-controller-manager";
+
 #[derive(Args)]
 #[command(after_help = after_help(HELP))]
 #[command(group = ArgGroup::new("keys").args(KEY_CHOICES).arg("deleted").multiple(true).required(true))]
@@ -181,19 +184,15 @@ async fn carry_out(
         confirm(&format!("Write {}?", keys(plan.steps.len())), "nothing was written").await?;
     }
 
-    let mut signals = if plan.has_late_owners() { CaughtSignals::catch()? } else { CaughtSignals::default() };
+    let mut signals = CaughtSignals::catch()?;
     write(inquiry, implied, plan, &mut signals).await?;
     if args.no_wait {
         return Ok(None);
     }
 
     let Some(check) = UndoCheck::of(plan, &inquiry.selection) else { return Ok(None) };
-    if !plan.has_late_owners() {
-        signals = CaughtSignals::catch()?;
-    }
     if let Err(cause) = rewrite(inquiry, &check, &mut signals).await {
-        let advice = "controllers may have missed some, so restart kube-controller-manager";
-        return Ok(Some(format!("the keys are written, but not checked: {cause}; {advice}")));
+        return Ok(Some(format!("the keys are written, but not checked: {cause}; {MISSED_OBJECTS}")));
     }
 
     let unchecked = || Ok(Some("the keys are written, but not checked: interrupted".to_owned()));
@@ -263,11 +262,18 @@ async fn write(
         print(format_args!("skipped   {}: its controller has made it again", escaped_line(key)))?;
     }
 
+    // The server may still commit the transaction that was on its way.
+    let at_least = if outcome.is_none() && plan.written < plan.steps.len() { "at least " } else { "" };
     let error = match outcome {
         Some(Ok(revision)) => return print(format_args!("wrote {}, revision {revision}", keys(plan.written))),
         Some(Err(error)) => error,
         None => {
-            drop(writeln!(stderr(), "adding the ownerReferences of the written objects; another signal skips this"));
+            if plan.has_late_owners() {
+                drop(writeln!(
+                    stderr(),
+                    "adding the ownerReferences of the written objects; another signal skips this"
+                ));
+            }
             let failure = signals.unless_interrupted(plan.add_owners(inquiry.client)).await.and_then(Result::err);
             failure.unwrap_or_else(|| PastError::from("interrupted".to_owned()))
         }
@@ -285,7 +291,11 @@ async fn write(
     } else {
         String::new()
     };
-    Err(format!("{}; wrote {} of {all}{next_step}", inquiry.client.explain(error), plan.written).into())
+    let failure = format!("{}; wrote {at_least}{} of {all}{next_step}", inquiry.client.explain(error), plan.written);
+    if UndoCheck::of(plan, &inquiry.selection).is_some_and(|check| check.objects() > 1) {
+        return Err(format!("{failure}; {MISSED_OBJECTS}").into());
+    }
+    Err(failure.into())
 }
 
 /// Why the plan is less than the user has asked for. `floor` is set if the period begins before the history.
