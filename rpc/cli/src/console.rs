@@ -16,7 +16,7 @@ pub(crate) fn print(line: impl Display) -> Result<(), CommandError> {
     write(format!("{line}\n").as_bytes())
 }
 
-/// Prints the last line of work that is done. A closed pipe must not turn that into a failure.
+/// Prints a line about work that is done. A closed pipe must not turn that into a failure.
 pub(crate) fn summarize(line: String) {
     drop(print(line.trim_end()));
 }

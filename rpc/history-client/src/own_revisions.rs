@@ -10,9 +10,30 @@ use futures_util::future::try_join_all;
 use rpc_wire::pb::etcdserverpb::TxnResponse;
 
 use super::client::READS_AT_ONCE;
-use super::steps::UndoStep;
+use super::steps::{UndoPlan, UndoStep};
 use super::writing::guarded_put;
-use super::{KubeRegistry, PastClient, PastError};
+use super::{KeySelection, KubeRegistry, PastClient, PastError};
+
+impl UndoPlan {
+    /// Adds the remedy to the message of an undo that ends before its rewrites do. A second undo does not make up for them.
+    pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
+        let registry = &selection.registry;
+        let objects = self.steps.iter().take(self.written + self.in_doubt).filter(|step| step.is_object(registry));
+        if sharing_a_revision(registry, objects).is_empty() {
+            return failure;
+        }
+        format!("{failure}; controllers may have missed some objects, so restart kube-controller-manager at the end")
+    }
+}
+
+/// The steps that share their revision with another of their type. Those in doubt share the revision 0.
+fn sharing_a_revision<'a>(registry: &KubeRegistry, steps: impl Iterator<Item = &'a UndoStep>) -> Vec<&'a UndoStep> {
+    let mut sharing = HashMap::<(i64, &str), Vec<&UndoStep>>::new();
+    for step in steps {
+        sharing.entry((step.written_at, registry.folder(&step.key))).or_default().push(step);
+    }
+    sharing.into_values().filter(|steps| steps.len() > 1).flatten().collect()
+}
 
 /// Repeats each put that shares its revision with another of its type. An object that was written since is left alone.
 pub(super) async fn repeat_shared(
@@ -21,12 +42,7 @@ pub(super) async fn repeat_shared(
     steps: &[&UndoStep],
     mut progress: impl FnMut(usize, usize),
 ) -> Result<(), PastError> {
-    let mut sharing = HashMap::<(i64, &str), Vec<&UndoStep>>::new();
-    for step in steps {
-        sharing.entry((step.written_at, registry.folder(&step.key))).or_default().push(step);
-    }
-
-    let shared: Vec<&UndoStep> = sharing.into_values().filter(|steps| steps.len() > 1).flatten().collect();
+    let shared = sharing_a_revision(registry, steps.iter().copied());
     let mut done = 0;
     for some in shared.chunks(READS_AT_ONCE) {
         let mut puts = Vec::new();

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::families::{BranchRank, FamilyRank, StepGroup};
 use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
-use super::pb;
 use super::relations::ObjectFacts;
 use super::services::CheckedServices;
+use super::{KubeRegistry, pb};
 
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
@@ -27,6 +27,8 @@ pub struct UndoPlan {
     pub same_in_substance: usize,
     /// The steps that are written.
     pub written: usize,
+    /// The next steps, if their transaction got no clear answer. The server may still commit it.
+    pub in_doubt: usize,
     /// The keys that the server refused for their size.
     pub too_large: Vec<Bytes>,
     /// The rollouts that are not written, because their controllers were faster.
@@ -89,4 +91,14 @@ pub(super) enum UndoStage {
     ContentDeletion,
     DefinitionDeletion,
     NamespaceDeletion,
+}
+
+impl UndoStep {
+    /// True if the step writes or deletes a Kubernetes object.
+    pub(super) fn is_object(&self, registry: &KubeRegistry) -> bool {
+        match &self.value {
+            Some(_) => self.facts.is_of_apiserver(),
+            None => registry.parse(&self.key).is_some(),
+        }
+    }
 }

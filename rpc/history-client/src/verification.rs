@@ -118,10 +118,7 @@ impl<'a> UndoCheck<'a> {
     /// `None` if the plan has written no object of Kubernetes.
     pub fn of(plan: &'a UndoPlan, selection: &'a KeySelection) -> Option<UndoCheck<'a>> {
         let registry = &selection.registry;
-        let is_object = |step: &&UndoStep| match &step.value {
-            Some(_) => step.facts.is_of_apiserver(),
-            None => registry.parse(&step.key).is_some(),
-        };
+        let is_object = |step: &&UndoStep| step.is_object(registry);
         let watched = |step: &'a UndoStep| WatchedObject {
             step,
             seen: if step.value.is_some() { step.written_at } else { 0 },
@@ -142,19 +139,14 @@ impl<'a> UndoCheck<'a> {
         if self.objects.iter().any(|object| object.step.facts.is_sealed) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
     }
 
-    /// First makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
-    pub async fn run(self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
-        self.rewrite(client, |_, _| ()).await?;
-        self.watch(client).await
-    }
-
-    /// The first half of `run`. `progress` gets the number of rewritten objects, and their total.
+    /// Makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
+    /// `progress` gets the number of rewritten objects, and their total.
     pub async fn rewrite(&self, client: &PastClient, progress: impl FnMut(usize, usize)) -> Result<(), PastError> {
         let steps: Vec<&UndoStep> = self.objects.iter().map(|object| object.step).collect();
         own_revisions::repeat_shared(client, self.registry, &steps, progress).await
     }
 
-    /// The second half of `run`.
+    /// Follows `rewrite`. Returns the objects that have not held.
     pub async fn watch(mut self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
         let began = Instant::now();
         let mut end = began + self.time();

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::pb::etcdserverpb as etcd;
 use rpc_wire::status;
+use tonic::Code;
 
 use super::families::FamilyRank;
 use super::steps::{UndoPlan, UndoStage, UndoStep};
@@ -62,7 +63,14 @@ impl UndoPlan {
             let mut txn = etcd::TxnRequest::default();
             let count = steps.len();
             steps.iter().for_each(|step| step.add_to(&mut txn));
-            let reply = match client.undo(txn, self.to).await {
+
+            self.in_doubt = count;
+            let answer = client.undo(txn, self.to).await;
+            if !answer.as_ref().is_err_and(may_have_committed) {
+                self.in_doubt = 0;
+            }
+
+            let reply = match answer {
                 Err(refusal) if count > 1 && (is_too_large(&refusal) || has_too_many_keys(&refusal)) => {
                     keys_max = count / 2;
                     continue;
@@ -129,6 +137,13 @@ impl UndoPlan {
         }
         !is_needed
     }
+}
+
+fn may_have_committed(error: &tonic::Status) -> bool {
+    matches!(
+        error.code(),
+        Code::Cancelled | Code::Unknown | Code::DeadlineExceeded | Code::Internal | Code::Unavailable
+    )
 }
 
 fn is_too_large(refusal: &tonic::Status) -> bool {

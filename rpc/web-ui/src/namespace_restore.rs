@@ -151,17 +151,18 @@ async fn write(client: &PastClient, plan: &mut UndoPlan, selection: &KeySelectio
     let keys = plan.steps.len();
     let error = match plan.write(client).await {
         Ok(revision) => return Ok(revision),
-        Err(error) if plan.written == 0 => return Err(with_next_step(error)),
+        Err(error) if plan.written + plan.in_doubt == 0 => return Err(with_next_step(error)),
         Err(error) => with_next_step(error),
     };
 
     let mut parts = vec![error.to_string()];
     if plan.written + plan.made_again.len() < keys {
-        parts.push(format!("wrote {} of {keys} keys: plan again for the rest", plan.written));
+        let at_least = if plan.in_doubt > 0 { "at least " } else { "" };
+        parts.push(format!("wrote {at_least}{} of {keys} keys: plan again for the rest", plan.written));
     }
     let ownerless = plan.ownerless(selection);
     if !ownerless.is_empty() {
         parts.push(format!("some objects lack their ownerReferences, so run {}", commands(&ownerless).join(", ")));
     }
-    Err(parts.join("; ").into())
+    Err(plan.with_restart_advice(selection, parts.join("; ")).into())
 }

@@ -20,7 +20,10 @@ pub(super) async fn outcome(
 ) -> Result<Value, PastError> {
     let checking = async move {
         let relapses = match UndoCheck::of(&plan, &selection) {
-            Some(check) => check.run(&client).await,
+            Some(check) => match check.rewrite(&client, |_, _| ()).await {
+                Ok(()) => check.watch(&client).await,
+                Err(error) => Err(plan.with_restart_advice(&selection, error.to_string()).into()),
+            },
             None => Ok(Vec::new()),
         };
         let relapses = match relapses {

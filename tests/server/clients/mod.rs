@@ -16,6 +16,7 @@ mod metrics;
 mod operators;
 mod pages;
 mod top;
+mod undo_early_end;
 mod undo_safety;
 mod users;
 mod watches;

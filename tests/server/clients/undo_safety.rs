@@ -3,10 +3,9 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
-use etcd_client::{Client, Txn, TxnOp, WatchOptions};
+use etcd_client::Client;
 use kit::support::program::Run;
 use kit::support::server::Server;
-use rustix::process::{Pid, Signal, kill_process};
 
 use super::connected;
 use super::history::{controlled_by, object, stored, write, write_all};
@@ -352,41 +351,4 @@ async fn the_last_deleted_value_shows_that_a_key_is_retired() {
     write_all(&mut client, &[encrypted("secrets/a/db", "two", "x"), deleted("secrets")]).await;
 
     check(&server, &format!("-n a --to {to}"), 1, &["which its resource no longer uses"]);
-}
-
-/// Interrupts an undo of 3,000 objects after this many writes. Returns its stderr.
-async fn interrupted_after(writes: usize) -> String {
-    let (server, mut client) = connected().await;
-    for batch in 0..30 {
-        let put = |nth: usize| {
-            let line = object(&format!("configmaps/shop/c{batch}-{nth}"), "", "");
-            let (key, value) = line.split_once('=').unwrap();
-            TxnOp::put(key, value, None)
-        };
-        client.txn(Txn::new().and_then(Vec::from_iter((0..100).map(put)))).await.unwrap();
-    }
-    let to = write(&mut client, &["/registry/"]).await - 1;
-
-    let mut events = client.watch("/registry/", Some(WatchOptions::new().with_prefix())).await.unwrap();
-    let mut undo = server.client_command(&format!("undo -n shop configmaps --to {to} --yes"));
-    let undo = undo.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut seen = 0;
-    while seen < writes {
-        seen += events.message().await.unwrap().unwrap().events().len();
-    }
-    kill_process(Pid::from_child(&undo), Signal::INT).unwrap();
-
-    let ended = undo.wait_with_output().unwrap();
-    let said = String::from_utf8(ended.stderr).unwrap();
-    assert_eq!(ended.status.code(), Some(1), "{said}");
-    said
-}
-
-#[tokio::test]
-async fn an_interrupted_undo_says_that_controllers_may_miss_objects() {
-    let said = interrupted_after(300).await;
-    assert!(said.contains("interrupted; ") && said.contains("restart kube-controller-manager"), "{said}");
-
-    let said = interrupted_after(3001).await;
-    assert!(said.contains("interrupted; controllers may have missed some") && !said.contains("watching"), "{said}");
 }

@@ -1,26 +1,31 @@
 //! Lets a command finish a step before a signal ends it.
 
-use futures_util::future::select_all;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::error::CommandError;
 
 /// The signals that no longer end the process.
-pub(super) struct CaughtSignals(Vec<Signal>);
+pub(super) struct CaughtSignals {
+    interrupt: Signal,
+    terminate: Signal,
+}
 
 impl CaughtSignals {
     /// They stay caught until the process ends, so all later waiting must go through `unless_interrupted`.
     pub(super) fn catch() -> Result<CaughtSignals, CommandError> {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let signals: Result<_, _> = kinds.into_iter().map(signal).collect();
-        Ok(CaughtSignals(signals.map_err(|error| format!("cannot handle signals: {error}"))?))
+        let catch = |kind: SignalKind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
+
+        // The work goes on after a hangup: nobody would read what is left to do.
+        drop(catch(SignalKind::hangup())?);
+        Ok(CaughtSignals { interrupt: catch(SignalKind::interrupt())?, terminate: catch(SignalKind::terminate())? })
     }
 
     /// `None` if a signal has cancelled the work.
     pub(super) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             done = work => Some(done),
-            _ = select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))) => None,
+            _ = self.interrupt.recv() => None,
+            _ = self.terminate.recv() => None,
         }
     }
 }

@@ -16,7 +16,7 @@ use super::last_change::{ImpliedMoment, Undoable};
 use super::{ChangeView, Inquiry, Question};
 use crate::arguments::WithSources;
 use crate::backup::past::PastFlags;
-use crate::console::{confirm, counted, print};
+use crate::console::{confirm, counted, print, summarize};
 use crate::error::CommandError;
 use crate::progress::ProgressLine;
 
@@ -37,9 +37,6 @@ The exit code is 1 if a key is deleted again, made anew or overwritten meanwhile
 retained, is corrupt, cannot be judged or would harm the cluster. The other keys are restored, and each such key is named.";
 
 const ADMISSION: &str = "note: these writes bypass admission control; `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does not";
-
-/// For an undo that ends while objects still share a revision. A second run does not write those again.
-const MISSED_OBJECTS: &str = "controllers may have missed some, so restart kube-controller-manager";
 
 #[derive(Args)]
 #[command(after_help = after_help(HELP))]
@@ -192,11 +189,12 @@ async fn carry_out(
 
     let Some(check) = UndoCheck::of(plan, &inquiry.selection) else { return Ok(None) };
     if let Err(cause) = rewrite(inquiry, &check, &mut signals).await {
-        return Ok(Some(format!("the keys are written, but not checked: {cause}; {MISSED_OBJECTS}")));
+        let failure = format!("the keys are written, but not checked: {cause}");
+        return Ok(Some(plan.with_restart_advice(&inquiry.selection, failure)));
     }
 
-    let unchecked = || Ok(Some("the keys are written, but not checked: interrupted".to_owned()));
-    signals.unless_interrupted(verify(inquiry, plan, check)).await.unwrap_or_else(unchecked)
+    let unchecked = || Some("the keys are written, but not checked: interrupted".to_owned());
+    Ok(signals.unless_interrupted(verify(inquiry, plan, check)).await.unwrap_or_else(unchecked))
 }
 
 /// Gives each object a revision of its own. The error is the cause of an early end.
@@ -208,7 +206,7 @@ async fn rewrite(inquiry: &Inquiry<'_>, check: &UndoCheck<'_>, signals: &mut Cau
 }
 
 /// Watches the written objects, and prints those that have not held. Returns the line of that failure.
-async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Result<Option<String>, CommandError> {
+async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Option<String> {
     let objects = counted(check.objects() as u64, "object");
     // A closed stderr must not stop the command.
     drop(writeln!(stderr(), "watching {objects} for {} s; --no-wait skips this", check.time().as_secs()));
@@ -216,28 +214,32 @@ async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) ->
     let relapses = match check.watch(inquiry.client).await {
         Ok(relapses) => relapses,
         Err(error) => {
-            return Ok(Some(format!("the keys are written, but not checked: {}", inquiry.client.explain(error))));
+            return Some(format!("the keys are written, but not checked: {}", inquiry.client.explain(error)));
         }
     };
-    relapses.iter().try_for_each(|relapse| print(format_args!("not held  {relapse}")))?;
+    for relapse in &relapses {
+        summarize(format!("not held  {relapse}"));
+    }
     if relapses.is_empty() {
         drop(writeln!(stderr(), "checked {objects}: the undo holds"));
-        return Ok(None);
+        return None;
     }
 
     let opening = format!("to try again, {}, then run:", Relapse::remedy(&relapses));
-    print_commands(inquiry, &opening, &plan.retries(&inquiry.selection, &relapses))?;
-    Ok(first_of("the undo has not held for", relapses.iter().map(ToString::to_string)))
+    print_commands(inquiry, &opening, &plan.retries(&inquiry.selection, &relapses));
+    first_of("the undo has not held for", relapses.iter().map(ToString::to_string))
 }
 
-fn print_commands(inquiry: &Inquiry<'_>, opening: &str, commands: &[SuggestedRetry]) -> Result<(), CommandError> {
+fn print_commands(inquiry: &Inquiry<'_>, opening: &str, commands: &[SuggestedRetry]) {
     if commands.is_empty() {
-        return Ok(());
+        return;
     }
 
-    print(opening)?;
+    summarize(opening.to_owned());
     let flags = inquiry.question.repeated_flags();
-    commands.iter().try_for_each(|command| print(format_args!("  {}", command.command_line_with(&flags))))
+    for command in commands {
+        summarize(format!("  {}", command.command_line_with(&flags)));
+    }
 }
 
 /// As in `left out 2 keys, first KEY: REASON`; `None` without any line.
@@ -259,13 +261,14 @@ async fn write(
     let writing = plan.write_with_progress(inquiry.client, move |done| progress.show(done, Some(count)));
     let outcome = signals.unless_interrupted(writing).await;
     for key in &plan.made_again {
-        print(format_args!("skipped   {}: its controller has made it again", escaped_line(key)))?;
+        summarize(format!("skipped   {}: its controller has made it again", escaped_line(key)));
     }
 
-    // The server may still commit the transaction that was on its way.
-    let at_least = if outcome.is_none() && plan.written < plan.steps.len() { "at least " } else { "" };
     let error = match outcome {
-        Some(Ok(revision)) => return print(format_args!("wrote {}, revision {revision}", keys(plan.written))),
+        Some(Ok(revision)) => {
+            summarize(format!("wrote {}, revision {revision}", keys(plan.written)));
+            return Ok(());
+        }
         Some(Err(error)) => error,
         None => {
             if plan.has_late_owners() {
@@ -280,9 +283,9 @@ async fn write(
     };
 
     for step in plan.steps.iter().take(plan.written) {
-        print(format_args!("written   {}", escaped_line(&step.key)))?;
+        summarize(format!("written   {}", escaped_line(&step.key)));
     }
-    print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection))?;
+    print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection));
 
     // The last change may be this undo now.
     let moment = implied.map(|implied| format!(" with {}", implied.flags)).unwrap_or_default();
@@ -291,11 +294,9 @@ async fn write(
     } else {
         String::new()
     };
+    let at_least = if plan.in_doubt > 0 { "at least " } else { "" };
     let failure = format!("{}; wrote {at_least}{} of {all}{next_step}", inquiry.client.explain(error), plan.written);
-    if UndoCheck::of(plan, &inquiry.selection).is_some_and(|check| check.objects() > 1) {
-        return Err(format!("{failure}; {MISSED_OBJECTS}").into());
-    }
-    Err(failure.into())
+    Err(plan.with_restart_advice(&inquiry.selection, failure).into())
 }
 
 /// Why the plan is less than the user has asked for. `floor` is set if the period begins before the history.
