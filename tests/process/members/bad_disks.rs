@@ -106,6 +106,9 @@ async fn a_stalled_follower_renews_on_a_new_stream_and_under_a_new_leader() {
     let fleet = founded_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
 
+    // The follower may learn of the new leader after the transfer has ended. A linearizable read awaits that.
+    eventually(async || fleet.client(0).await.get("a", None).await).await;
+
     // etcd's Go client requires a leader on every keep-alive stream.
     let options = ConnectOptions::new().with_require_leader(true);
     let mut client = Client::connect([fleet.servers[0].url()], Some(options)).await.unwrap();
