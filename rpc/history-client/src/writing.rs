@@ -6,7 +6,6 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::pb::etcdserverpb as etcd;
 use rpc_wire::status;
-use tonic::Code;
 
 use super::families::FamilyRank;
 use super::steps::{UndoPlan, UndoStage, UndoStep};
@@ -66,7 +65,7 @@ impl UndoPlan {
 
             self.in_doubt = count;
             let answer = client.undo(txn, self.to).await;
-            if !answer.as_ref().is_err_and(may_have_committed) {
+            if !answer.as_ref().is_err_and(status::may_have_committed) {
                 self.in_doubt = 0;
             }
 
@@ -137,13 +136,6 @@ impl UndoPlan {
         }
         !is_needed
     }
-}
-
-fn may_have_committed(error: &tonic::Status) -> bool {
-    matches!(
-        error.code(),
-        Code::Cancelled | Code::Unknown | Code::DeadlineExceeded | Code::Internal | Code::Unavailable
-    )
 }
 
 fn is_too_large(refusal: &tonic::Status) -> bool {
