@@ -101,7 +101,7 @@ impl UndoPlan {
 
     /// A command for each object that may be written and still lacks its owners.
     pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
-        let waiting = self.steps.iter().take(self.written).filter(|step| step.late_owners.is_some());
+        let waiting = self.steps.iter().take(self.written + self.in_doubt).filter(|step| step.late_owners.is_some());
         waiting.filter_map(|step| SuggestedRetry::rewrite(&selection.registry, step)).collect()
     }
 }

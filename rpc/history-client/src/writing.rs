@@ -65,7 +65,7 @@ impl UndoPlan {
 
             self.in_doubt = count;
             let answer = client.undo(txn, self.to).await;
-            if !answer.as_ref().is_err_and(status::may_have_committed) {
+            if !answer.as_ref().is_err_and(status::leaves_outcome_open) {
                 self.in_doubt = 0;
             }
 

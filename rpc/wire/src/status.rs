@@ -519,14 +519,6 @@ pub(crate) fn nested_too_deep(limit: usize) -> Status {
     of(&Error::TooManyOps { found: limit.saturating_add(1), limit })
 }
 
-/// True if a write may have taken effect in spite of this error.
-pub fn may_have_committed(error: &Status) -> bool {
-    matches!(
-        error.code(),
-        Code::Cancelled | Code::Unknown | Code::DeadlineExceeded | Code::Internal | Code::Unavailable
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
