@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import signal
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 # How long a command may clean up after SIGTERM.
 GRACE_S = 10
+POLL_S = 0.05
 
 
 @dataclass(frozen=True)
@@ -29,8 +31,42 @@ class Ending:
     problem: str
     code: int | None
     seconds: float
+    cpu_seconds: float
     output: str
     log: Path
+
+
+class ProcessGroup:
+    """A command and all that it starts."""
+
+    def __init__(self, leader: subprocess.Popen[bytes]) -> None:
+        self.leader = leader
+        # Known after the end. A process counts only if its parent has waited for it.
+        self.cpu_seconds = 0.0
+
+    def poll(self) -> int | None:
+        """The leader's exit code, once it has ended."""
+        if self.leader.returncode is None:
+            pid, status, usage = os.wait4(self.leader.pid, os.WNOHANG)
+            if pid:
+                self.leader.returncode = os.waitstatus_to_exitcode(status)
+                self.cpu_seconds = usage.ru_utime + usage.ru_stime
+        return self.leader.returncode
+
+    def wait(self, deadline: float, interrupted: threading.Event | None = None) -> int | None:
+        while self.poll() is None and time.monotonic() < deadline and not (interrupted and interrupted.is_set()):
+            time.sleep(POLL_S)
+        return self.leader.returncode
+
+    def end(self) -> None:
+        try:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.leader.pid, signal.SIGTERM)
+                self.wait(time.monotonic() + GRACE_S)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.leader.pid, signal.SIGKILL)
+        self.wait(math.inf)
 
 
 class Launcher:
@@ -59,31 +95,15 @@ class Launcher:
                 stderr=output,
                 process_group=0,
             )
+        group = ProcessGroup(process)
         try:
-            code = self.wait(process, deadline=began + limit_s)
+            code = group.wait(began + limit_s, self.interrupted)
         finally:
-            end_group(process)
+            group.end()
         if self.interrupted.is_set():
             raise KeyboardInterrupt
         if code is None:
             problem = f"out of time after {limit_s:.0f} s"
         else:
             problem = f"exit code {code}" if code else ""
-        return Ending(problem, code, time.monotonic() - began, log.read_text(errors="replace"), log)
-
-    def wait(self, process: subprocess.Popen[bytes], deadline: float) -> int | None:
-        while time.monotonic() < deadline and not self.interrupted.is_set():
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                return process.wait(timeout=0.2)
-        return None
-
-
-def end_group(leader: subprocess.Popen[bytes]) -> None:
-    try:
-        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
-            os.killpg(leader.pid, signal.SIGTERM)
-            leader.wait(timeout=GRACE_S)
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(leader.pid, signal.SIGKILL)
-    leader.wait()
+        return Ending(problem, code, time.monotonic() - began, group.cpu_seconds, log.read_text(errors="replace"), log)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import time
+from pathlib import Path
 
 from .tally import excerpt
 from .verdicts import Verdict
@@ -19,16 +21,34 @@ def indented(lines: list[str]) -> list[str]:
     return [f"    {line}" for line in lines]
 
 
+def outcome(verdict: Verdict) -> str:
+    if verdict.problem:
+        return f"FAILED: {verdict.problem}"
+    return "FLAKY" if verdict.flaky_output else "ok"
+
+
 def headline(verdict: Verdict) -> str:
     entry = verdict.entry
     counts = f"{verdict.tally.passed} passed" if entry.least else ""
     if verdict.tally.skipped:
         counts += f", {len(verdict.tally.skipped)} skipped"
-    if verdict.problem:
-        word = f"FAILED: {verdict.problem}"
-    else:
-        word = "FLAKY" if verdict.flaky_output else "ok"
-    return f"{entry.full_name:<22} {verdict.seconds:5.0f} s of {entry.limit_s:4}  {counts:<23} {word}"
+    times = f"{verdict.seconds:5.0f} s of {entry.limit_s:4} {verdict.cpu_seconds:5.0f} CPU s"
+    return f"{entry.full_name:<22} {times}  {counts:<23} {outcome(verdict)}"
+
+
+def keep_times(verdict: Verdict, file: Path) -> None:
+    """Appends a row to the table of all runs."""
+    row = {
+        "date": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
+        "entry": verdict.entry.full_name,
+        "wall_s": f"{verdict.seconds:.1f}",
+        "cpu_s": f"{verdict.cpu_seconds:.1f}",
+        "outcome": outcome(verdict),
+    }
+    with file.open("a") as table:
+        if table.tell() == 0:
+            print(*row, sep="\t", file=table)
+        print(*row.values(), sep="\t", file=table)
 
 
 def report_entry(verdict: Verdict) -> None:
@@ -43,7 +63,8 @@ def report_entry(verdict: Verdict) -> None:
 
 
 def report_run(verdicts: list[Verdict], not_run: int, seed: int, seconds: float) -> None:
-    say("", f"== {len(verdicts)} entries in {seconds / 60:.1f} minutes, seed {seed}")
+    cpu_minutes = sum(verdict.cpu_seconds for verdict in verdicts) / 60
+    say("", f"== {len(verdicts)} entries in {seconds / 60:.1f} minutes, {cpu_minutes:.1f} CPU minutes, seed {seed}")
     if not_run:
         say(f"{not_run} entries did not run, because of the failure before them")
     for verdict in verdicts:

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from .checkout import PassedEntries
-from .report import report_entry, report_run, say
+from .report import keep_times, report_entry, report_run, say
 from .table import Entry, Run
 from .verdicts import Judge, Verdict
 
@@ -53,6 +53,7 @@ def run_entries(judge: Judge, entries: list[Entry], passed: PassedEntries, *, fa
         passed.forget([stage.front, *stage.behind])
         for verdict in run_stage(judge, stage):
             report_entry(verdict)
+            keep_times(verdict, judge.launcher.logs / "times.tsv")
             verdicts.append(verdict)
             if not verdict.problem:
                 passed.add(verdict.entry)

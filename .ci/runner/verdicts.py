@@ -20,6 +20,7 @@ class Verdict:
     tally: Tally
     problem: str
     seconds: float
+    cpu_seconds: float
     # The output of a first try that failed, if the second has passed.
     flaky_output: str | None = None
 
@@ -65,7 +66,8 @@ class Judge:
         command = Command([*priority, "bash", "-euo", "pipefail", "-c", entry.command], self.variables(entry))
         ending = self.launcher.run(command, self.limit_s(entry), log_name)
         tally = count_tests(ending.output)
-        return Verdict(entry, ending, tally, problem_of(entry, tally, ending.problem), ending.seconds)
+        problem = problem_of(entry, tally, ending.problem)
+        return Verdict(entry, ending, tally, problem, ending.seconds, ending.cpu_seconds)
 
     def reconsider(self, first: Verdict) -> Verdict:
         """Repeats an entry that failed, if it has a second try. Call it while nothing else runs."""
@@ -76,7 +78,9 @@ class Judge:
         if second.problem:
             first.problem += f"; a second run: {second.problem}"
             first.seconds += second.seconds
+            first.cpu_seconds += second.cpu_seconds
             return first
         second.seconds += first.seconds
+        second.cpu_seconds += first.cpu_seconds
         second.flaky_output = f"{first.ending.output}{first.problem}\n"
         return second

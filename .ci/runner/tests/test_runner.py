@@ -1,5 +1,6 @@
 """Runs `.ci/run` on small made-up projects."""
 
+import csv
 import os
 import shutil
 import subprocess
@@ -89,6 +90,16 @@ class Verdicts(Project):
     def test_an_entry_behind_another_has_a_verdict_too(self):
         self.table("front gate 9 - 1 true", "back gate,behind 9 - 1 false")
         self.assertRegex(self.run_ci(code=1), r"back .* FAILED")
+
+    def test_each_run_keeps_the_cpu_time_of_each_entry_and_its_children(self):
+        self.write("burn.py", "import time\nwhile time.process_time() < 0.5: pass")
+        self.table("burns gate 60 - 1 python3 burn.py; true", "rests gate 9 - 1 true")
+        self.run_ci()
+        self.run_ci("rests")
+
+        rows = list(csv.DictReader(self.read("target/ci/times.tsv").splitlines(), delimiter="\t"))
+        burnt = [(row["entry"], float(row["cpu_s"]) >= 0.5) for row in rows]
+        self.assertEqual(burnt, [("burns", True), ("rests", False), ("rests", False)])
 
     def test_too_few_tests_are_a_failure(self):
         self.table("few gate 9 3 1 echo 'test result: ok. 2 passed; 0 failed;'")
