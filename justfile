@@ -4,9 +4,9 @@
 default:
     @just --list
 
-# Run the server on localhost:2379
+# Run the unoptimised server on localhost:2379
 run *flags:
-    cargo run --release -- {{ flags }}
+    cargo run -- {{ flags }}
 
 # Run the README's tests, or those with these words in their names
 test *filters:

@@ -118,6 +118,13 @@ pub(super) fn client_urls<'a>(settings: &Settings, bound: impl Iterator<Item = &
     settings.advertise_client_urls.iter().filter_map(with_port).collect()
 }
 
+/// Warns if the program is a debug build, such as that of `cargo run`.
+pub(super) fn debug_build() {
+    if cfg!(debug_assertions) {
+        warn!("this build is unoptimised, and several times slower; `cargo build --release` builds the fast one");
+    }
+}
+
 /// Logs the first command to try, and where the web UI is or how to turn it on.
 pub(super) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item = &'a Endpoint> + Clone) {
     let web_ui = match bound.clone().find(|endpoint| endpoint.serves == Serves::Ui) {

@@ -172,6 +172,7 @@ impl BoundServer {
         let (entrance, early) = lobby.admit_all();
         let serving = wired.serve(settings, state, entrance, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
+        announce::debug_build();
         announce::first_steps(settings, listeners.iter().map(Listener::endpoint));
         if let Err(error) = ready::tell("READY=1") {
             warn!(%error, "cannot tell the supervisor that the server is ready");
