@@ -2,13 +2,14 @@
 
 use etcd_client::{Client, Error};
 use kit::support::server::Server;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::others_are_served;
 use super::sockets::*;
+use super::{capped, others_are_served};
 
+const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const CONTINUATION: u8 = 9;
 const ACK: u8 = 1;
@@ -69,6 +70,32 @@ async fn a_watch_too_many_is_refused_and_the_others_go_on() {
     timeout(PATIENCE, served).await.expect("no call hangs");
 }
 
+#[tokio::test]
+async fn one_connection_carries_10_000_watch_streams() {
+    let server = capped().await;
+    let client = Client::connect([server.url()], None).await.unwrap();
+    let served = async {
+        let opening = (0..100).map(|_| {
+            let mut client = client.watch_client();
+            async move {
+                let mut watches = Vec::new();
+                for _ in 0..100 {
+                    watches.push(client.watch("other", None).await.unwrap());
+                    assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
+                }
+                watches
+            }
+        });
+        let mut watches = tokio::task::JoinSet::from_iter(opening).join_all().await;
+
+        others_are_served(&server.channel()).await;
+        for watch in watches.iter_mut().flatten() {
+            assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
+        }
+    };
+    timeout(2 * PATIENCE, served).await.expect("no call hangs");
+}
+
 /// Opens many connections that each send `input`. The server may close any of them.
 async fn check_survives(input: &[u8], connections: usize, connect: impl AsyncFn(&Server) -> TcpStream) {
     let server = with_little_memory().await;
@@ -107,6 +134,41 @@ async fn requests_behind_unread_replies_count_against_the_memory() {
         input.extend(frame(DATA, 0, number, &[0, 0, 0, 0, 2, 8, 1].repeat(2300)).repeat(60));
     }
     check_survives(&input, 20, logged_in).await;
+}
+
+/// Makes `batches` of 500 calls that the server answers and resets before their end. `None` if it closes the connection.
+async fn provoke_resets(stream: &mut TcpStream, batches: usize) -> Option<()> {
+    let mut stream = BufReader::new(stream);
+    let mut numbers = (3..).step_by(2);
+    for _ in 0..batches {
+        let calls: Vec<_> = numbers.by_ref().take(500).map(|number| call(number, "/no.such/Method")).collect();
+        stream.write_all(&calls.concat()).await.ok()?;
+        for _ in calls {
+            while frame_or_end(&mut stream).await?.0 != RST_STREAM {}
+        }
+    }
+    Some(())
+}
+
+#[tokio::test]
+async fn reset_streams_count_against_the_memory() {
+    let server = with_little_memory().await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let mut watch = client.watch("other", None).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+
+    let mut streams = vec![logged_in(&server).await];
+    provoke_resets(&mut streams[0], kit::size(20, 400, 400)).await.expect("one connection alone stays open");
+
+    // At the size long, these would take more than the server's memory.
+    for _ in 0..kit::size(25, 250, 250) {
+        streams.push(logged_in(&server).await);
+        provoke_resets(streams.last_mut().unwrap(), 9).await;
+    }
+    server.await_line("there is no memory for its headers").await;
+
+    others_are_served(&server.channel()).await;
+    assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
 }
 
 #[tokio::test]

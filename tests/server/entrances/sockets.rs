@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kit::support::server::Server;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Long enough for any machine.
@@ -33,12 +33,17 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
 
 /// The kind, the flags and the payload of the server's next HTTP/2 frame.
 pub(super) async fn next_frame(stream: &mut TcpStream) -> (u8, u8, Vec<u8>) {
+    frame_or_end(stream).await.expect("a frame")
+}
+
+/// The same, or `None` if the connection has ended.
+pub(super) async fn frame_or_end(stream: &mut (impl AsyncRead + Unpin)) -> Option<(u8, u8, Vec<u8>)> {
     let mut head = [0; 9];
-    tokio::time::timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("a frame in time").expect("a frame");
+    tokio::time::timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("a frame in time").ok()?;
     let [a, b, c, kind, flags, ..] = head;
     let mut payload = vec![0; usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c)];
-    stream.read_exact(&mut payload).await.unwrap();
-    (kind, flags, payload)
+    stream.read_exact(&mut payload).await.ok()?;
+    Some((kind, flags, payload))
 }
 
 /// The headers of a gRPC call without a token.

@@ -25,6 +25,7 @@ use super::connection_slots::ConnectionPlace;
 use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers};
+use super::http2::reset_streams::ResetStreams;
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
@@ -74,7 +75,7 @@ fn builder(limits: &Limits, begun: Begun) -> Builder<Begun> {
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_concurrent_streams(limits.streams_max)
+        .max_concurrent_streams(limits.advertised_streams_max())
         .max_header_list_size(limits.header_bytes_max)
         .max_pending_accept_reset_streams(limits.pending_resets_max)
         .max_local_error_reset_streams(limits.local_resets_max)
@@ -219,6 +220,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
         let stream = Gathered::new(MeteredStream {
             stream,
             reader: FrameReader::default(),
+            resets: ResetStreams::new(&protocol.limits),
             unread: Arc::clone(unread),
             input: Arc::clone(input),
             unsent: accounts.as_ref().map(|accounts| Arc::clone(&accounts.unsent)),
@@ -324,6 +326,7 @@ async fn dismissal(place: &ConnectionPlace, mut stop: watch::Receiver<bool>, sta
 struct MeteredStream<S> {
     stream: S,
     reader: FrameReader,
+    resets: ResetStreams,
     unread: Arc<UnreadBodies>,
     input: Arc<InputMeter>,
     unsent: Option<Arc<UnsentReplies>>,
@@ -331,9 +334,18 @@ struct MeteredStream<S> {
 }
 
 impl<S> MeteredStream<S> {
-    fn count(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let (Some(unsent), Poll::Ready(Ok(bytes))) = (&self.unsent, &written) {
-            unsent.wrote(*bytes);
+    fn count(&mut self, offered: &[io::IoSlice<'_>], written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        let (Some(unsent), &Poll::Ready(Ok(bytes))) = (&self.unsent, &written) else { return written };
+        unsent.wrote(bytes);
+
+        if self.reader.is_http2() {
+            let mut left = bytes;
+            for slice in offered {
+                let sent = slice.get(..left).unwrap_or(slice);
+                self.resets.follow(sent);
+                left -= sent.len();
+            }
+            self.input.set_reset_streams(self.resets.peak_bytes());
         }
         written
     }
@@ -377,7 +389,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.count(written)
+        self.count(&[io::IoSlice::new(bytes)], written)
     }
 
     fn poll_write_vectored(
@@ -386,7 +398,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.count(written)
+        self.count(slices, written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Charges the memory that the HTTP library holds for a connection: long heads, unread bodies, and calls that their own budget does not cover.
+//! Charges the memory that the HTTP library holds for a connection: long heads, unread bodies, reset streams, and calls that their own budget does not cover.
 //!
 //! These bytes cannot be released one by one, so a connection that a budget refuses is closed.
 
@@ -26,7 +26,7 @@ const BODY_BUDGET_BYTES_MIN: usize = 64 << 20;
 /// HTTP/2's preface and the head of the SETTINGS frame after it.
 const GREETING_BYTES: usize = 24 + 9;
 
-/// The budget for bodies that wait behind unread replies: a sixth of that of `requests`. It is separate, so that heavy requests close no connection.
+/// The budget for bodies that wait behind unread replies, and for reset streams: a sixth of that of `requests`. It is separate, so that heavy requests close no connection.
 pub(super) fn body_budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
     Arc::new(MemoryBudget::new((requests.bytes().0 / 6).max(BODY_BUDGET_BYTES_MIN)))
 }
@@ -43,6 +43,8 @@ pub(super) struct InputMeter {
     unfinished_head: AtomicUsize,
     /// The bytes of HTTP/2 bodies that were read and not delivered. The library discards some silently, so this may be too high.
     unread_bodies: AtomicUsize,
+    /// The memory in which the library remembers the requests that were answered before their end.
+    reset_streams: AtomicUsize,
     is_http1: AtomicBool,
     has_asked: AtomicBool,
 }
@@ -57,6 +59,10 @@ impl InputMeter {
         self.unfinished_head.store(frames.unfinished_head_bytes, Ordering::Relaxed);
         self.unread_bodies.fetch_add(frames.body_bytes, Ordering::Relaxed);
         self.undelivered.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_reset_streams(&self, bytes: usize) {
+        self.reset_streams.store(bytes, Ordering::Relaxed);
     }
 
     /// Records the head of `request`, and later the pieces of its body.
@@ -150,8 +156,9 @@ impl ConnectionMemory {
         if unsent.account.is_sent() {
             self.input.unread_bodies.store(0, Ordering::Relaxed);
         }
+        let reset_bytes = self.input.reset_streams.load(Ordering::Relaxed);
         self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)
-            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes, task)
+            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes + reset_bytes, task)
     }
 
     /// Like `fits`, after an upgrade to a websocket. That has its own accounts, but keeps the head of the upgrade.

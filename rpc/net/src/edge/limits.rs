@@ -13,7 +13,7 @@ pub struct Limits {
     pub head_timeout: Duration,
     /// Decoded headers of one request; a request with more is answered with status 431.
     pub header_bytes_max: u32,
-    /// Streams open on one connection; a further one is refused.
+    /// Streams open on one connection; a further one is refused. `u32::MAX` means no limit.
     pub streams_max: u32,
     /// Streams that the client reset before they were accepted; one more ends the connection.
     pub pending_resets_max: usize,
@@ -31,4 +31,11 @@ pub struct Limits {
     pub keepalive_timeout: Duration,
     /// The largest message; a request with a larger one ends with ResourceExhausted.
     pub message_bytes_max: usize,
+}
+
+impl Limits {
+    /// The value of SETTINGS_MAX_CONCURRENT_STREAMS. Without a limit the setting is left out, as Go's gRPC server does.
+    pub(super) fn advertised_streams_max(&self) -> Option<u32> {
+        if self.streams_max == u32::MAX { None } else { Some(self.streams_max) }
+    }
 }

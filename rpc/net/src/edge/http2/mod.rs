@@ -1,9 +1,9 @@
 //! Our own HTTP/2 code, which stands between the socket and the library `h2`.
 //!
 //! `reader.rs` follows a connection's frames once. It gives headers to `authority.rs` and DATA frames to `small_frames.rs`, and
-//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`.
+//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`. `reset_streams.rs` follows the output.
 //!
-//! This code relies on the following behaviour of h2 0.4.20, as hyper sets it up. The tests are in `edge/tests/`, and those marked
+//! This code relies on the following behaviour of h2 0.4.21, as hyper sets it up. The tests are in `edge/tests/`, and those marked
 //! "server" in `tests/server/entrances/`.
 //!
 //! | `h2` | so | test |
@@ -14,6 +14,9 @@
 //! | refuses a table of headers above 4,096 bytes | 128 bits describe the table | the same |
 //! | closes a connection whose unread DATA frames below 256 bytes exceed half the window, at up to 256 bytes each | frames are merged, and bodies drained | `h2_allows_small_frames_for_half_its_window` |
 //! | does not count the last frame of a stream | neither does the reader | the same |
+//! | closes a connection at its 101st empty DATA frame, not counting one behind each frame with data | the reader drops those without padding | `empty_data_frames_end_no_connection` |
+//! | remembers twice as many reset streams as may be open, or 8,192 if no limit is advertised | the default advertises none | `h2_remembers_a_bounded_number_of_reset_streams` |
+//! | remembers them for 5 s, in a table that never shrinks | the peak is charged | `reset_streams_count_against_the_memory` (server) |
 //! | stops counting a frame when its body yields it | draining makes room | `stalled_streams_keep_all_their_tiny_messages_in_order` |
 //! | reads few bytes at a time, and hands over all requests before it waits for more | a pause comes in time, and finds every body | `a_burst_that_cannot_be_merged_keeps_its_connection` |
 //! | holds little more of a block of headers than its bytes | those bytes are charged | `unfinished_heads_after_a_login_count_against_the_memory` (server) |
@@ -24,6 +27,7 @@ mod authority;
 mod ban;
 mod frame_head;
 mod reader;
+pub(super) mod reset_streams;
 mod small_frames;
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,8 @@ pub(in crate::edge) struct FrameReader {
     position: Position,
     table: HeaderTable,
     counts: FrameCounts,
+    /// The library has got a part of a block of headers.
+    is_within_block: bool,
     /// Input that waits for the rest of its head or block.
     held: Vec<u8>,
     /// Output that was made of held input, from `taken` on.
@@ -149,6 +151,7 @@ impl FrameReader {
             Position::Frame { left, ends_block } => {
                 merger.keep(left);
                 if ends_block {
+                    self.is_within_block = false;
                     self.counts.unfinished_head_bytes = 0;
                 }
                 Some(Position::Head)
@@ -159,6 +162,12 @@ impl FrameReader {
     /// Looks at the next frame. A block of headers passes like one frame.
     fn begin_frame(&mut self, merger: &mut FrameMerger<'_>) -> Option<Position> {
         let head = FrameHead::parse(merger.unread())?;
+        // Within a block of headers the frame is an error, which the library must see.
+        if head.is_empty_data() && !self.is_within_block {
+            merger.skip(HEAD_BYTES);
+            return Some(Position::Head);
+        }
+
         let mut left = head.frame_bytes();
         match head.kind {
             HEADERS if head.length <= PAYLOAD_BYTES_MAX => left = self.mend_block(merger.unread(), head)?,
@@ -197,6 +206,7 @@ impl FrameReader {
         self.table.mend_fragments(bytes.get_mut(..end)?, &fragments);
         if !is_whole {
             self.table.forget();
+            self.is_within_block = true;
             self.counts.unfinished_head_bytes = end - HEAD_BYTES;
         }
         Some(end)

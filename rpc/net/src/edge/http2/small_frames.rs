@@ -52,6 +52,11 @@ impl<'a> FrameMerger<'a> {
         self.written += length;
     }
 
+    /// Leaves the next `length` bytes out of the output.
+    pub(super) fn skip(&mut self, length: usize) {
+        self.read += length;
+    }
+
     /// Call this at the head of each frame. True if the head is dropped, and the payload extends the frame before.
     pub(super) fn merge(&mut self, next: FrameHead) -> bool {
         // The library would hold the earlier messages back until a partial frame is complete.
@@ -68,7 +73,7 @@ impl<'a> FrameMerger<'a> {
 
         let [.., a, b, c] = frame.length.to_be_bytes();
         self.bytes.get_mut(*at..*at + 3).expect("the head lies in this read").copy_from_slice(&[a, b, c]);
-        self.read += HEAD_BYTES;
+        self.skip(HEAD_BYTES);
         true
     }
 }

@@ -69,10 +69,10 @@ fn frames(bytes: &[u8]) -> Vec<(FrameHead, &[u8])> {
 /// The kind, flags and stream of a frame.
 type FrameKey = (u8, u8, [u8; 4]);
 
-/// The key and payload of each frame, without the borders between a stream's plain DATA frames.
+/// The key and payload of each frame, without empty DATA frames and the borders between a stream's plain ones.
 fn meaning(bytes: &[u8]) -> Vec<(FrameKey, Vec<u8>)> {
     let mut found: Vec<(_, Vec<u8>)> = Vec::new();
-    for (head, payload) in frames(bytes) {
+    for (head, payload) in frames(bytes).into_iter().filter(|(head, _)| !head.is_empty_data()) {
         let key = (head.kind, head.flags, head.stream);
         match found.last_mut() {
             Some((last, bytes)) if *last == key && (head.kind, head.flags) == (DATA, 0) => bytes.extend(payload),
@@ -154,6 +154,20 @@ fn http1_passes_unchanged() {
         assert_eq!(read(&mut FrameReader::default(), &mut input.as_slice(), WHOLE).expect("no headers"), input);
         let (output, counts) = read_all(&input, || 50).expect("no headers");
         assert_eq!((output, counts.small_frames), (input, 0));
+    }
+}
+
+#[test]
+fn an_empty_data_frame_is_dropped_unless_it_ends_a_stream_or_is_an_error() {
+    let empty = frame(DATA, 0, 1, &[]);
+    let long_block = [long_head(), frame(CONTINUATION, END_HEADERS, 1, &[])].concat();
+    for block in [headers(&[0x82]), long_block] {
+        assert_eq!(passed(&[block.clone(), empty.repeat(3)].concat()), block);
+    }
+
+    let within_a_block = [frame(HEADERS, 0, 1, &[]), empty].concat();
+    for kept in [frame(DATA, END_STREAM, 1, &[]), frame(DATA, 0, 0, &[]), within_a_block] {
+        assert_eq!(passed(&kept), kept);
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 use super::client::{connect, exchange};
 use super::frames::*;
 use super::*;
+use crate::edge::http2::reset_streams::DEFAULT_RESETS_MAX;
 
 /// From the static table: GET, http, `/`.
 const GET: &[u8] = &[0x82, 0x86, 0x84];
@@ -44,6 +45,36 @@ fn h2_allows_small_frames_for_half_its_window() {
     let call = |stream| [frame(HEADERS, END_HEADERS, stream, GET), frame(DATA, END_STREAM, stream, &[0])].concat();
     let calls: Vec<u8> = (1..).step_by(2).take(2 * allowed).flat_map(call).collect();
     assert_eq!(accepted_by_h2(&calls), Ok(2 * allowed));
+}
+
+#[test]
+fn h2_remembers_a_bounded_number_of_reset_streams() {
+    for (streams_max, remembered) in [(100, 200), (u32::MAX, DEFAULT_RESETS_MAX)] {
+        let mut builder = h2::server::Builder::new();
+        builder.reset_stream_duration(Duration::from_secs(3600));
+        if let Some(advertised) = (Limits { streams_max, ..limits() }).advertised_streams_max() {
+            builder.max_concurrent_streams(advertised);
+        }
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        client.write_all(GREETING).now_or_never().expect("room").expect("an open pipe");
+        let mut connection = builder.handshake::<_, Bytes>(server).now_or_never().expect("a greeting").expect("HTTP/2");
+
+        // A request that is dropped resets its stream.
+        let mut is_answered_by_a_reset = |sent: Vec<u8>| {
+            client.write_all(&sent).now_or_never().expect("room").expect("an open pipe");
+            while let Some(Some(request)) = connection.accept().now_or_never() {
+                drop(request.expect("a sound connection"));
+            }
+            let answers = std::iter::from_fn(|| next_frame(&mut client).now_or_never().flatten());
+            answers.last().is_some_and(|answer| answer.kind == RST_STREAM)
+        };
+        for stream in (1..).step_by(2).take(remembered + 1) {
+            assert!(is_answered_by_a_reset(frame(HEADERS, END_HEADERS, stream, GET)));
+        }
+
+        assert!(!is_answered_by_a_reset(frame(DATA, 0, 3, &[0])), "the second stream is remembered");
+        assert!(is_answered_by_a_reset(frame(DATA, 0, 1, &[0])), "the first stream is forgotten");
+    }
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ use crate::meters::{CallTiming, Calls};
 const METHODS: &Methods = &[("grpc.health.v1.Health", &["Check", "Watch"])];
 
 /// Limits under which no test runs into time by accident.
-fn limits() -> Limits {
+pub(super) fn limits() -> Limits {
     Limits {
         connections_max: 16,
         handshake_timeout: Duration::from_secs(60),

@@ -36,6 +36,30 @@ async fn calls_are_answered_whatever_their_authority() {
 }
 
 #[tokio::test]
+async fn empty_data_frames_end_no_connection() {
+    let server = start(loopback(), limits()).await;
+    let mut stream = connect(&server.address).await;
+    stream.write_all(GREETING).await.expect("an open connection");
+
+    let headers = [&[0x83, 0x86][..], &header(4, CHECK), &header(31, "application/grpc")].concat();
+    for call in (1..).step_by(2).take(150) {
+        let empty = frame(DATA, 0, call, &[]).repeat(2);
+        let only_padding = frame(DATA, PADDED, call, &[1, 0]);
+        let body = [empty.clone(), frame(DATA, 0, call, &[0; 5]), only_padding, empty].concat();
+        let request = [frame(HEADERS, END_HEADERS, call, &headers), body, frame(DATA, END_STREAM, call, &[])];
+        stream.write_all(&request.concat()).await.expect("an open connection");
+
+        loop {
+            let ServerFrame { kind, flags, payload, .. } = next_frame(&mut stream).await.expect("an open connection");
+            assert!(kind != RST_STREAM && kind != GOAWAY, "stream {call}: {payload:?}");
+            if kind == HEADERS && flags & END_STREAM != 0 {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_load_balancer_may_ask_for_options() {
     let server = start(loopback(), limits()).await;
     let mut stream = connect(&server.address).await;
