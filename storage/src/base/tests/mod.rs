@@ -22,6 +22,7 @@ mod features;
 mod model;
 mod packing;
 mod pages;
+mod redb_behaviour;
 mod refusals;
 mod rewrite;
 mod row_count;
