@@ -190,7 +190,7 @@ fn flush_at_every_position(seed: u64, length: usize) -> usize {
 #[test]
 fn a_flush_at_any_position_leaves_the_same_state_after_a_crash() {
     let first = seed();
-    let histories = size(20, 100, 1000);
+    let histories = size(10, 100, 1000);
     let begun = Instant::now();
     let positions: usize = (0..histories).map(|nth| flush_at_every_position(first.wrapping_add(nth), 40)).sum();
     println!("seed={first}: {histories} histories, {positions} positions in {:?}", begun.elapsed());

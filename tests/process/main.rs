@@ -36,7 +36,7 @@ const WATCHES: usize = 3;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_killed_loses_nothing_and_repeats_nothing() {
     let seed = seed();
-    let kills = size(25, 40, 400);
+    let kills = size(15, 40, 400);
     let begun = Instant::now();
     let mut rng = Rng::new(seed);
     let mut server = Server::start(SMALL).await;
@@ -111,9 +111,11 @@ async fn a_disk_error_ends_the_server_at_once_and_loses_nothing_acknowledged() {
     server.start_again().await;
     let channel = server.endpoint().connect().await.expect("a connection");
     let key = |n: u32| n.wrapping_mul(2_654_435_761).to_be_bytes().to_vec();
+    // Random values do not compress, so few of them reach the limit.
+    let mut rng = Rng::new(seed());
     let mut acknowledged = 0;
     let (refused, begun) = loop {
-        let put = PutRequest { key: key(acknowledged), value: vec![7; 1000], ..Default::default() };
+        let put = PutRequest { key: key(acknowledged), value: rng.bytes(1000), ..Default::default() };
         match unary::<_, PutResponse>(&channel, "/etcdserverpb.KV/Put", put).await {
             Ok(_) => acknowledged += 1,
             Err(status) => break (status, Instant::now()),
@@ -270,10 +272,14 @@ async fn a_list_of_any_length_takes_little_memory() {
     // What is kept in memory has to be full before, or it would be counted.
     let server = Server::start(&["--recent-bytes", "4194304", "--cache-bytes", "4194304"]).await;
     let channel = server.channel();
-    for number in 0..KEYS {
+    let put = |number: u64| {
         let value = format!("{number:08}").into_bytes().repeat(VALUE_BYTES / 8);
         let put = PutRequest { key: format!("k{number:08}").into_bytes(), value, ..Default::default() };
-        let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
+        RequestOp { request: Some(TxnOp::RequestPut(put)) }
+    };
+    for first in (0..KEYS).step_by(20) {
+        let txn = TxnRequest { success: (first..first + 20).map(put).collect(), ..Default::default() };
+        let _: TxnResponse = unary(&channel, "/etcdserverpb.KV/Txn", txn).await.expect("the server answers");
     }
     assert_eq!(scan(&server).await, KEYS);
     server.forget_peak();

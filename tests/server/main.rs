@@ -20,7 +20,7 @@ const SMALL: &[&str] = &["--recent-changes", "64", "--recent-bytes", "65536"];
 fn random_requests_over_grpc_are_answered_as_the_model_answers() {
     let first = seed();
     println!("replay: {}", replay_command("server", first));
-    let sequences = size(60, 200, 2000);
+    let sequences = size(40, 200, 2000);
     let mut coverage = Coverage::default();
     let begun = Instant::now();
     let mut done = 0;

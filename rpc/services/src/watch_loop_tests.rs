@@ -19,6 +19,7 @@ use super::*;
 struct Played {
     state: Mutex<State>,
     changed: Notify,
+    access: Arc<Access>,
 }
 
 #[derive(Default)]
@@ -46,7 +47,7 @@ impl Played {
 
 impl Source for Played {
     fn access(&self) -> Arc<Access> {
-        Arc::default()
+        Arc::clone(&self.access)
     }
 
     fn access_changed(&self, _: Arc<Access>) -> BoxFuture<'static, ()> {

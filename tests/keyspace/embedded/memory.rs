@@ -145,20 +145,23 @@ impl File for MemoryFile {
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let (start, end) = (offset as usize, offset as usize + data.len());
         self.change(|content| {
-            content.resize(content.len().max(end), 0);
+            grow(content, end);
             content[start..end].copy_from_slice(data);
         });
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|content| content.resize(len as usize, 0));
+        self.change(|content| {
+            content.truncate(len as usize);
+            grow(content, len as usize);
+        });
         Ok(())
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         let end = (offset + len) as usize;
-        self.change(|content| content.resize(content.len().max(end), 0));
+        self.change(|content| grow(content, end));
         Ok(())
     }
 
@@ -169,4 +172,9 @@ impl File for MemoryFile {
     fn allocated_bytes(&self) -> io::Result<u64> {
         self.len()
     }
+}
+
+/// Appends zeros up to `len`. Without optimisation, `resize` writes them one by one.
+fn grow(content: &mut Vec<u8>, len: usize) {
+    content.append(&mut vec![0; len.saturating_sub(content.len())]);
 }

@@ -61,7 +61,9 @@ impl Unread {
         }
         let page = format!("/{}", "a".repeat(8000));
         while server.lost().await == 0.0 {
-            assert_eq!(ask(&server.url, "GET", &page).await.0, 404);
+            for _ in 0..20 {
+                assert_eq!(ask(&server.url, "GET", &page).await.0, 404);
+            }
         }
         server
     }

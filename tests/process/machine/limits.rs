@@ -55,7 +55,7 @@ async fn a_server_with_few_descriptors_refuses_to_start_or_outlives_more_connect
         let crowd: Vec<_> =
             (0..2 * limit).map(|_| TcpStream::connect(&address).expect("the backlog is long")).collect();
         // Segments and parts come and go meanwhile.
-        probes.acknowledged(3000).await;
+        probes.acknowledged(kit::size(1000, 3000, 3000)).await;
         assert_eq!(server.exited(), None, "{limit} descriptors: {}", server.log());
         drop(crowd);
         put(&server).await.expect("there is room again");

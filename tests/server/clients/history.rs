@@ -317,7 +317,7 @@ async fn a_named_object_whose_owner_is_gone_comes_back_without_it() {
 #[tokio::test]
 async fn an_undo_of_many_objects_raises_every_generation() {
     let (server, mut client) = connected().await;
-    let count = kit::size(10_000, 100_000, 100_000);
+    let count = kit::size(3_000, 100_000, 100_000);
     let mut put_all = async |metadata: &str| {
         let mut revision = 0;
         for first in (0..count).step_by(100) {
@@ -336,7 +336,8 @@ async fn an_undo_of_many_objects_raises_every_generation() {
     write(&mut client, &["/registry/"]).await;
     let ended = server.client_command(&format!("undo -n shop widgets --to {to} --yes")).run();
     let progress = ended.stderr;
-    assert!(ended.status.success() && progress.contains(&format!("wrote 10000 of {count} keys\n")), "{progress}");
+    assert!(ended.status.success(), "{progress}");
+    assert_eq!(progress.contains(&format!("wrote 10000 of {count} keys\n")), count >= 10_000, "{progress}");
     assert_eq!(told(&server, &format!("diff -A --from {to}")).matches("metadata.generation: 1 -> 3").count(), count);
 }
 

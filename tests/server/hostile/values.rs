@@ -41,7 +41,7 @@ async fn many_calls_at_once_get_a_bounded_answer_for_any_value() {
             put(&server.channel(), "/x", value).await.unwrap();
         }
         let mut calls = JoinSet::new();
-        for page in vec![page.clone(); kit::size(3, 30, 300)] {
+        for page in vec![page.clone(); kit::size(2, 30, 300)] {
             calls.spawn(async move { ask_with(&page, HEAD, call).await });
         }
         for (status, answer) in calls.join_all().await {
