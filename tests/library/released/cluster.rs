@@ -90,3 +90,7 @@ const _: () = { fn call<'s>(self_: &'s cluster::RaftStore) -> cluster::MemberTab
 const _: () = { fn call<'s>(self_: &'s cluster::ClusterHandle, to: sternpost::MemberId) { cluster::ClusterHandle::report_broken_link(self_, to) } };
 const _: () = { fn call<'s>(self_: &'s cluster::MemberTable, earlier: &cluster::MemberTable) -> bool { cluster::MemberTable::may_follow(self_, earlier) } };
 const _: () = { fn call<'s>(self_: &'s cluster::RaftStore, id: sternpost::MemberId, peer_urls: &[String]) -> Result<sternpost::Position, sternpost::Error> { cluster::RaftStore::force_alone_at(self_, id, peer_urls) } };
+const _: () = { fn call<'s>(self_: &'s cluster::ClusterHandle, is_allowed: bool) { cluster::ClusterHandle::allow_several_frames(self_, is_allowed) } };
+const _: () = { fn call(reason: &str) -> cluster::Departure { cluster::Departure::diverged(reason) } };
+const _: () = { fn traits(value: cluster::Departure) -> impl Clone + Eq + From<raft::Error> + From<sternpost::Error> + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { fn call(dir: &std::path::Path, environment: &sternpost::Environment, cache_bytes: usize) -> Result<sternpost::VerifyReport, sternpost::Error> { cluster::verify(dir, environment, cache_bytes) } };

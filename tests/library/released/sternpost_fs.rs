@@ -181,3 +181,5 @@ const _: () = { fn call(file: impl AsRef<std::path::Path>, check: impl FnMut(&st
 const _: () = { fn traits(value: sternpost::fs::sim::CrashTest) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
 const _: () = { fn read(value: sternpost::fs::sim::FailedCut) { if let sternpost::fs::sim::FailedCut { step: f0, style: f1, marks: f2, account: f3, file: f4, .. } = value { let _: (usize, sternpost::fs::sim::CrashStyle, Vec<u64>, String, Result<std::path::PathBuf, String>, ) = (f0, f1, f2, f3, f4, ); } } };
 const _: () = { fn traits(value: sternpost::fs::sim::FailedCut) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { fn call<'s>(self_: &'s (dyn sternpost::fs::File + 'static), path: &std::path::Path) -> std::io::Result<Option<u64>> { sternpost::fs::File::len_at(self_, path) } };
+const _: () = { fn call<'s>(self_: &'s (dyn sternpost::fs::FileSystem + 'static)) -> u32 { sternpost::fs::FileSystem::process_id(self_) } };
