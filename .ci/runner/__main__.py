@@ -121,6 +121,9 @@ def main(arguments: list[str]) -> bool:
     judge = Judge(Launcher(LOGS), seed_for(words[0]), deadline)
     if words[0] in LISTS:
         forget_the_callers_settings()
+    if Run.FIRST in LISTS.get(words[0], ()):
+        # The list builds the server first, so .ci/build need not wait for cargo's lock.
+        os.environ["STERNPOST_BUILT"] = "1"
     return run_entries(judge, entries, passed, fail_fast="--fail-fast" in arguments)
 
 

@@ -1,10 +1,12 @@
-"""Runs entries in their order, some of them behind another."""
+"""Runs entries in their order, some of them behind the others of their paragraph."""
 
 from __future__ import annotations
 
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import groupby
 
 from .checkout import PassedEntries
 from .report import keep_times, report_entry, report_run, say
@@ -12,53 +14,75 @@ from .table import Entry, Run
 from .verdicts import Judge, Verdict
 
 
-@dataclass(frozen=True)
-class Stage:
-    """One entry, and those that use the CPU time that it leaves."""
+@dataclass
+class Schedule:
+    """The state of one run."""
 
-    front: Entry
-    behind: list[Entry]
+    judge: Judge
+    passed: PassedEntries
+    fail_fast: bool
+    verdicts: list[Verdict] = field(default_factory=list)
+    # After some failures, no further entry starts.
+    is_stopped: bool = False
+    # Both lanes print, and write the same files.
+    lock: threading.Lock = field(default_factory=threading.Lock)
 
+    def record(self, verdict: Verdict) -> None:
+        with self.lock:
+            report_entry(verdict)
+            keep_times(verdict, self.judge.launcher.logs / "times.tsv")
+            self.verdicts.append(verdict)
+            if not verdict.problem:
+                self.passed.add(verdict.entry)
+            elif self.fail_fast or Run.FIRST in verdict.entry.runs:
+                self.is_stopped = True
 
-def stages_of(entries: list[Entry]) -> list[Stage]:
-    stages: list[Stage] = []
-    for entry in entries:
-        if stages and Run.BEHIND in entry.runs:
-            stages[-1].behind.append(entry)
-        else:
-            stages.append(Stage(entry, []))
-    return stages
+    def run_lane(self, entries: list[Entry], *, is_alone: bool) -> list[Verdict]:
+        """Runs the entries one after the other. Returns the failures whose second try must wait for the other lane."""
+        undecided: list[Verdict] = []
+        for entry in entries:
+            with self.lock:
+                if self.is_stopped:
+                    break
+                self.passed.forget([entry])
 
+            verdict = self.judge.run(entry, entry.full_name, idle=Run.BEHIND in entry.runs and not is_alone)
+            if verdict.problem and entry.tries > 1 and not is_alone:
+                undecided.append(verdict)
+            else:
+                self.record(self.judge.reconsider(verdict))
+        return undecided
 
-def run_stage(judge: Judge, stage: Stage) -> list[Verdict]:
-    if stage.behind:
-        say(f"== behind {stage.front.full_name}: {' '.join(entry.full_name for entry in stage.behind)}")
-    with ThreadPoolExecutor(max_workers=1) as lane:
-        behind = [lane.submit(judge.run, entry, entry.full_name, idle=True) for entry in stage.behind]
-        try:
-            verdicts = [judge.run(stage.front, stage.front.full_name), *(task.result() for task in behind)]
-        except BaseException:
-            judge.launcher.interrupt()
-            lane.shutdown(cancel_futures=True)
-            raise
-    return [judge.reconsider(verdict) for verdict in verdicts]
+    def run_paragraph(self, entries: list[Entry]) -> None:
+        front = [entry for entry in entries if Run.BEHIND not in entry.runs]
+        behind = [entry for entry in entries if Run.BEHIND in entry.runs]
+        if not front or not behind:
+            self.run_lane(entries, is_alone=True)
+            return
+
+        say(f"== behind, from {front[0].full_name} on: {' '.join(entry.full_name for entry in behind)}")
+        with ThreadPoolExecutor(max_workers=1) as pool:
+            second_lane = pool.submit(self.run_lane, behind, is_alone=False)
+            try:
+                undecided = self.run_lane(front, is_alone=False) + second_lane.result()
+            except BaseException:
+                self.judge.launcher.interrupt()
+                raise
+
+        for verdict in undecided:
+            self.record(self.judge.reconsider(verdict))
 
 
 def run_entries(judge: Judge, entries: list[Entry], passed: PassedEntries, *, fail_fast: bool) -> bool:
     """Returns whether all passed."""
     began = time.monotonic()
     say(f"== {len(entries)} entries, seed {judge.seed}; their outputs are in {judge.launcher.logs}")
-    verdicts: list[Verdict] = []
-    for stage in stages_of(entries):
-        passed.forget([stage.front, *stage.behind])
-        for verdict in run_stage(judge, stage):
-            report_entry(verdict)
-            keep_times(verdict, judge.launcher.logs / "times.tsv")
-            verdicts.append(verdict)
-            if not verdict.problem:
-                passed.add(verdict.entry)
-        failed = [verdict.entry for verdict in verdicts if verdict.problem]
-        if any(fail_fast or Run.FIRST in entry.runs for entry in failed):
-            break
+
+    schedule = Schedule(judge, passed, fail_fast)
+    for _, paragraph in groupby(entries, key=lambda entry: entry.paragraph):
+        if not schedule.is_stopped:
+            schedule.run_paragraph(list(paragraph))
+
+    verdicts = schedule.verdicts
     report_run(verdicts, len(entries) - len(verdicts), judge.seed, time.monotonic() - began)
     return not any(verdict.problem for verdict in verdicts)

@@ -46,6 +46,8 @@ class Entry:
     command: str
     piece: int = 1
     pieces: int = 1
+    # The number of empty lines above it.
+    paragraph: int = 0
 
     @property
     def full_name(self) -> str:
@@ -64,11 +66,14 @@ class Entry:
 
 def parse_table(text: str) -> list[Entry]:
     entries: list[Entry] = []
+    paragraph = 0
     for number, line in enumerate(text.splitlines(), start=1):
+        if not line.strip():
+            paragraph += 1
         if not line.strip() or line.startswith("#"):
             continue
         try:
-            pieces = parse_row(line)
+            pieces = parse_row(line, paragraph)
             if any(entry.name == pieces[0].name for entry in entries) or pieces[0].name in LISTS:
                 raise ValueError(f"a list or an earlier row is named {pieces[0].name} too")
             entries += pieces
@@ -77,7 +82,7 @@ def parse_table(text: str) -> list[Entry]:
     return entries
 
 
-def parse_row(line: str) -> list[Entry]:
+def parse_row(line: str, paragraph: int) -> list[Entry]:
     cells = line.strip().split(maxsplit=len(COLUMNS) - 1)
     if len(cells) != len(COLUMNS):
         raise ValueError(f"a row has the columns {', '.join(COLUMNS)}")
@@ -91,6 +96,7 @@ def parse_row(line: str) -> list[Entry]:
         tries=int(row["tries"]),
         command=row["command"],
         pieces=int(pieces or 1),
+        paragraph=paragraph,
     )
     if entry.pieces < 1 or entry.tries not in (1, 2):
         raise ValueError("a row has at least one piece, and one or two tries")

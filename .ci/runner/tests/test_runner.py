@@ -91,6 +91,24 @@ class Verdicts(Project):
         self.table("front gate 9 - 1 true", "back gate,behind 9 - 1 false")
         self.assertRegex(self.run_ci(code=1), r"back .* FAILED")
 
+    def test_an_entry_runs_behind_its_whole_paragraph_and_ends_before_the_next(self):
+        self.table(
+            "one gate 60 - 1 mkfifo pipe",
+            "back gate,behind 60 - 1 until [ -p pipe ]; do sleep 0.01; done; cat pipe; chrt -p $$ >policy",
+            "two gate 60 - 1 echo >pipe",
+            "",
+            "later gate 9 - 1 grep SCHED_IDLE policy",
+        )
+        self.run_ci()
+
+    def test_a_second_try_waits_for_the_other_lane(self):
+        self.table(
+            "slips gate 9 - 2 [ -e ended ]",
+            "next gate 9 - 1 touch go",
+            "back gate,behind 60 - 1 until [ -e go ]; do sleep 0.01; done; touch ended",
+        )
+        self.assertIn("FLAKY slips", self.run_ci())
+
     def test_each_run_keeps_the_cpu_time_of_each_entry_and_its_children(self):
         self.write("burn.py", "import time\nwhile time.process_time() < 0.5: pass")
         self.table("burns gate 60 - 1 python3 burn.py; true", "rests gate 9 - 1 true")
