@@ -4,6 +4,7 @@
 
 mod authority;
 mod open_calls;
+mod reset_streams;
 mod sockets;
 mod strangers;
 mod tiny_messages;

@@ -2,20 +2,19 @@
 
 use etcd_client::{Client, Error};
 use kit::support::server::Server;
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::sockets::*;
 use super::{capped, others_are_served};
 
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
+pub(super) const SETTINGS: u8 = 4;
 const CONTINUATION: u8 = 9;
 const ACK: u8 = 1;
 
 /// A server whose budgets have their smallest sizes.
-async fn with_little_memory() -> Server {
+pub(super) async fn with_little_memory() -> Server {
     let mut server = Server::prepare(&[]);
     server.limit(Some("ulimit -d 393216".to_owned()));
     server.start_again().await;
@@ -23,7 +22,7 @@ async fn with_little_memory() -> Server {
 }
 
 /// An HTTP/2 connection whose first call was answered. Without users that counts as a login.
-async fn logged_in(server: &Server) -> TcpStream {
+pub(super) async fn logged_in(server: &Server) -> TcpStream {
     let check = [greeting(), call(1, "/grpc.health.v1.Health/Check"), frame(DATA, END_STREAM, 1, &[0; 5])];
     let mut stream = open(server, &check.concat()).await;
     while !matches!(next_frame(&mut stream).await, (HEADERS, flags, _) if flags & END_STREAM != 0) {}
@@ -134,41 +133,6 @@ async fn requests_behind_unread_replies_count_against_the_memory() {
         input.extend(frame(DATA, 0, number, &[0, 0, 0, 0, 2, 8, 1].repeat(2300)).repeat(60));
     }
     check_survives(&input, 20, logged_in).await;
-}
-
-/// Makes `batches` of 500 calls that the server answers and resets before their end. `None` if it closes the connection.
-async fn provoke_resets(stream: &mut TcpStream, batches: usize) -> Option<()> {
-    let mut stream = BufReader::new(stream);
-    let mut numbers = (3..).step_by(2);
-    for _ in 0..batches {
-        let calls: Vec<_> = numbers.by_ref().take(500).map(|number| call(number, "/no.such/Method")).collect();
-        stream.write_all(&calls.concat()).await.ok()?;
-        for _ in calls {
-            while frame_or_end(&mut stream).await?.0 != RST_STREAM {}
-        }
-    }
-    Some(())
-}
-
-#[tokio::test]
-async fn reset_streams_count_against_the_memory() {
-    let server = with_little_memory().await;
-    let mut client = Client::connect([server.url()], None).await.unwrap();
-    let mut watch = client.watch("other", None).await.unwrap();
-    assert!(watch.message().await.unwrap().unwrap().created());
-
-    let mut streams = vec![logged_in(&server).await];
-    provoke_resets(&mut streams[0], kit::size(20, 400, 400)).await.expect("one connection alone stays open");
-
-    // At the size long, these would take more than the server's memory.
-    for _ in 0..kit::size(25, 250, 250) {
-        streams.push(logged_in(&server).await);
-        provoke_resets(streams.last_mut().unwrap(), 9).await;
-    }
-    server.await_line("there is no memory for its headers").await;
-
-    others_are_served(&server.channel()).await;
-    assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
 }
 
 #[tokio::test]

@@ -25,7 +25,6 @@ use super::connection_slots::ConnectionPlace;
 use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers};
-use super::http2::reset_streams::ResetStreams;
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
@@ -220,13 +219,13 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
         let stream = Gathered::new(MeteredStream {
             stream,
             reader: FrameReader::default(),
-            resets: ResetStreams::new(&protocol.limits),
             unread: Arc::clone(unread),
             input: Arc::clone(input),
             unsent: accounts.as_ref().map(|accounts| Arc::clone(&accounts.unsent)),
             http2_ban: protocol.http2_ban.clone(),
         });
-        let memory = accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(input)));
+        let memory =
+            accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(input), &protocol.limits));
         ConnectionTask { connection, memory, stream, handlers: Handlers::new(begun) }
     }
 
@@ -273,7 +272,7 @@ fn answer(
     connection: &Connection<'_>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
-    let mut request = connection.unread.register(connection.input.follow(request));
+    let mut request = connection.unread.register(connection.input.follow(request, connection.place.occupant()));
     if let Some(client) = &connection.client {
         request.extensions_mut().insert(client.clone());
     }
@@ -305,7 +304,10 @@ fn answer(
 
 fn warn_of_no_memory() {
     if let Some(unsaid) = NO_MEMORY.is_due() {
-        warn!(unsaid, "a connection is closed: there is no memory for its headers, open calls or unread requests");
+        warn!(
+            unsaid,
+            "a connection is closed: there is no memory for its headers, open calls or unread requests, or for its reset streams"
+        );
     }
 }
 
@@ -326,7 +328,6 @@ async fn dismissal(place: &ConnectionPlace, mut stop: watch::Receiver<bool>, sta
 struct MeteredStream<S> {
     stream: S,
     reader: FrameReader,
-    resets: ResetStreams,
     unread: Arc<UnreadBodies>,
     input: Arc<InputMeter>,
     unsent: Option<Arc<UnsentReplies>>,
@@ -334,18 +335,9 @@ struct MeteredStream<S> {
 }
 
 impl<S> MeteredStream<S> {
-    fn count(&mut self, offered: &[io::IoSlice<'_>], written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        let (Some(unsent), &Poll::Ready(Ok(bytes))) = (&self.unsent, &written) else { return written };
-        unsent.wrote(bytes);
-
-        if self.reader.is_http2() {
-            let mut left = bytes;
-            for slice in offered {
-                let sent = slice.get(..left).unwrap_or(slice);
-                self.resets.follow(sent);
-                left -= sent.len();
-            }
-            self.input.set_reset_streams(self.resets.peak_bytes());
+    fn count(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let (Some(unsent), Poll::Ready(Ok(bytes))) = (&self.unsent, &written) {
+            unsent.wrote(*bytes);
         }
         written
     }
@@ -389,7 +381,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.count(&[io::IoSlice::new(bytes)], written)
+        self.count(written)
     }
 
     fn poll_write_vectored(
@@ -398,7 +390,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.count(slices, written)
+        self.count(written)
     }
 
     fn is_write_vectored(&self) -> bool {

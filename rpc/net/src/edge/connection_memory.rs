@@ -5,7 +5,8 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Instant;
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -16,6 +17,8 @@ use hyper::body::Incoming;
 use super::connection_slots::Occupant;
 use super::front::ConnectionAccounts;
 use super::http2::FrameCounts;
+use super::http2::reset_streams::ResetStreams;
+use super::limits::Limits;
 use crate::memory::{MemoryAccount, MemoryBudget};
 
 /// The memory of a connection that each budget ignores.
@@ -43,8 +46,10 @@ pub(super) struct InputMeter {
     unfinished_head: AtomicUsize,
     /// The bytes of HTTP/2 bodies that were read and not delivered. The library discards some silently, so this may be too high.
     unread_bodies: AtomicUsize,
-    /// The memory in which the library remembers the requests that were answered before their end.
-    reset_streams: AtomicUsize,
+    /// The HTTP/2 streams since the connection's start.
+    opened_streams: AtomicUsize,
+    /// Those among them that do not count as reset; `reset_streams.rs` has the rule.
+    excused_streams: AtomicUsize,
     is_http1: AtomicBool,
     has_asked: AtomicBool,
 }
@@ -58,22 +63,28 @@ impl InputMeter {
     pub(super) fn add(&self, bytes: usize, frames: FrameCounts) {
         self.unfinished_head.store(frames.unfinished_head_bytes, Ordering::Relaxed);
         self.unread_bodies.fetch_add(frames.body_bytes, Ordering::Relaxed);
+        self.opened_streams.fetch_add(frames.header_blocks, Ordering::Relaxed);
         self.undelivered.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn set_reset_streams(&self, bytes: usize) {
-        self.reset_streams.store(bytes, Ordering::Relaxed);
-    }
-
     /// Records the head of `request`, and later the pieces of its body.
-    pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>) -> Request<Body> {
+    pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>, from: &Occupant) -> Request<Body> {
         self.undelivered.store(0, Ordering::Relaxed);
         self.has_asked.store(true, Ordering::Relaxed);
         self.is_http1.store(request.version() < Version::HTTP_2, Ordering::Relaxed);
         let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
         let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         self.longest_head.fetch_max(target_bytes + header_bytes, Ordering::Relaxed);
-        request.map(|body| Body::new(MeteredBody { body, input: Arc::clone(self) }))
+
+        let is_excused = request.version() == Version::HTTP_2 && from.is_known();
+        if is_excused {
+            self.excused_streams.fetch_add(1, Ordering::Relaxed);
+        }
+        request.map(|body| Body::new(MeteredBody { body, input: Arc::clone(self), must_end: is_excused }))
+    }
+
+    fn reset_streams(&self) -> usize {
+        self.opened_streams.load(Ordering::Relaxed).saturating_sub(self.excused_streams.load(Ordering::Relaxed))
     }
 
     fn delivered(&self, body_bytes: usize) {
@@ -104,6 +115,20 @@ impl InputMeter {
 struct MeteredBody {
     body: Incoming,
     input: Arc<InputMeter>,
+    /// The stream is excused, and stays so only if the client ends or cancels it.
+    must_end: bool,
+}
+
+impl Drop for MeteredBody {
+    fn drop(&mut self) {
+        // The end may have arrived behind pieces that nobody has read.
+        while self.must_end {
+            if Pin::new(&mut *self).poll_frame(&mut Context::from_waker(Waker::noop())).is_pending() {
+                self.input.excused_streams.fetch_sub(1, Ordering::Relaxed);
+                return;
+            }
+        }
+    }
 }
 
 impl HttpBody for MeteredBody {
@@ -117,6 +142,9 @@ impl HttpBody for MeteredBody {
         let polled = ready!(Pin::new(&mut self.body).poll_frame(task));
         let data = polled.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         self.input.delivered(data.map_or(0, Bytes::len));
+        if matches!(polled, None | Some(Err(_))) {
+            self.must_end = false;
+        }
         Poll::Ready(polled)
     }
 
@@ -134,15 +162,16 @@ pub(super) struct ConnectionMemory {
     /// In the budget of requests.
     heads_and_calls: ConnectionCharge,
     bodies: ConnectionCharge,
+    resets: ResetStreams,
     input: Arc<InputMeter>,
     accounts: ConnectionAccounts,
 }
 
 impl ConnectionMemory {
-    pub(super) fn new(accounts: ConnectionAccounts, input: Arc<InputMeter>) -> ConnectionMemory {
+    pub(super) fn new(accounts: ConnectionAccounts, input: Arc<InputMeter>, limits: &Limits) -> ConnectionMemory {
         let heads_and_calls = ConnectionCharge { memory: accounts.requests.open(), bytes: 0 };
         let bodies = ConnectionCharge { memory: accounts.bodies.open(), bytes: 0 };
-        ConnectionMemory { heads_and_calls, bodies, input, accounts }
+        ConnectionMemory { heads_and_calls, bodies, resets: ResetStreams::new(limits), input, accounts }
     }
 
     /// Updates the charges; `backlog_bytes` are unread bodies outside the library. False if a budget refuses one or calls its memory back.
@@ -156,9 +185,11 @@ impl ConnectionMemory {
         if unsent.account.is_sent() {
             self.input.unread_bodies.store(0, Ordering::Relaxed);
         }
-        let reset_bytes = self.input.reset_streams.load(Ordering::Relaxed);
+
+        self.resets.update(self.input.reset_streams(), Instant::now);
+        let body_bytes = self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes;
         self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)
-            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes + reset_bytes, task)
+            && self.bodies.set(body_bytes + self.resets.peak_bytes(), task)
     }
 
     /// Like `fits`, after an upgrade to a websocket. That has its own accounts, but keeps the head of the upgrade.

@@ -10,7 +10,6 @@ pub(super) const PAYLOAD_BYTES_MAX: usize = 16_384;
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
-pub(super) const RST_STREAM: u8 = 3;
 pub(super) const CONTINUATION: u8 = 9;
 
 pub(super) const END_STREAM: u8 = 0x1;
@@ -37,9 +36,9 @@ impl FrameHead {
         self.flags & flag != 0
     }
 
-    /// True for a DATA frame of a stream that has neither payload nor flags, and so means nothing.
+    /// True for a DATA frame of a stream that has neither payload nor a defined flag, and so means nothing.
     pub(super) fn is_empty_data(&self) -> bool {
-        self.kind == DATA && self.length == 0 && self.flags == 0 && self.stream != [0; 4]
+        self.kind == DATA && self.length == 0 && !self.has(END_STREAM | PADDED) && self.stream != [0; 4]
     }
 
     pub(super) fn frame_bytes(&self) -> usize {

@@ -1,7 +1,7 @@
 //! Our own HTTP/2 code, which stands between the socket and the library `h2`.
 //!
 //! `reader.rs` follows a connection's frames once. It gives headers to `authority.rs` and DATA frames to `small_frames.rs`, and
-//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`. `reset_streams.rs` follows the output.
+//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`.
 //!
 //! This code relies on the following behaviour of h2 0.4.21, as hyper sets it up. The tests are in `edge/tests/`, and those marked
 //! "server" in `tests/server/entrances/`.

@@ -38,6 +38,8 @@ pub(in crate::edge) struct FrameCounts {
     pub(in crate::edge) body_bytes: usize,
     /// How many of those frames may be small, after merging.
     pub(in crate::edge) small_frames: usize,
+    /// The blocks of headers that began since then. Each opens a stream, unless it holds trailers.
+    pub(in crate::edge) header_blocks: usize,
     /// The bytes of a block of headers that was too long to be held back, and is not whole yet.
     pub(in crate::edge) unfinished_head_bytes: usize,
 }
@@ -69,7 +71,7 @@ impl FrameReader {
     }
 
     pub(in crate::edge) fn take_counts(&mut self) -> FrameCounts {
-        let later = FrameCounts { body_bytes: 0, small_frames: 0, ..self.counts };
+        let later = FrameCounts { body_bytes: 0, small_frames: 0, header_blocks: 0, ..self.counts };
         std::mem::replace(&mut self.counts, later)
     }
 
@@ -170,7 +172,10 @@ impl FrameReader {
 
         let mut left = head.frame_bytes();
         match head.kind {
-            HEADERS if head.length <= PAYLOAD_BYTES_MAX => left = self.mend_block(merger.unread(), head)?,
+            HEADERS if head.length <= PAYLOAD_BYTES_MAX => {
+                left = self.mend_block(merger.unread(), head)?;
+                self.counts.header_blocks += 1;
+            }
             CONTINUATION => self.counts.unfinished_head_bytes += head.length,
             DATA => self.counts.body_bytes += head.length,
             _ => {}

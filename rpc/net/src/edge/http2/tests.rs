@@ -162,7 +162,7 @@ fn an_empty_data_frame_is_dropped_unless_it_ends_a_stream_or_is_an_error() {
     let empty = frame(DATA, 0, 1, &[]);
     let long_block = [long_head(), frame(CONTINUATION, END_HEADERS, 1, &[])].concat();
     for block in [headers(&[0x82]), long_block] {
-        assert_eq!(passed(&[block.clone(), empty.repeat(3)].concat()), block);
+        assert_eq!(passed(&[block.clone(), empty.repeat(3), frame(DATA, 0x40, 1, &[])].concat()), block);
     }
 
     let within_a_block = [frame(HEADERS, 0, 1, &[]), empty].concat();
@@ -230,7 +230,7 @@ fn any_split_of_any_bytes_gives_the_same_result() {
         }
 
         let result = |(output, counts): (Vec<u8>, FrameCounts)| {
-            (meaning(&output), counts.body_bytes, counts.unfinished_head_bytes)
+            (meaning(&output), counts.body_bytes, counts.header_blocks, counts.unfinished_head_bytes)
         };
         let room_max = *rng.pick(&[12, 100, 10_000]);
         let split = read_all(&input, || 1 + rng.below(room_max));

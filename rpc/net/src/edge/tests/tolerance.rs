@@ -35,8 +35,8 @@ async fn calls_are_answered_whatever_their_authority() {
     }
 }
 
-#[tokio::test]
-async fn empty_data_frames_end_no_connection() {
+/// Makes calls with empty DATA frames around the message, and with so many that hold only padding behind it.
+async fn check_empty_frames(padded_frames: usize) {
     let server = start(loopback(), limits()).await;
     let mut stream = connect(&server.address).await;
     stream.write_all(GREETING).await.expect("an open connection");
@@ -44,7 +44,7 @@ async fn empty_data_frames_end_no_connection() {
     let headers = [&[0x83, 0x86][..], &header(4, CHECK), &header(31, "application/grpc")].concat();
     for call in (1..).step_by(2).take(150) {
         let empty = frame(DATA, 0, call, &[]).repeat(2);
-        let only_padding = frame(DATA, PADDED, call, &[1, 0]);
+        let only_padding = frame(DATA, PADDED, call, &[1, 0]).repeat(padded_frames);
         let body = [empty.clone(), frame(DATA, 0, call, &[0; 5]), only_padding, empty].concat();
         let request = [frame(HEADERS, END_HEADERS, call, &headers), body, frame(DATA, END_STREAM, call, &[])];
         stream.write_all(&request.concat()).await.expect("an open connection");
@@ -56,6 +56,33 @@ async fn empty_data_frames_end_no_connection() {
                 break;
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn empty_data_frames_end_no_connection() {
+    check_empty_frames(1).await;
+}
+
+#[tokio::test]
+#[ignore = "h2 excuses one behind each message, and the reader cannot drop a frame that uses the window"]
+async fn known_fault_several_frames_of_padding_end_no_connection() {
+    check_empty_frames(2).await;
+}
+
+#[tokio::test]
+#[ignore = "h2 counts a small frame of a reset stream as unread for ever"]
+async fn known_fault_messages_behind_refusals_end_no_connection() {
+    let server = start(loopback(), limits()).await;
+    let mut stream = connect(&server.address).await;
+    let headers = [&[0x83, 0x86][..], &header(4, "/no.such/Method"), &header(31, "application/grpc")].concat();
+
+    let mut unsent = GREETING.to_vec();
+    for call in (1..).step_by(2).take(20_000) {
+        unsent.extend(frame(HEADERS, END_HEADERS, call, &headers));
+        stream.write_all(&unsent).await.expect("an open connection");
+        while next_frame(&mut stream).await.expect("an open connection").kind != RST_STREAM {}
+        unsent = frame(DATA, 0, call, &[0; 5]);
     }
 }
 

@@ -1,0 +1,90 @@
+//! The streams that the server remembers after a reset cost a bounded amount of memory.
+
+use etcd_client::Client;
+use kit::size;
+use kit::support::server::Server;
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use super::open_calls::{SETTINGS, logged_in, with_little_memory};
+use super::others_are_served;
+use super::sockets::*;
+
+const RST_STREAM: u8 = 3;
+const CANCEL: [u8; 4] = [0, 0, 0, 8];
+const BATCH: usize = 250;
+/// The smallest budget holds a little fewer reset streams than so many connections with so many batches.
+const CONNECTIONS: usize = 24;
+const BATCHES: usize = 20;
+
+/// How a stream ends whose request never does.
+#[derive(Clone, Copy, PartialEq)]
+enum Ending {
+    /// The server answers, and sends RST_STREAM.
+    Refused,
+    /// The server answers, but the client cancels before it has taken the answer. So the server sends no RST_STREAM.
+    AnsweredAndCancelled,
+    /// The client cancels a watch.
+    Cancelled,
+}
+
+/// Opens and ends streams on a new connection. `None` if the server closes it.
+async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Option<TcpStream> {
+    let mut stream = BufReader::new(logged_in(server).await);
+    stream.get_ref().set_nodelay(true).unwrap();
+    let window_of_one_byte = frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 1]);
+    stream.write_all(&window_of_one_byte).await.ok()?;
+
+    let (request, awaited): (fn(u32) -> Vec<u8>, _) = match ending {
+        Ending::Refused => (|id| call(id, "/no.such/Method"), RST_STREAM),
+        Ending::AnsweredAndCancelled => (|id| frame(HEADERS, END_HEADERS, id, b"\x82\x86\x04\x08/version"), DATA),
+        Ending::Cancelled => (|id| call(id, "/etcdserverpb.Watch/Watch"), HEADERS),
+    };
+    let ids: Vec<u32> = (3..).step_by(2).take(batches * BATCH).collect();
+    for batch in ids.chunks(BATCH) {
+        stream.write_all(&Vec::from_iter(batch.iter().map(|id| request(*id))).concat()).await.ok()?;
+        for _ in batch {
+            while frame_or_end(&mut stream).await?.0 != awaited {}
+        }
+
+        if ending != Ending::Refused {
+            let cancels = batch.iter().map(|id| frame(RST_STREAM, 0, *id, &CANCEL));
+            stream.write_all(&Vec::from_iter(cancels).concat()).await.ok()?;
+        }
+    }
+    Some(stream.into_inner())
+}
+
+#[tokio::test]
+async fn reset_streams_count_against_the_memory() {
+    let server = with_little_memory().await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let mut watch = client.watch("other", None).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+
+    // At the size small, neither ending fills the budget alone. At the size long, they exceed the server's memory.
+    let mut connections = Vec::new();
+    for ending in [Ending::Refused, Ending::AnsweredAndCancelled].repeat(size(CONNECTIONS / 2, 80, 200)) {
+        connections.push(connection_after(&server, ending, BATCHES).await);
+    }
+    server.await_line("or for its reset streams").await;
+
+    others_are_served(&server.channel()).await;
+    assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn neither_the_refusals_of_one_client_nor_cancelled_watches_close_a_connection() {
+        let server = with_little_memory().await;
+        let mut connections = vec![connection_after(&server, Ending::Refused, CONNECTIONS * BATCHES).await];
+        for _ in 0..CONNECTIONS {
+            connections.push(connection_after(&server, Ending::Cancelled, BATCHES).await);
+        }
+
+        assert!(connections.iter().all(Option::is_some));
+        assert!(!server.log().contains("a connection is closed"), "{}", server.log());
+    }
+}
