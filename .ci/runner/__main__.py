@@ -9,7 +9,7 @@
   .ci/run hunt NAME N    a test or an entry, N times, beside two busy loops
 
   --list                 prints the entries, and runs nothing
-  --fail-fast            stops after the first entry that fails
+  --fail-fast            runs one entry at a time, and stops after the first that fails
 
 The seed comes from the commit; extended, full, soak and hunt take it from the clock.
 STERNPOST_TEST_SEED replaces it everywhere but in the gate.

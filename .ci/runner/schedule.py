@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from .checkout import PassedEntries
-from .report import keep_times, report_entry, report_run, say
+from .report import headline, keep_times, report_entry, report_run, say
 from .table import Entry, Run
 from .verdicts import Judge, Verdict
 
@@ -48,6 +48,7 @@ class Schedule:
 
             verdict = self.judge.run(entry, entry.full_name, idle=Run.BEHIND in entry.runs and not is_alone)
             if verdict.problem and entry.tries > 1 and not is_alone:
+                say(f"{headline(verdict)}; its second try follows its paragraph")
                 undecided.append(verdict)
             else:
                 self.record(self.judge.reconsider(verdict))
@@ -56,7 +57,8 @@ class Schedule:
     def run_paragraph(self, entries: list[Entry]) -> None:
         front = [entry for entry in entries if Run.BEHIND not in entry.runs]
         behind = [entry for entry in entries if Run.BEHIND in entry.runs]
-        if not front or not behind:
+        # With --fail-fast, no second try may wait for a lane.
+        if not front or not behind or self.fail_fast:
             self.run_lane(entries, is_alone=True)
             return
 

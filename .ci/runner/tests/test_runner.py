@@ -107,7 +107,8 @@ class Verdicts(Project):
             "next gate 9 - 1 touch go",
             "back gate,behind 60 - 1 until [ -e go ]; do sleep 0.01; done; touch ended",
         )
-        self.assertIn("FLAKY slips", self.run_ci())
+        self.assertIn("2 entries did not run", self.run_ci("--fail-fast", code=1))
+        self.assertRegex(self.run_ci(), r"(?s)its second try follows.*\nnext .*FLAKY slips")
 
     def test_each_run_keeps_the_cpu_time_of_each_entry_and_its_children(self):
         self.write("burn.py", "import time\nwhile time.process_time() < 0.5: pass")
