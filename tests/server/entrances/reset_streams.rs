@@ -11,6 +11,7 @@ use super::others_are_served;
 use super::sockets::*;
 
 const RST_STREAM: u8 = 3;
+const WINDOW_UPDATE: u8 = 8;
 const CANCEL: [u8; 4] = [0, 0, 0, 8];
 const BATCH: usize = 250;
 /// The smallest budget holds a little fewer reset streams than so many connections with so many batches.
@@ -24,6 +25,10 @@ enum Ending {
     Refused,
     /// The server answers, but the client cancels before it has taken the answer. So the server sends no RST_STREAM.
     AnsweredAndCancelled,
+    /// The server refuses a CONNECT.
+    RefusedTunnel,
+    /// The server resets a watch for a protocol error: a window that is too large.
+    Broken,
     /// The client cancels a watch.
     Cancelled,
 }
@@ -38,7 +43,8 @@ async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Op
     let (request, awaited): (fn(u32) -> Vec<u8>, _) = match ending {
         Ending::Refused => (|id| call(id, "/no.such/Method"), RST_STREAM),
         Ending::AnsweredAndCancelled => (|id| frame(HEADERS, END_HEADERS, id, b"\x82\x86\x04\x08/version"), DATA),
-        Ending::Cancelled => (|id| call(id, "/etcdserverpb.Watch/Watch"), HEADERS),
+        Ending::RefusedTunnel => (|id| frame(HEADERS, END_HEADERS, id, b"\x02\x07CONNECT\x01\x03a:1"), HEADERS),
+        Ending::Cancelled | Ending::Broken => (|id| call(id, "/etcdserverpb.Watch/Watch"), HEADERS),
     };
     let ids: Vec<u32> = (3..).step_by(2).take(batches * BATCH).collect();
     for batch in ids.chunks(BATCH) {
@@ -47,7 +53,10 @@ async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Op
             while frame_or_end(&mut stream).await?.0 != awaited {}
         }
 
-        if ending != Ending::Refused {
+        if ending == Ending::Broken {
+            let errors = batch.iter().map(|id| frame(WINDOW_UPDATE, 0, *id, &u32::MAX.to_be_bytes()));
+            stream.write_all(&Vec::from_iter(errors).concat()).await.ok()?;
+        } else if ending != Ending::Refused {
             let cancels = batch.iter().map(|id| frame(RST_STREAM, 0, *id, &CANCEL));
             stream.write_all(&Vec::from_iter(cancels).concat()).await.ok()?;
         }
@@ -75,6 +84,26 @@ async fn reset_streams_count_against_the_memory() {
 
 mod slow {
     use super::*;
+
+    async fn check_charged(ending: Ending, connections: usize, batches: usize) {
+        let server = with_little_memory().await;
+        let mut open = Vec::new();
+        for _ in 0..connections {
+            open.push(connection_after(&server, ending, batches).await);
+        }
+        server.await_line("or for its reset streams").await;
+    }
+
+    #[tokio::test]
+    async fn refused_tunnels_count_against_the_memory() {
+        check_charged(Ending::RefusedTunnel, CONNECTIONS, BATCHES).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "after a login, a stream whose body fails is taken for one that the client has cancelled"]
+    async fn known_fault_protocol_errors_count_against_the_memory() {
+        check_charged(Ending::Broken, 130, 4).await;
+    }
 
     #[tokio::test]
     async fn neither_the_refusals_of_one_client_nor_cancelled_watches_close_a_connection() {

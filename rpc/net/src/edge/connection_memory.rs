@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Version};
+use http::{Method, Request, Version};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
 
@@ -76,7 +76,8 @@ impl InputMeter {
         let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         self.longest_head.fetch_max(target_bytes + header_bytes, Ordering::Relaxed);
 
-        let is_excused = request.version() == Version::HTTP_2 && from.is_known();
+        // hyper keeps the real body of a CONNECT to itself, so its end cannot be seen.
+        let is_excused = request.version() == Version::HTTP_2 && request.method() != Method::CONNECT && from.is_known();
         if is_excused {
             self.excused_streams.fetch_add(1, Ordering::Relaxed);
         }
@@ -115,7 +116,7 @@ impl InputMeter {
 struct MeteredBody {
     body: Incoming,
     input: Arc<InputMeter>,
-    /// The stream is excused, and stays so only if the client ends or cancels it.
+    /// The stream is excused, and stays so only if the body ends or fails before it is dropped.
     must_end: bool,
 }
 

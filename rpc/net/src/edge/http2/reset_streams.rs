@@ -5,7 +5,8 @@
 //! leaves megabytes behind on each connection. hyper has no setting for that, so `connection_memory.rs` charges the peak.
 //!
 //! The output does not show every reset: a client that cancels in time gets no RST_STREAM. So the input is counted. Each stream
-//! counts, unless it becomes a request of a client that has logged in, and that client ends or cancels it before the server drops it.
+//! counts, unless it becomes a request of a client that has logged in, and its body ends or fails before the server drops it.
+//! So the protocol errors of such a client are missed; `Limits::local_resets_max` bounds those.
 
 use std::time::{Duration, Instant};
 
