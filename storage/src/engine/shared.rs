@@ -460,14 +460,13 @@ impl Published {
         self.term = state.term();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
-        self.disk.alarm_raised = state.is_out_of_room(member);
-        self.disk.is_fully_compacted = self.compacted == self.revision;
+        self.disk.note_applied(state, member);
         self.retention.take_compacted(self.compacted);
     }
 
     /// Publishes a commit of base.
     pub(crate) fn take_base(&mut self, snapshot: Arc<Snapshot>, base: &Base) {
-        self.disk.take_base(base);
+        self.disk.note_base(base);
         self.retention.take_base(&snapshot);
         self.earlier_bases.retain(|earlier| earlier.strong_count() > 0);
         self.earlier_bases.push(Arc::downgrade(&self.sources.base));

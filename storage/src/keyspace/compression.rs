@@ -26,7 +26,7 @@ impl Keyspace {
             if head.compression_asked.is_none() || shared.pace.is_by_turns() {
                 return Some(Ok(()));
             }
-            shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
+            shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
         })
     }
 

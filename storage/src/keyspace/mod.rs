@@ -263,7 +263,7 @@ impl Keyspace {
             if swept {
                 Some(Ok(()))
             } else {
-                shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
+                shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
             }
         });
         shared.sweep_waiters.fetch_sub(1, Ordering::Relaxed);
@@ -342,10 +342,10 @@ impl Keyspace {
             swept: head.retention.visited(),
             applied: head.position,
             digest: head.digest,
-            size_bytes: head.disk.base_bytes + head.disk.log_bytes,
+            size_bytes: head.disk.sizes().base_bytes + head.disk.sizes().log_bytes,
             used_bytes: head.used_bytes(),
-            base_bytes: head.disk.base_bytes,
-            base_bytes_if_rewritten: head.disk.base_bytes_if_rewritten,
+            base_bytes: head.disk.sizes().base_bytes,
+            base_bytes_if_rewritten: head.disk.sizes().base_bytes_if_rewritten,
             member: self.inner.identity.member,
             cluster: self.inner.identity.cluster,
             alarms: self.with_corruption(head.alarms.clone()),
@@ -362,7 +362,7 @@ impl Keyspace {
             if head.sources.base.applied().position >= target {
                 return Some(Ok(()));
             }
-            shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
+            shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
         })
     }
 

@@ -19,6 +19,7 @@ use crate::base::{Garbage, LargeValues, Snapshot};
 use crate::engine::commit::decode;
 use crate::engine::maintain;
 use crate::engine::shared::{Published, Shared};
+use crate::engine::space::DiskEvent;
 use crate::keyspace::open::COMMITTER_STACK;
 use crate::log::frame::Frame;
 use crate::log::{Log, READ_BYTES, StoredFrame};
@@ -144,7 +145,7 @@ fn flush_between_deletions(shared: &Shared, state: &State, next: &Decoded, bound
 
     drop(sources);
     match settle(shared, state) {
-        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.out_of_room = true),
+        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace)),
         flushed => flushed?,
     }
     Ok(())
@@ -158,7 +159,7 @@ fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
     let full = sources.frozen.as_ref().map(|part| maintain::flush_part(shared, part, Garbage::Drop, LargeValues::Copy));
     match full {
         Some(Err(Error::NoSpace)) => {
-            shared.publish_base(|head| head.disk.out_of_room = true);
+            shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
             return Ok(());
         }
         Some(Err(error)) => return Err(error),

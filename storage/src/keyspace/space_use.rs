@@ -37,15 +37,16 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
         let mut head = self.inner.shared.published();
-        let to_resume = (head.disk.awaits_useful_room() || head.disk.out_of_room).then(|| head.disk.useful());
-        let wanted = head.disk.refused_bytes.take().max(to_resume)?;
+        let to_resume =
+            (head.disk.awaits_useful_room() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
+        let wanted = head.disk.note_refusal_logged().max(to_resume)?;
 
         let disk = &head.disk;
         let excess_bytes = disk.lacking(head.unflushed_bytes() + wanted);
         let (free_bytes, needed_bytes) = if disk.limit().by_volume {
-            (disk.volume.free, disk.free_space_for(head.unflushed_bytes() + wanted))
+            (disk.sizes().free, disk.free_space_for(head.unflushed_bytes() + wanted))
         } else {
-            (disk.limits.quota.saturating_sub(head.used_bytes()), wanted)
+            (disk.limits().quota.saturating_sub(head.used_bytes()), wanted)
         };
         (excess_bytes > 0).then_some(RefusedPuts { free_bytes, needed_bytes, excess_bytes })
     }
@@ -54,7 +55,7 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn foreign_bytes(&self) -> (u64, u64) {
         let disk = &self.inner.shared.published().disk;
-        (disk.volume.total.saturating_sub(disk.available), disk.volume.total)
+        (disk.sizes().total.saturating_sub(disk.sizes().available), disk.sizes().total)
     }
 
     /// While this is true, a put for which no kept history can make space waits for a compaction, and is not refused.

@@ -7,6 +7,7 @@ use crate::api::error::Error;
 use crate::api::metrics::{Metrics, RecentPart};
 use crate::api::reply::{DataLimit, ScrubStep};
 use crate::engine::slow_writes::SlowWrites;
+use crate::engine::space::DiskCondition;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::recent::Part;
@@ -47,7 +48,9 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn is_volume_short(&self) -> bool {
         let disk = &self.inner.shared.published().disk;
-        disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.limit().by_volume)
+        disk.is_commit_blocked()
+            || disk.has(DiskCondition::VolumeShort)
+            || (disk.has(DiskCondition::Alarm) && disk.limit().by_volume)
     }
 
     /// How often all writes have had to wait for a flush, because the memory for recent changes was full.

@@ -71,7 +71,7 @@ impl Keyspace {
             }
 
             // Parked puts have left the queue, but have the same limit.
-            if !shared.queue.is_half_full() && shared.published().disk.parked_bytes == 0 && claim() {
+            if !shared.queue.is_half_full() && shared.published().disk.waits().parked_bytes == 0 && claim() {
                 return Ok(());
             }
             advanced.await;

@@ -50,7 +50,7 @@ impl Committer {
         }
         failpoint!(Trim, Err);
         let more = self.log.trim(flushed)? || (releases && self.log.release(flushed, self.state.applied.digest)?);
-        self.shared.published().disk.log_bytes = self.log.size_bytes();
+        self.shared.published().disk.note_log_size(self.log.size_bytes());
         if !more {
             self.trimmed = flushed;
             self.at_rest = false;
@@ -79,7 +79,7 @@ impl Committer {
     /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
     fn flushed(&self) -> bool {
         self.shared.wait_for_base(|head| {
-            let given_up = head.disk.out_of_room || self.shared.write_failure().is_some();
+            let given_up = head.disk.is_commit_blocked() || self.shared.write_failure().is_some();
             let flushing = head.sources.frozen.is_some();
             Pacer::set_urgent(flushing);
             if flushing { given_up.then_some(false) } else { Some(true) }
@@ -103,7 +103,7 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
     match Pacer::frame_delay(fill) {
         Some(Duration::ZERO) => Memory::Free,
         Some(delay) => Memory::NearlyFull(delay),
-        None if !head.disk.out_of_room => Memory::Full,
+        None if !head.disk.is_commit_blocked() => Memory::Full,
         // A single node goes on while it has the memory, so that leases expire.
         None if !shared.sequencer.is_shared() && !bounds.reached(active) => Memory::Free,
         None => Memory::Stuck,
@@ -112,7 +112,7 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
 
 /// The limits of `recent` for the data that is stored now, and the space that is available.
 fn current_bounds(shared: &Shared, head: &Published, bounds: Bounds) -> Bounds {
-    let bounds = bounds.within(head.disk.available);
+    let bounds = bounds.within(head.disk.sizes().available);
     if !shared.recent_follows_data.load(Ordering::Relaxed) {
         return bounds;
     }
@@ -123,13 +123,13 @@ fn current_bounds(shared: &Shared, head: &Published, bounds: Bounds) -> Bounds {
 /// that the next one also fits.
 fn is_tight(head: &Published) -> bool {
     let part = head.sources.active.read();
-    let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.base_bytes + part.page_bytes);
-    !part.changes.is_empty() && worst > head.disk.volume.free / FREE_SHARE
+    let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.sizes().base_bytes + part.page_bytes);
+    !part.changes.is_empty() && worst > head.disk.sizes().free / FREE_SHARE
 }
 
 /// True if changes that are not yet compressed count for a large share of the room that is left. Flushing them now
 /// spares a later put the wait.
 fn overstates_data(head: &Published) -> bool {
-    let remaining = head.disk.limit().bytes.saturating_sub(head.disk.in_use);
-    head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.useful()) / ROOM_SHARE
+    let remaining = head.disk.limit().bytes.saturating_sub(head.disk.sizes().in_use);
+    head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.resume_margin()) / ROOM_SHARE
 }

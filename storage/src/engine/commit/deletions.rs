@@ -30,8 +30,8 @@ const STAGE_BYTES: usize = 1 << 20;
 pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let space = disk.copy_space();
     // A rewrite gives its copy up for a flush.
-    let free = space.free.saturating_add(disk.beside_bytes);
-    let has_reserves = free.saturating_add(space.file) >= 2 * (space.copy + disk.deletions);
+    let free = space.free.saturating_add(disk.sizes().beside_bytes);
+    let has_reserves = free.saturating_add(space.file) >= 2 * (space.copy + disk.sizes().deletions);
     // A copy that only just fits may fail: each of its commits asks for its worst case.
     let for_rewrite = space.copy + space.copy.min(space.flush) / 2;
     if has_reserves && free >= space.file.min(for_rewrite) {

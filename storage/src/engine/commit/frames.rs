@@ -136,7 +136,7 @@ impl Committer {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
             }
             head.tallies.learn(turnover);
-            head.disk.log_bytes = log_bytes;
+            head.disk.note_log_size(log_bytes);
             self.shared.publish_access(&self.state);
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now);

@@ -22,7 +22,7 @@ use crate::engine::commit::{backpressure, decode, deletions, frames};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
-use crate::engine::space::{self, Admission, Shortage};
+use crate::engine::space::{self, Admission, DiskCondition, Shortage};
 use crate::log::StoredFrame;
 use crate::read::Sources;
 use crate::read::range::RangeReader;
@@ -81,10 +81,14 @@ impl Store for StoreView<'_> {
             flushed: head.sources.base.applied().position,
             frozen: head.sources.frozen.as_ref().map(Arc::downgrade),
             memory: backpressure::memory(shared, &head, self.bounds),
-            is_disk_full: disk.out_of_room,
-            measurements_asked: disk.measurements_asked,
+            is_disk_full: disk.is_commit_blocked(),
+            measurements_asked: disk.waits().measurements_asked,
             // A stuck maintenance thread has just measured, and a member measures every 50 ms while its volume is short.
-            measurements_done: if disk.out_of_room || disk.volume_short { u64::MAX } else { disk.measurements_done },
+            measurements_done: if disk.is_commit_blocked() || disk.has(DiskCondition::VolumeShort) {
+                u64::MAX
+            } else {
+                disk.waits().measurements_done
+            },
         }
     }
 
@@ -109,19 +113,12 @@ impl Store for StoreView<'_> {
     }
 
     fn note_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error> {
-        self.shared.published().disk.refused_bytes = Some(refused_bytes);
+        self.shared.published().disk.note_refused(refused_bytes);
         shortage.map_or(Ok(()), |shortage| space::stop_puts(self.shared, shortage))
     }
 
     fn ask_for_room(&self, request: RoomRequest) {
-        let mut head = self.shared.published();
-        let disk = &mut head.disk;
-        let is_news = disk.parked_bytes != request.bytes || disk.measurements_asked < request.measurement;
-        disk.is_deletion_parked = request.has_deletion;
-        disk.parked_bytes = request.bytes;
-        disk.measurements_asked = disk.measurements_asked.max(request.measurement);
-        drop(head);
-
+        let is_news = self.shared.published().disk.note_parked(request);
         if is_news {
             self.shared.wake_maintenance();
         }

@@ -16,7 +16,7 @@ const READER_PAUSES_MAX: usize = 200;
 /// The bytes that commits may take now. While a reader pins old pages, each commit enlarges the file, so they leave
 /// the sweep's share for the time after that reader. Errors: `Io`.
 pub(super) fn usable_bytes(shared: &Shared) -> Result<u64, Error> {
-    let kept = shared.published().disk.limits.for_sweep;
+    let kept = shared.published().disk.limits().for_sweep;
     if shared.base().free_bytes()? < 2 * kept {
         for _ in (0..READER_PAUSES_MAX).take_while(|_| shared.published().pins_old_pages()) {
             std::thread::sleep(READER_PAUSE);

@@ -56,7 +56,7 @@ fn check_limit(shared: &Shared) -> Result<(), Error> {
     let head = shared.published();
     let compression = head.sources.base.compression();
     let limit = head.data_limit().bytes;
-    let needed = head.used_bytes() + compression.bytes.saved() + head.disk.useful();
+    let needed = head.used_bytes() + compression.bytes.saved() + head.disk.resume_margin();
     if compression.is_on || needed <= limit {
         return Ok(());
     }

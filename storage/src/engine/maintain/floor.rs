@@ -14,6 +14,7 @@ use crate::base::{Base, KeptHistory};
 use crate::engine::maintain::{commit_space, rest_after_step};
 use crate::engine::retention::{HistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
+use crate::engine::space::DiskEvent;
 
 /// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;
@@ -136,7 +137,7 @@ fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: R
 
         rows_left -= rows;
         let head = shared.published();
-        let flush_waits = head.sources.frozen.is_some() && !head.disk.out_of_room;
+        let flush_waits = head.sources.frozen.is_some() && !head.disk.is_commit_blocked();
         drop(head);
         if begins >= target || rows_left == 0 || flush_waits || shared.queue.is_ending() {
             return Ok(begins);
@@ -164,7 +165,9 @@ fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
     let snapshot = base.snapshot()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, base);
-        head.disk.out_of_room &= head.sources.frozen.is_some();
+        if head.sources.frozen.is_none() {
+            head.disk.note(DiskEvent::Committed);
+        }
     });
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod commit_space;
 mod compression;
 mod floor;
+mod next_task;
 mod partial_flush;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
@@ -18,42 +19,18 @@ use std::time::Duration;
 use compaction::space::Remedy;
 
 use crate::api::error::Error;
-use crate::api::types::{Position, Revision};
+use crate::api::types::Revision;
 use crate::base::file::pacer::Pacer;
 use crate::base::{Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
+use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
 use crate::engine::maintain::rewrite::RewriteRun;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::maintain::value_files::CarryFailures;
 use crate::engine::shared::{Published, Shared};
+use crate::engine::space::DiskEvent;
 use crate::engine::{corruption, space};
 use crate::recent::Part;
-
-/// The next task of the maintenance thread. A flush normally has priority.
-enum Next {
-    Flush(Arc<Part>),
-    /// Up to this compacted revision.
-    Sweep(Revision),
-    /// Store the policy of the history, count the history, or drop some of it.
-    Floor,
-    /// Store the setting for compression.
-    Compression,
-    /// Bring the next values in line with that setting.
-    Recode,
-    /// Measure the volume, for a parked put.
-    Measure,
-    /// Carry values out of this segment.
-    Carry(Position),
-    /// Begin to rewrite base.
-    Begin,
-    /// A step of the running rewrite.
-    Rewrite,
-    /// A step of a scrub.
-    Scrub,
-    /// Check whether the replaced base still has readers.
-    LookAgain,
-    End,
-}
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
@@ -143,7 +120,7 @@ impl Maintenance<'_> {
         self.end_holds();
         self.rewrite.note_space(self.shared);
         let let_go = self.rewrite.let_go(self.shared);
-        if let_go && self.shared.published().disk.beside_bytes > self.rewrite.bytes() {
+        if let_go && self.shared.published().disk.sizes().beside_bytes > self.rewrite.bytes() {
             // The old base's space is free now. Refill the ballast before other programs take it.
             self.update_space()?;
         }
@@ -157,33 +134,37 @@ impl Maintenance<'_> {
     }
 
     fn next(&self, head: &Published, let_go: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
-        let may_fit = !self.stuck || head.has_unmeasured_space();
-        match &head.sources.frozen {
-            _ if ended() || self.shared.failure().is_some() => Some(Next::End),
-            Some(part) if may_fit && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
-            _ if self.rewrite.comes_first() => Some(Next::Rewrite),
-            _ if !self.shared.scrubs.is_empty() => Some(Next::Scrub),
-            _ if head.retention.policy_waits() && !head.disk.out_of_room => Some(Next::Floor),
-            _ if head.compression_asked.is_some() && !head.disk.out_of_room => Some(Next::Compression),
-            _ if head.disk.measurements_done < head.disk.measurements_asked => Some(Next::Measure),
-            _ if self.rewrite.is_running() => Some(Next::Rewrite),
-            _ if head.retention.sweep_is_due() => Some(Next::Sweep(head.retention.droppable())),
-            _ if head.retention.policy_waits() || head.floor_is_due(self.shared.clock.monotonic()) => Some(Next::Floor),
-            _ if head.compression_asked.is_some() => Some(Next::Compression),
-            _ => {
-                let is_asked = let_go && self.rewrite.is_due(self.shared, head);
-                let begins = is_asked || (let_go && self.rewrite.saves_room(head, self.stuck));
-                let carry = self.carry.next(self.shared, head, begins).map(Next::Carry);
-                let recode = (is_asked && self.backlog.is_due(head)).then_some(Next::Recode);
-                carry.or(recode).or(begins.then_some(Next::Begin)).or((!let_go).then_some(Next::LookAgain))
+        let due = DueWork {
+            has_ended: ended() || self.shared.failure().is_some(),
+            flush: head.sources.frozen.is_some() && (!self.stuck || head.has_unmeasured_space()),
+            urgent_rewrite: self.rewrite.comes_first(),
+            rewrite: self.rewrite.is_running(),
+            scrub: !self.shared.scrubs.is_empty(),
+            policy: head.retention.policy_waits(),
+            compression: head.compression_asked.is_some(),
+            measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
+            sweep: head.retention.sweep_is_due().then(|| head.retention.droppable()),
+            floor: head.floor_is_due(self.shared.clock.monotonic()),
+            is_commit_blocked: head.disk.is_commit_blocked(),
+        };
+
+        next_task::choose(due, || {
+            let is_asked = let_go && self.rewrite.is_due(self.shared, head);
+            let begins = is_asked || (let_go && self.rewrite.saves_room(head, self.stuck));
+            IdleWork {
+                carry: self.carry.next(self.shared, head, begins),
+                recode: is_asked && self.backlog.is_due(head),
+                new_rewrite: begins,
+                has_replaced_base: !let_go,
             }
-        }
+        })
     }
 
     fn work(&mut self, next: Next) -> Result<(), Error> {
         self.remove_value_files()?;
         match next {
-            Next::Flush(part) => {
+            Next::Flush => {
+                let part = self.shared.published().sources.frozen.clone().expect("only this thread takes it away");
                 let held = self.shared.published().retention.is_held_back();
                 let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
                 let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
@@ -248,14 +229,14 @@ impl Maintenance<'_> {
     fn end_holds(&self) {
         let now = self.shared.clock.monotonic();
         let mut head = self.shared.published();
-        let space_is_scarce = head.disk.out_of_room || head.remedy() == Some(Remedy::Sweep);
+        let space_is_scarce = head.disk.is_commit_blocked() || head.remedy() == Some(Remedy::Sweep);
         head.retention.end_holds(space_is_scarce, now);
     }
 
     /// How long to wait for a task before the next look at the free space.
     fn patience(&self) -> Duration {
         let head = self.shared.published();
-        if head.disk.awaits_useful_room() || head.disk.parked_bytes > 0 { RETRY_SOON } else { RETRY }
+        if head.disk.awaits_useful_room() || head.disk.waits().parked_bytes > 0 { RETRY_SOON } else { RETRY }
     }
 
     fn remove_value_files(&self) -> Result<(), Error> {
@@ -289,30 +270,13 @@ impl Maintenance<'_> {
         }
 
         self.rewrite.abandon_for_room(shared);
-        shared.publish_base(|head| head.disk.out_of_room = true);
+        shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
         shared.queue.poke();
         self.update_space()?;
         if !self.stuck {
             std::thread::park_timeout(shared.pace.sleep_time(RETRY));
         }
         Ok(())
-    }
-}
-
-impl Next {
-    /// The task's name for `Pace`; `None` if the task needs no turn.
-    fn piece(&self) -> Option<&'static str> {
-        match self {
-            Next::Flush(_) => Some("flush"),
-            Next::Sweep(_) => Some("sweep"),
-            Next::Floor => Some("floor"),
-            Next::Compression => Some("compression"),
-            Next::Recode => Some("recode"),
-            Next::Measure => Some("measure"),
-            Next::Carry(_) => Some("carry"),
-            Next::Begin | Next::Rewrite => Some("rewrite"),
-            Next::Scrub | Next::LookAgain | Next::End => None,
-        }
     }
 }
 
@@ -369,7 +333,7 @@ fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Erro
     let snapshot = base.snapshot()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, &base);
-        head.disk.out_of_room = false;
+        head.disk.note(DiskEvent::Committed);
         and(head);
     });
     Ok(())

@@ -53,7 +53,7 @@ fn choose_cut<'p>(shared: &Shared, part: &'p PartData) -> Result<Option<&'p Cut>
     };
 
     // The ballast has grown for the large frames. Smaller commits before them could take that space.
-    let limits = shared.published().disk.limits;
+    let limits = shared.published().disk.limits();
     if let Some(cut) = part.cut_behind_large_frames(limits.frame_changes_max).map(|number| part.cuts.get(number))
         && needed_up_to(cut)? + limits.for_sweep <= free
     {

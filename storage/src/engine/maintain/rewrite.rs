@@ -66,8 +66,8 @@ impl RewriteRun {
         let space = head.disk.copy_space();
         let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
         let may_succeed =
-            self.failed_with.is_none_or(|spare| spare_bytes(head) > spare.saturating_add(head.disk.useful()));
-        self.running.is_none() && may_succeed && space.is_last_chance(head.disk.useful())
+            self.failed_with.is_none_or(|spare| spare_bytes(head) > spare.saturating_add(head.disk.resume_margin()));
+        self.running.is_none() && may_succeed && space.is_last_chance(head.disk.resume_margin())
     }
 
     /// Takes a new measurement. The one before a failure may not have shown the shortage yet.
@@ -205,5 +205,5 @@ impl RewriteRun {
 /// The free space that a copy of base would leave.
 fn spare_bytes(head: &Published) -> u64 {
     let space = head.disk.copy_space();
-    space.free.saturating_add(head.disk.beside_bytes).saturating_sub(space.copy)
+    space.free.saturating_add(head.disk.sizes().beside_bytes).saturating_sub(space.copy)
 }

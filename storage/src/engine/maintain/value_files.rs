@@ -67,7 +67,7 @@ impl CarryFailures {
 /// must lead back to a format that 0.2.0 opens.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     let files = head.sources.base.used_files();
-    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits.log);
+    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits().log);
     let format_allows = !shared.sequencer.is_shared() || head.sources.base.compression().is_on;
     format_allows && keeps_up && spare_copies(head) >= Some(2)
 }
@@ -77,5 +77,5 @@ fn spare_copies(head: &Published) -> Option<u64> {
     let disk = &head.disk;
     let space = disk.copy_space();
     let spare = space.free.checked_sub(space.copy.saturating_add(space.flush))?;
-    spare.checked_div(disk.in_use.saturating_add(disk.limits.log))
+    spare.checked_div(disk.sizes().in_use.saturating_add(disk.limits().log))
 }

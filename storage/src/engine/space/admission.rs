@@ -5,7 +5,7 @@ use compaction::space::{Deficit, Remedy};
 
 use crate::api::reply::DataLimit;
 use crate::engine::shared::Published;
-use crate::engine::space::LogKind;
+use crate::engine::space::{DiskCondition, LogKind};
 
 /// The answer to a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +37,13 @@ impl Published {
     /// The same without the space that the server offers.
     pub(super) fn admit_unaided(&self, bytes: u64, ahead: u64) -> Admission {
         let disk = &self.disk;
-        if disk.out_of_room || disk.volume_short {
+        if disk.is_commit_blocked() || disk.has(DiskCondition::VolumeShort) {
             return Admission::Full(self.shortage().or(Some(Shortage::Volume)));
         }
 
-        let deficit = self.deficit(if disk.alarm_raised { bytes.max(disk.useful()) } else { bytes }, ahead);
-        if deficit.is_none() && !disk.alarm_raised {
+        let deficit =
+            self.deficit(if disk.has(DiskCondition::Alarm) { bytes.max(disk.resume_margin()) } else { bytes }, ahead);
+        if deficit.is_none() && !disk.has(DiskCondition::Alarm) {
             return Admission::Fits;
         }
 
@@ -54,16 +55,16 @@ impl Published {
     /// a volume that other programs have filled, deletions stop short of the last bytes, and go on after a compaction.
     pub(crate) fn admit_deletion(&self) -> Admission {
         let disk = &self.disk;
-        if disk.free_without_copies() >= disk.limits.for_sweep + self.unflushed_bytes() {
+        if disk.free_without_copies() >= disk.limits().for_sweep + self.unflushed_bytes() {
             return Admission::Fits;
         }
 
         let is_filled = disk.deletions_fill_volume();
         let is_under_way = self.sources.frozen.is_some() || (is_filled && self.compaction_is_under_way());
-        if is_under_way && !disk.out_of_room {
+        if is_under_way && !disk.is_commit_blocked() {
             return Admission::Waits;
         }
-        if is_filled && !disk.is_fully_compacted { Admission::Full(None) } else { Admission::Fits }
+        if is_filled && !disk.is_fully_compacted() { Admission::Full(None) } else { Admission::Fits }
     }
 
     /// True until the last compaction has freed all that it will.
@@ -76,7 +77,7 @@ impl Published {
 
     /// None before a compaction: the deletions in the way are no history yet, so the next one is refused anyway.
     fn demand_of_deletions(&self) -> Option<Demand> {
-        if !self.disk.is_fully_compacted {
+        if !self.disk.is_fully_compacted() {
             return None;
         }
         self.retention.demand(self.retention.rule(&self.disk).all_above_reserves(), &self.disk)
@@ -84,15 +85,15 @@ impl Published {
 
     /// True unless an alarm depends on an operator or on other members.
     fn alarms_end_with_space(&self) -> bool {
-        let limits = &self.disk.limits;
-        let is_own = self.disk.alarm_raised && !limits.is_sticky && limits.log_kind == LogKind::Local;
+        let limits = &self.disk.limits();
+        let is_own = self.disk.has(DiskCondition::Alarm) && !limits.is_sticky && limits.log_kind == LogKind::Local;
         self.alarms_asked_for.is_empty() && self.alarms.len() == usize::from(is_own)
     }
 
     /// The limit that the flushed data has reached, if nothing can free useful room.
     fn shortage(&self) -> Option<Shortage> {
-        let wanted = self.disk.in_use + self.disk.useful();
-        if self.deficit(self.disk.useful(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
+        let wanted = self.disk.sizes().in_use + self.disk.resume_margin();
+        if self.deficit(self.disk.resume_margin(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
             None
         } else if wanted > self.disk.quota() && self.disk.may_raise_for_quota() {
             Some(Shortage::Quota)
@@ -104,15 +105,18 @@ impl Published {
     /// The space that waiting or refused puts lack. It is none if no put waits, however full the store is.
     pub(crate) fn awaited_space(&self) -> Option<Deficit> {
         let disk = &self.disk;
-        if disk.out_of_room {
+        if disk.is_commit_blocked() {
             // No flush is possible, and only a rewrite gives the space of dropped versions back to the volume.
             let space = disk.copy_space();
             let deficit = self.deficit_of(space.copy.saturating_sub(space.free), 0)?;
             return Some(Deficit { pending: self.retention.pending_sweep(), ..deficit });
         }
 
-        let to_resume = if disk.awaits_useful_room() { disk.useful() } else { disk.overrun.into() };
-        Some(to_resume.max(disk.parked_bytes)).filter(|wanted| *wanted > 0).and_then(|wanted| self.deficit(wanted, 0))
+        let to_resume =
+            if disk.awaits_useful_room() { disk.resume_margin() } else { disk.has(DiskCondition::Overrun).into() };
+        Some(to_resume.max(disk.waits().parked_bytes))
+            .filter(|wanted| *wanted > 0)
+            .and_then(|wanted| self.deficit(wanted, 0))
     }
 
     /// The step that those puts wait for.
@@ -131,7 +135,7 @@ impl Published {
         (lacking > 0).then(|| Deficit {
             lacking,
             unflushed,
-            slack: self.disk.useful(),
+            slack: self.disk.resume_margin(),
             limit: self.disk.limit().bytes,
             pending: awaits_flush.then_some(Remedy::Flush).or_else(|| self.retention.pending_sweep()),
             history: self.retention.rule(&self.disk),
@@ -141,7 +145,7 @@ impl Published {
 
     /// The kept history that must go next, for its limit, or for puts or deletions that wait.
     pub(crate) fn history_demand(&self) -> Option<Demand> {
-        if self.disk.is_deletion_parked
+        if self.disk.waits().is_deletion_parked
             && self.disk.deletions_fill_volume()
             && let Some(demand) = self.demand_of_deletions()
         {
@@ -159,7 +163,7 @@ impl Published {
 
     /// All bytes that count against the limit.
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.disk.in_use + self.unflushed_bytes()
+        self.disk.sizes().in_use + self.unflushed_bytes()
     }
 
     /// The limit for data, and at least the bytes in use.

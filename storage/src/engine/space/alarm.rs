@@ -19,8 +19,8 @@ use crate::api::request::AlarmKind;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::engine::queue::Queued;
-use crate::engine::shared::{Published, Shared};
-use crate::engine::space::{Admission, Shortage};
+use crate::engine::shared::Shared;
+use crate::engine::space::{Admission, DiskCondition, DiskEvent, Shortage};
 use crate::locks::lock;
 
 /// The outcome of the NOSPACE alarm that was queued last.
@@ -32,7 +32,7 @@ pub(crate) fn stop_puts(shared: &Shared, shortage: Shortage) -> Result<(), Error
     if shortage == Shortage::Quota || !shared.sequencer.is_shared() {
         return raise(shared);
     }
-    shared.published().disk.volume_short = true;
+    shared.published().disk.note(DiskEvent::VolumeFilled);
     Ok(())
 }
 
@@ -57,7 +57,6 @@ fn raise(shared: &Shared) -> Result<(), Error> {
 /// Acts on a new measurement of the volume.
 pub(super) fn review(shared: &Shared) -> Result<(), Error> {
     if shared.sequencer.is_shared() {
-        review_overrun(&mut shared.published());
         review_own_volume(shared);
     }
     if quorum_lacks_room(shared) {
@@ -70,37 +69,35 @@ pub(super) fn review(shared: &Shared) -> Result<(), Error> {
 fn quorum_lacks_room(shared: &Shared) -> bool {
     let is_needed =
         shared.sequencer.agreement().is_some_and(|agreement| agreement.is_volume_needed.load(Ordering::Relaxed));
-    is_needed && shared.published().disk.volume_short
-}
-
-/// Notes whether writes have arrived since the last look although no room is left.
-fn review_overrun(head: &mut Published) {
-    let is_full = head.used_bytes() >= head.disk.limit().bytes;
-    head.disk.overrun = is_full && (head.disk.overrun || head.revision > head.disk.reviewed);
-    head.disk.reviewed = head.revision;
+    is_needed && shared.published().disk.has(DiskCondition::VolumeShort)
 }
 
 /// Notes whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.
 fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
-    head.disk.volume_short = if head.disk.volume_short && !head.has_space_offer() {
-        head.disk.out_of_room || head.used_bytes() + head.disk.useful() > head.disk.limit_of_volume()
+    let used_bytes = head.used_bytes();
+    let revision = head.revision;
+    head.disk.note_use(used_bytes, revision);
+
+    let is_short = if head.disk.has(DiskCondition::VolumeShort) && !head.has_space_offer() {
+        head.disk.is_commit_blocked() || head.used_bytes() + head.disk.resume_margin() > head.disk.limit_of_volume()
     } else {
         head.admit(1, 0) == Admission::Full(Some(Shortage::Volume))
     };
+    head.disk.note(if is_short { DiskEvent::VolumeFilled } else { DiskEvent::VolumeFreed });
 }
 
 /// Clears this member's alarm if there is useful room.
 fn review_alarm(shared: &Shared) -> Result<(), Error> {
     let head = shared.published();
     let disk = &head.disk;
-    if !disk.alarm_raised || disk.limits.is_sticky {
+    if !disk.has(DiskCondition::Alarm) || disk.limits().is_sticky {
         return Ok(());
     }
 
-    let wanted = head.used_bytes() + head.disk.useful();
+    let wanted = head.used_bytes() + head.disk.resume_margin();
     // A member whose own volume is short must not stop the others for that.
-    let fits_volume = shared.sequencer.is_shared() || (!disk.out_of_room && wanted <= disk.limit_of_volume());
+    let fits_volume = shared.sequencer.is_shared() || (!disk.is_commit_blocked() && wanted <= disk.limit_of_volume());
     let has_room = fits_volume && (wanted <= disk.quota() || !disk.may_raise_for_quota());
     drop(head);
 

@@ -12,7 +12,7 @@ use crate::log::LONG;
 /// Call this after a frame is applied, and before its replies.
 pub(crate) fn cover_large_frame(shared: &Shared) {
     let head = shared.published();
-    let is_large = head.sources.active.read().changes_since_cut() > head.disk.limits.frame_changes_max;
+    let is_large = head.sources.active.read().changes_since_cut() > head.disk.limits().frame_changes_max;
     drop(head);
 
     // After an error, the maintenance thread tries again.
@@ -26,7 +26,7 @@ pub(crate) fn cover_large_frame(shared: &Shared) {
 pub(crate) fn look_before_deleting(shared: &Shared) {
     let Ok(volume) = shared.room.fs.volume(&shared.room.path) else { return };
     let mut head = shared.published();
-    head.disk.volume.free = head.disk.volume.free.min(volume.free);
+    head.disk.note_free_at_most(volume.free);
     let has_extra = extra_bytes(&head) > 0;
     drop(head);
 
@@ -60,11 +60,11 @@ fn extra_bytes(head: &Published) -> u64 {
     let mut growth = 0;
     for part in head.sources.parts() {
         let part = part.read();
-        has_large_frame |= part.cut_behind_large_frames(head.disk.limits.frame_changes_max).is_some();
+        has_large_frame |= part.cut_behind_large_frames(head.disk.limits().frame_changes_max).is_some();
 
         let rows = part.keys.len() + part.leases.len() + part.lease_keys.len();
-        worst += worst_part_bytes(rows, 0).min(head.disk.base_bytes + COMMIT_BYTES) + 2 * part.page_bytes;
+        worst += worst_part_bytes(rows, 0).min(head.disk.sizes().base_bytes + COMMIT_BYTES) + 2 * part.page_bytes;
         growth += part.page_bytes.saturating_sub(part.log_bytes as u64);
     }
-    if has_large_frame { worst } else { growth.saturating_sub(head.disk.limits.for_sweep) }
+    if has_large_frame { worst } else { growth.saturating_sub(head.disk.limits().for_sweep) }
 }

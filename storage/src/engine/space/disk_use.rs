@@ -1,28 +1,29 @@
-//! The limits and the disk space that the store uses. Every figure that follows from them is computed when it is asked.
+//! Owns the state of the disk: limits, sizes, conditions and the writes that wait. Only the `note_` methods change them.
+//!
+//! Every figure that follows from them is computed when it is asked.
 
 use compaction::space::CopySpace;
 
 use crate::api::reply::DataLimit;
-use crate::api::types::Revision;
+use crate::api::types::{MemberId, Revision};
+use crate::apply::State;
 use crate::base::{Base, copy_bytes};
+use crate::engine::commit::planner::RoomRequest;
+use crate::engine::space::disk_state::{DiskCondition, DiskEvent, DiskState};
 use crate::engine::space::limits::{Limits, LogKind};
-use crate::engine::space::offer::SpaceOffer;
 use crate::fs::Volume;
 
 /// Deletions fill the quota from this share on.
 const STUCK_SHARE: u64 = 4;
 
 /// The figures of the disk, in bytes.
-#[derive(Debug)]
-pub(crate) struct DiskUse {
-    pub(crate) limits: Limits,
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskSizes {
     /// The volume at the last measurement. Its free space includes the ballast.
-    pub(crate) volume: Volume,
+    pub(crate) total: u64,
+    pub(crate) free: u64,
     /// The free space plus the store's own files. Only other programs change it, so no flush outdates it.
     pub(crate) available: u64,
-    /// The measurements that the committer has asked for, and how many of those requests are met.
-    pub(crate) measurements_asked: u64,
-    pub(crate) measurements_done: u64,
     pub(crate) base_bytes: u64,
     /// The estimated size of base after a rewrite.
     pub(crate) base_bytes_if_rewritten: u64,
@@ -35,69 +36,167 @@ pub(crate) struct DiskUse {
     pub(crate) deletions: u64,
     /// The part of `in_use` that deletions take.
     deleted: u64,
-    /// The store is compacted to its current revision.
-    pub(crate) is_fully_compacted: bool,
+}
+
+/// What writes wait for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskWaits {
+    /// The measurements that were asked for, and how many of those requests are met.
+    pub(crate) measurements_asked: u64,
+    pub(crate) measurements_done: u64,
     /// The bytes of the smallest put that is parked.
     pub(crate) parked_bytes: u64,
     /// The deletion of a range is parked.
-    pub(crate) is_deletion_parked: bool,
-    /// The bytes of the last put that was refused, until a server logs it.
-    pub(crate) refused_bytes: Option<u64>,
-    /// No room for the part that waits to be flushed.
-    pub(crate) out_of_room: bool,
-    /// This member has raised NOSPACE itself.
-    pub(crate) alarm_raised: bool,
-    /// This member of a shared log refuses its clients' puts for lack of space on its own volume.
-    pub(crate) volume_short: bool,
-    /// This member has applied writes for which it had no room. Those of other members cannot wait here.
-    pub(crate) overrun: bool,
-    /// The revision at the last look for that.
-    pub(super) reviewed: Revision,
-    pub(super) offer: SpaceOffer,
+    pub(super) is_deletion_parked: bool,
+    /// The server could delete files; see `offer.rs`.
+    pub(super) is_offer_open: bool,
+    /// The first measurement after the last withdrawal of that offer.
+    pub(super) offer_measurement: u64,
 }
 
+#[derive(Debug)]
+pub(crate) struct DiskUse {
+    limits: Limits,
+    sizes: DiskSizes,
+    state: DiskState,
+    waits: DiskWaits,
+    /// The store is compacted to its current revision.
+    is_fully_compacted: bool,
+    /// The bytes of the last put that was refused, until a server logs it.
+    refused_bytes: Option<u64>,
+    /// The revision at the last look for an overrun.
+    reviewed: Revision,
+}
+
+/// The events.
 impl DiskUse {
     pub(crate) fn new(limits: Limits, base: &Base, log_bytes: u64) -> DiskUse {
-        DiskUse {
+        let mut disk = DiskUse {
             limits,
-            volume: Volume { total: 0, free: 0 },
-            available: 0,
-            measurements_asked: 0,
-            measurements_done: 0,
-            base_bytes: base.size_bytes(),
-            base_bytes_if_rewritten: base.bytes_if_rewritten(),
-            log_bytes,
-            beside_bytes: 0,
-            in_use: base.in_use_bytes(),
-            deletions: base.deletion_bytes(),
-            deleted: base.deleted_bytes(),
+            sizes: DiskSizes { log_bytes, ..DiskSizes::default() },
+            state: DiskState::default(),
+            waits: DiskWaits::default(),
             is_fully_compacted: false,
-            parked_bytes: 0,
-            is_deletion_parked: false,
             refused_bytes: None,
-            out_of_room: false,
-            alarm_raised: false,
-            volume_short: false,
-            overrun: false,
             reviewed: Revision::default(),
-            offer: SpaceOffer::default(),
-        }
+        };
+        disk.note_base(base);
+        disk
+    }
+
+    pub(crate) fn note(&mut self, event: DiskEvent) {
+        self.state = self.state.after(event);
     }
 
     /// Takes the figures of a commit of base.
-    pub(crate) fn take_base(&mut self, base: &Base) {
-        self.base_bytes = base.size_bytes();
-        self.base_bytes_if_rewritten = base.bytes_if_rewritten();
-        self.in_use = base.in_use_bytes();
-        self.deletions = base.deletion_bytes();
-        self.deleted = base.deleted_bytes();
+    pub(crate) fn note_base(&mut self, base: &Base) {
+        self.sizes.base_bytes = base.size_bytes();
+        self.sizes.base_bytes_if_rewritten = base.bytes_if_rewritten();
+        self.sizes.in_use = base.in_use_bytes();
+        self.sizes.deletions = base.deletion_bytes();
+        self.sizes.deleted = base.deleted_bytes();
     }
 
-    /// Takes a measurement, during which base has not changed.
-    pub(super) fn take_volume(&mut self, volume: Volume) {
-        self.volume = volume;
-        self.available =
-            [self.base_bytes, self.beside_bytes, self.log_bytes].into_iter().fold(volume.free, u64::saturating_add);
+    pub(crate) fn note_applied(&mut self, state: &State, member: MemberId) {
+        self.note(if state.is_out_of_room(member) { DiskEvent::AlarmRaised } else { DiskEvent::AlarmCleared });
+        self.is_fully_compacted = state.applied.compacted == state.applied.revision;
+    }
+
+    pub(crate) fn note_log_size(&mut self, bytes: u64) {
+        self.sizes.log_bytes = bytes;
+    }
+
+    pub(super) fn note_temporary_files(&mut self, bytes: u64) {
+        self.sizes.beside_bytes = bytes;
+    }
+
+    /// Takes the measurement that meets the requests up to `asked`. Base has not changed during it. If it has failed, the
+    /// previous one stays valid.
+    pub(super) fn note_measured(&mut self, asked: u64, volume: Option<Volume>) {
+        self.waits.measurements_done = asked;
+        let Some(Volume { total, free }) = volume else { return };
+
+        let available = [self.sizes.base_bytes, self.sizes.beside_bytes, self.sizes.log_bytes]
+            .into_iter()
+            .fold(free, u64::saturating_add);
+        self.sizes = DiskSizes { total, free, available, ..self.sizes };
+    }
+
+    /// Takes a measurement from beside a commit, which can only lower the free space.
+    pub(crate) fn note_free_at_most(&mut self, free: u64) {
+        self.sizes.free = self.sizes.free.min(free);
+    }
+
+    /// Returns the number of the request.
+    pub(crate) fn note_measurement_wanted(&mut self) -> u64 {
+        self.waits.measurements_asked += 1;
+        self.waits.measurements_asked
+    }
+
+    /// True if the maintenance thread has new work.
+    pub(crate) fn note_parked(&mut self, request: RoomRequest) -> bool {
+        let waits = &mut self.waits;
+        let is_news = waits.parked_bytes != request.bytes || waits.measurements_asked < request.measurement;
+        waits.is_deletion_parked = request.has_deletion;
+        waits.parked_bytes = request.bytes;
+        waits.measurements_asked = waits.measurements_asked.max(request.measurement);
+        is_news
+    }
+
+    pub(crate) fn note_refused(&mut self, bytes: u64) {
+        self.refused_bytes = Some(bytes);
+    }
+
+    /// Returns the bytes of the last refused put, once.
+    pub(crate) fn note_refusal_logged(&mut self) -> Option<u64> {
+        self.refused_bytes.take()
+    }
+
+    /// True if this withdraws the server's offer.
+    pub(super) fn note_offer(&mut self, is_open: bool) -> bool {
+        let is_withdrawn = std::mem::replace(&mut self.waits.is_offer_open, is_open) && !is_open;
+        if is_withdrawn {
+            self.waits.offer_measurement = self.note_measurement_wanted();
+        }
+        is_withdrawn
+    }
+
+    /// A member is overrun if writes have arrived since the last call although no room is left.
+    pub(super) fn note_use(&mut self, used_bytes: u64, revision: Revision) {
+        if used_bytes < self.limit().bytes {
+            self.note(DiskEvent::BelowLimit);
+        } else if revision > self.reviewed {
+            self.note(DiskEvent::AppliedBeyondLimit);
+        }
+        self.reviewed = revision;
+    }
+}
+
+/// The questions.
+impl DiskUse {
+    pub(crate) fn has(&self, condition: DiskCondition) -> bool {
+        self.state.has(condition)
+    }
+
+    /// True if there is no room for the part that waits to be flushed.
+    pub(crate) fn is_commit_blocked(&self) -> bool {
+        self.has(DiskCondition::CommitBlocked)
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    pub(crate) fn sizes(&self) -> DiskSizes {
+        self.sizes
+    }
+
+    pub(crate) fn waits(&self) -> DiskWaits {
+        self.waits
+    }
+
+    pub(super) fn is_fully_compacted(&self) -> bool {
+        self.is_fully_compacted
     }
 
     /// The limit for data: the quota, or less if the volume is short.
@@ -109,12 +208,12 @@ impl DiskUse {
     /// The deletions of the compacted revision stay stored until a later one is compacted. If they fill the quota, they do
     /// not count against the put that makes that revision.
     pub(super) fn quota(&self) -> u64 {
-        let is_stuck = self.is_fully_compacted && self.deleted > self.limits.quota / STUCK_SHARE;
-        self.limits.quota.saturating_add(if is_stuck { self.deleted } else { 0 })
+        let is_stuck = self.is_fully_compacted && self.sizes.deleted > self.limits.quota / STUCK_SHARE;
+        self.limits.quota.saturating_add(if is_stuck { self.sizes.deleted } else { 0 })
     }
 
     pub(super) fn limit_of_volume(&self) -> u64 {
-        self.limits.capacity(self.available, self.log_bytes).saturating_sub(self.deletions)
+        self.limits.capacity(self.sizes.available, self.sizes.log_bytes).saturating_sub(self.sizes.deletions)
     }
 
     /// False for a member whose volume sets its limit. It frees no space for the quota, so that must not stop the others.
@@ -124,52 +223,57 @@ impl DiskUse {
 
     /// The data limit if no other program used the volume. It does not follow the free space of the moment.
     pub(crate) fn steady_limit(&self) -> u64 {
-        self.limits.quota.min(self.limits.capacity(self.volume.total, 0))
+        self.limits.quota.min(self.limits.capacity(self.sizes.total, 0))
     }
 
     /// The bytes that must come free before `wanted` more fit.
     pub(crate) fn lacking(&self, wanted: u64) -> u64 {
-        self.in_use.saturating_add(wanted).saturating_sub(self.limit().bytes)
+        self.sizes.in_use.saturating_add(wanted).saturating_sub(self.limit().bytes)
     }
 
     /// The free space that the volume needs before `wanted` more bytes fit.
     pub(crate) fn free_space_for(&self, wanted: u64) -> u64 {
-        let needed = self.limits.space_for(self.in_use + self.deletions + wanted, self.log_bytes);
-        needed.saturating_sub(self.available - self.volume.free)
+        let needed = self.limits.space_for(self.sizes.in_use + self.sizes.deletions + wanted, self.sizes.log_bytes);
+        needed.saturating_sub(self.sizes.available - self.sizes.free)
     }
 
-    pub(crate) fn useful(&self) -> u64 {
-        self.limits.useful(self.available)
+    pub(crate) fn resume_margin(&self) -> u64 {
+        self.limits.useful(self.sizes.available)
     }
 
     /// True if the store has stopped taking puts, and takes them again by itself once there is useful room.
     pub(crate) fn awaits_useful_room(&self) -> bool {
-        self.alarm_raised || self.volume_short
+        self.has(DiskCondition::Alarm) || self.has(DiskCondition::VolumeShort)
     }
 
     /// True if puts are refused or wait until there is more space.
     pub(crate) fn puts_lack_space(&self) -> bool {
-        self.out_of_room || self.awaits_useful_room() || self.parked_bytes > 0 || self.overrun
+        self.is_commit_blocked()
+            || self.awaits_useful_room()
+            || self.waits.parked_bytes > 0
+            || self.has(DiskCondition::Overrun)
     }
 
     /// True if stored deletions have taken the space that other programs left. Only their sweep lets more follow.
     pub(super) fn deletions_fill_volume(&self) -> bool {
-        self.free_without_copies() < self.limits.for_sweep.min(self.deleted)
+        self.free_without_copies() < self.limits.for_sweep.min(self.sizes.deleted)
     }
 
     /// The free space once a rewrite has given its temporary files up.
     pub(super) fn free_without_copies(&self) -> u64 {
-        self.volume.free.saturating_add(self.beside_bytes)
+        self.sizes.free.saturating_add(self.sizes.beside_bytes)
     }
 
     /// True if the log should give up the files that it keeps for speed.
     pub(crate) fn needs_log_space(&self) -> bool {
-        self.out_of_room || self.awaits_useful_room() || self.log_bytes > self.limits.log_share(self.available)
+        self.is_commit_blocked()
+            || self.awaits_useful_room()
+            || self.sizes.log_bytes > self.limits.log_share(self.sizes.available)
     }
 
     /// The space for a rewrite.
     pub(crate) fn copy_space(&self) -> CopySpace {
-        let flush = self.limits.flush_reserve(self.available);
-        CopySpace { file: self.base_bytes, copy: copy_bytes(self.in_use), free: self.volume.free, flush }
+        let flush = self.limits.flush_reserve(self.sizes.available);
+        CopySpace { file: self.sizes.base_bytes, copy: copy_bytes(self.sizes.in_use), free: self.sizes.free, flush }
     }
 }

@@ -8,6 +8,7 @@ mod admission;
 mod alarm;
 mod ballast_size;
 mod compactor;
+mod disk_state;
 mod disk_use;
 mod forecast;
 mod limits;
@@ -29,6 +30,7 @@ pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;
 pub(crate) use ballast_size::{cover_large_frame, look_before_deleting};
 pub(crate) use compactor::{COMPACTOR_KEY, CompactorPasses, is_compactor_put, lift_alarms};
+pub(crate) use disk_state::{DiskCondition, DiskEvent};
 pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
 pub(crate) use limits::Limits;
@@ -56,27 +58,24 @@ impl DataVolume {
 /// Measures the volume, and changes nothing on it. Only the thread that writes base may call this: during a commit, the
 /// free space would not match the size of the file. Errors: those of the file system.
 pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
-    let asked = shared.published().disk.measurements_asked;
+    let asked = shared.published().disk.waits().measurements_asked;
     let volume = shared.room.fs.volume(&shared.room.path);
-
-    // If the measurement fails, the previous one stays valid.
-    let disk = &mut shared.published().disk;
-    disk.measurements_done = asked;
-    volume.inspect(|volume| disk.take_volume(*volume))
+    shared.published().disk.note_measured(asked, volume.as_ref().ok().copied());
+    volume
 }
 
 /// Measures the volume, refills the ballast, and lets refused and parked puts go on if there is space. Runs after
 /// maintenance tasks and periodically. `beside` is the size of temporary files: a rewrite's copy or the replaced base.
 /// Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
-    shared.published().disk.beside_bytes = beside;
+    shared.published().disk.note_temporary_files(beside);
     if let Ok(volume) = measure(shared) {
         ballast_size::restore(shared, volume);
     }
     alarm::review(shared)?;
 
     let head = shared.published();
-    let committer_has_work = head.disk.parked_bytes > 0 || head.remedy() == Some(Remedy::Flush);
+    let committer_has_work = head.disk.waits().parked_bytes > 0 || head.remedy() == Some(Remedy::Flush);
     drop(head);
     if committer_has_work {
         shared.queue.poke();

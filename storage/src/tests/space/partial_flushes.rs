@@ -208,7 +208,7 @@ fn with_many_keys() -> (Machine, Keyspace) {
     keyspace.defragment().wait().unwrap();
     keyspace.flush().unwrap();
     await_that("the ballast is there", &keyspace, || keyspace.inner.shared.room.ballast.bytes() == 6 * MIB);
-    await_that("the old file is gone", &keyspace, || keyspace.inner.shared.published().disk.beside_bytes == 0);
+    await_that("the old file is gone", &keyspace, || keyspace.inner.shared.published().disk.sizes().beside_bytes == 0);
     (machine, keyspace)
 }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::*;
+use crate::engine::space::DiskCondition;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
 
@@ -49,13 +50,9 @@ fn await_review(keyspace: &Keyspace) {
     let shared = &keyspace.inner.shared;
     // A review follows each measurement, so the first review is over when the second measurement is.
     for _ in 0..2 {
-        let mut head = shared.published();
-        head.disk.measurements_asked += 1;
-        let asked = head.disk.measurements_asked;
-        drop(head);
-
+        let asked = shared.published().disk.note_measurement_wanted();
         shared.wake_maintenance();
-        await_that("the volume is measured", keyspace, || shared.published().disk.measurements_done >= asked);
+        await_that("the volume is measured", keyspace, || shared.published().disk.waits().measurements_done >= asked);
     }
 
     // Commands are applied in order.
@@ -226,7 +223,7 @@ fn an_alarm_that_an_operator_raised_stays_and_one_who_clears_it_clears_both() {
     keyspace.delete_range(everything()).wait().unwrap();
     compact_to_the_end(&keyspace);
     let shared = &keyspace.inner.shared;
-    await_that("the store's own goes", &keyspace, || !shared.published().disk.alarm_raised);
+    await_that("the store's own goes", &keyspace, || !shared.published().disk.has(DiskCondition::Alarm));
     assert_eq!(keyspace.status().alarms, [alarm]);
     assert_eq!(keyspace.put(put("a", "1")).wait(), Err(Error::NoSpace));
     keyspace.flush().unwrap();

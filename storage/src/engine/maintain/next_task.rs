@@ -1,0 +1,149 @@
+//! Chooses the next task of the maintenance thread from plain facts.
+
+use crate::api::types::{Position, Revision};
+
+/// The next task of the maintenance thread. A flush normally has priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    Flush,
+    /// Up to this compacted revision.
+    Sweep(Revision),
+    /// Store the policy of the history, count the history, or drop some of it.
+    Floor,
+    /// Store the setting for compression.
+    Compression,
+    /// Bring the next values in line with that setting.
+    Recode,
+    /// Measure the volume, for a parked put.
+    Measure,
+    /// Carry values out of this segment.
+    Carry(Position),
+    /// Begin to rewrite base.
+    Begin,
+    /// A step of the running rewrite.
+    Rewrite,
+    /// A step of a scrub.
+    Scrub,
+    /// Check whether the replaced base still has readers.
+    LookAgain,
+    End,
+}
+
+/// The work that somebody waits for, or that keeps the store within its limits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DueWork {
+    pub(super) has_ended: bool,
+    /// A part is frozen, and may fit.
+    pub(super) flush: bool,
+    /// The running rewrite has fallen behind the flushes.
+    pub(super) urgent_rewrite: bool,
+    pub(super) rewrite: bool,
+    pub(super) scrub: bool,
+    pub(super) policy: bool,
+    pub(super) compression: bool,
+    pub(super) measurement: bool,
+    pub(super) sweep: Option<Revision>,
+    pub(super) floor: bool,
+    /// Settings then wait for the tasks that free space.
+    pub(super) is_commit_blocked: bool,
+}
+
+/// The work that begins only if nothing is due.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct IdleWork {
+    pub(super) carry: Option<Position>,
+    pub(super) recode: bool,
+    pub(super) new_rewrite: bool,
+    pub(super) has_replaced_base: bool,
+}
+
+/// The rules are in the order of their priority. `idle` visits every value file, so it is called only if needed.
+pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Next> {
+    Some(match due {
+        DueWork { has_ended: true, .. } => Next::End,
+        DueWork { urgent_rewrite: true, .. } => Next::Rewrite,
+        DueWork { flush: true, .. } => Next::Flush,
+        DueWork { scrub: true, .. } => Next::Scrub,
+        DueWork { policy: true, is_commit_blocked: false, .. } => Next::Floor,
+        DueWork { compression: true, is_commit_blocked: false, .. } => Next::Compression,
+        DueWork { measurement: true, .. } => Next::Measure,
+        DueWork { rewrite: true, .. } => Next::Rewrite,
+        DueWork { sweep: Some(compacted), .. } => Next::Sweep(compacted),
+        DueWork { policy: true, .. } | DueWork { floor: true, .. } => Next::Floor,
+        DueWork { compression: true, .. } => Next::Compression,
+        _ => match idle() {
+            IdleWork { carry: Some(segment), .. } => Next::Carry(segment),
+            IdleWork { recode: true, .. } => Next::Recode,
+            IdleWork { new_rewrite: true, .. } => Next::Begin,
+            IdleWork { has_replaced_base: true, .. } => Next::LookAgain,
+            _ => return None,
+        },
+    })
+}
+
+impl Next {
+    /// The task's name for `Pace`; `None` if the task needs no turn.
+    pub(super) fn piece(&self) -> Option<&'static str> {
+        match self {
+            Next::Flush => Some("flush"),
+            Next::Sweep(_) => Some("sweep"),
+            Next::Floor => Some("floor"),
+            Next::Compression => Some("compression"),
+            Next::Recode => Some("recode"),
+            Next::Measure => Some("measure"),
+            Next::Carry(_) => Some("carry"),
+            Next::Begin | Next::Rewrite => Some("rewrite"),
+            Next::Scrub | Next::LookAgain | Next::End => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_come_in_the_order_of_their_priority() {
+        for (facts, expected) in [
+            ("", None),
+            ("end urgent flush", Some(Next::End)),
+            ("urgent flush", Some(Next::Rewrite)),
+            ("flush rewrite scrub policy", Some(Next::Flush)),
+            ("scrub policy", Some(Next::Scrub)),
+            ("policy compression sweep", Some(Next::Floor)),
+            ("compression measure floor", Some(Next::Compression)),
+            ("measure rewrite", Some(Next::Measure)),
+            ("rewrite sweep", Some(Next::Rewrite)),
+            ("blocked policy compression sweep floor", Some(Next::Sweep(Revision(7)))),
+            ("blocked policy compression", Some(Next::Floor)),
+            ("blocked compression carry", Some(Next::Compression)),
+            ("floor carry", Some(Next::Floor)),
+            ("carry recode begin", Some(Next::Carry(Position(3)))),
+            ("recode begin", Some(Next::Recode)),
+            ("begin", Some(Next::Begin)),
+            ("replaced", Some(Next::LookAgain)),
+        ] {
+            let has = |fact| facts.split(' ').any(|word| word == fact);
+            let due = DueWork {
+                has_ended: has("end"),
+                flush: has("flush"),
+                urgent_rewrite: has("urgent"),
+                rewrite: has("rewrite"),
+                scrub: has("scrub"),
+                policy: has("policy"),
+                compression: has("compression"),
+                measurement: has("measure"),
+                sweep: has("sweep").then_some(Revision(7)),
+                floor: has("floor"),
+                is_commit_blocked: has("blocked"),
+            };
+            let idle = || IdleWork {
+                carry: has("carry").then_some(Position(3)),
+                recode: has("recode"),
+                new_rewrite: has("begin"),
+                has_replaced_base: has("replaced"),
+            };
+            assert_eq!(choose(due, idle), expected, "{facts}");
+        }
+    }
+}
