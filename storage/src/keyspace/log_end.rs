@@ -11,7 +11,7 @@ use crate::data_dir::Directory;
 use crate::fs::FileSystem;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::keyspace::replay;
-use crate::log::{LocalLog, Log, LogEnd};
+use crate::log::{LocalLog, Log, LogEnd, MIXED_COPIES};
 use crate::read::Sources;
 
 /// The page cache for finding the last revision of a refused directory, in bytes.
@@ -52,7 +52,13 @@ pub(crate) fn lack(log: &LocalLog, recorded: LogEnd) -> Option<String> {
 /// Adds to the damage of a log that cannot be opened which revisions only the log had.
 pub(crate) fn explain(fs: &Arc<dyn FileSystem>, directory: &Directory, error: Error) -> Error {
     let Error::Corrupt { place, reason } = &error else { return error };
-    let Ok(Some(LogEnd { revision: reached, .. })) = directory.log_end() else { return error };
+    let Ok(Some(LogEnd { revision: reached, segment, .. })) = directory.log_end() else { return error };
+    if LocalLog::newest_stored(&**fs, &directory.log()) > Some(segment) {
+        return Error::corrupt(
+            place,
+            format!("{reason}; a segment is newer than the WAL's recorded end, so {MIXED_COPIES}"),
+        );
+    }
 
     match last_revision(fs, directory, None) {
         Some(flushed) if flushed < reached => {

@@ -20,8 +20,8 @@ pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::spare_descriptors::keep_value_files_open;
 pub(crate) use local::{
-    EndFile, FrameMark, LONG, LogDamage, LogEnd, LogScrub, Naming, OpenFiles, SETTLE_INTERVAL, SegmentPin, ValueFiles,
-    ValuePointer, ValueReader,
+    EndFile, FrameMark, LONG, LogDamage, LogEnd, LogScrub, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL,
+    SegmentPin, ValueFiles, ValuePointer, ValueReader,
 };
 pub use local::{FrameReader, Held, LocalLog, Recovery};
 pub use memory::{MemoryLog, Trick};

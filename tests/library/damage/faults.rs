@@ -45,7 +45,7 @@ enum Harm {
     },
 }
 
-fn files_below(disk: &SimFs, folder: &Path) -> Vec<PathBuf> {
+pub(super) fn files_below(disk: &SimFs, folder: &Path) -> Vec<PathBuf> {
     let paths = disk.list(folder).unwrap().into_iter().map(|name| folder.join(name));
     let is_folder = |path: &Path| disk.metadata(path).unwrap().is_some_and(|found| found.is_dir);
     paths.flat_map(|path| if is_folder(&path) { files_below(disk, &path) } else { vec![path] }).collect()

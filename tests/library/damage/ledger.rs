@@ -50,6 +50,20 @@ impl Ledger {
         Ledger { keys, revision: 1, past, changed: Vec::new(), unsure: None, refusals: 0, last_refusal: None }
     }
 
+    /// Puts values that stay in their segments, which become value files.
+    pub(super) fn write_large(&mut self, store: &Store, rng: &mut Rng, count: usize) {
+        for _ in 0..count {
+            let key = key(rng.below(KEYS));
+            let value = rng.bytes(9000);
+            store.wait(store.keyspace.put(Put::new(&key, &value).unwrap())).unwrap();
+            self.put(&key, value, 0);
+        }
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        Revision(self.revision)
+    }
+
     pub(super) fn remember_revision(&mut self) {
         self.past = (self.revision, self.keys.clone());
         self.changed.clear();

@@ -4,6 +4,7 @@
 
 mod faults;
 mod ledger;
+mod mixtures;
 mod store;
 
 use std::collections::BTreeMap;

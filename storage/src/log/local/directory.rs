@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::api::types::LogId;
+use crate::api::types::{LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::local::segment::{self, HeaderSector, Naming, unless_missing};
 use crate::log::local::{LocalLog, recover};
@@ -20,6 +20,11 @@ impl LocalLog {
             HeaderSector::Newer(format) => Some(format),
             HeaderSector::Blank | HeaderSector::Damaged(_) => None,
         }
+    }
+
+    /// The first position of the newest segment in `dir`.
+    pub(crate) fn newest_stored(fs: &dyn FileSystem, dir: &Path) -> Option<Position> {
+        recover::list(fs, dir).ok()?.pop().map(|(first, _)| first)
     }
 
     /// True if a newer release wrote one of the segments in `dir`.

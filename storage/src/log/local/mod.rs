@@ -16,6 +16,7 @@ mod skip_damage;
 pub(super) mod spare_descriptors;
 mod spares;
 mod tail;
+mod twins;
 mod value_files;
 mod window;
 
@@ -28,4 +29,5 @@ pub use recover::Recovery;
 pub(crate) use scrub::{LogDamage, LogScrub};
 pub(crate) use segment::Naming;
 pub use skip_damage::Held;
+pub(crate) use twins::MIXED_COPIES;
 pub(crate) use value_files::{SegmentPin, ValueFiles, ValuePointer, ValueReader};

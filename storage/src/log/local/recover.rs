@@ -18,7 +18,7 @@ use crate::log::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Naming
 use crate::log::local::spares::Spare;
 use crate::log::local::tail::{Tail, judge};
 use crate::log::local::window::Window;
-use crate::log::local::{segment, spares};
+use crate::log::local::{segment, spares, twins};
 
 /// The state of the walk over all frames.
 pub(super) struct LogWalk {
@@ -48,6 +48,7 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<Rec
     if let Some(path) = &unfinished {
         walk.unfinished(fs, path, cut.is_some())?;
     }
+    twins::check(fs, &segments)?;
     Ok(walk.plan(segments, cut, unfinished))
 }
 
@@ -253,6 +254,7 @@ impl LogWalk {
             removed: name,
             damage: Vec::new(),
         };
+        let remove = Vec::from_iter(remove);
         RecoveryPlan { segments, end: self.position, offset: self.offset, recovery, cut, remove, last: self.last }
     }
 }
@@ -284,7 +286,8 @@ pub(super) struct RecoveryPlan {
     pub(super) offset: u64,
     pub(super) recovery: Recovery,
     pub(super) cut: Option<Range<u64>>,
-    pub(super) remove: Option<PathBuf>,
+    /// An unfinished segment, and older copies of value files.
+    pub(super) remove: Vec<PathBuf>,
     /// The last frame's place and bytes, unless the last segment has none.
     pub(super) last: Option<(u64, Vec<u8>)>,
 }
@@ -303,7 +306,7 @@ impl RecoveryPlan {
         log: LogId,
         spare_bytes: u64,
     ) -> Result<Vec<Spare>, Error> {
-        if let Some(path) = &self.remove {
+        for path in &self.remove {
             fs.remove(path).map_err(|error| error_at("removing", path, &error))?;
         }
         let spares = spares::find(fs, dir, log, spare_bytes)?;

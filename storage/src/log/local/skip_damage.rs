@@ -14,6 +14,7 @@ use crate::log::local::recover::{FoundFile, LogWalk, RecoveryPlan, list, open_se
 use crate::log::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind};
 use crate::log::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment, error_at};
 use crate::log::local::tail::Tail;
+use crate::log::local::twins;
 use crate::log::local::window::Window;
 
 /// The position up to which base holds the log.
@@ -50,8 +51,17 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     let names = list(fs, dir)?;
     let next = held.position.next();
     let Some(older) = names.partition_point(|(first, _)| *first <= next).checked_sub(1) else { return Err(damage) };
-    let old = names.iter().take(older);
-    let mut segments = old.map(|(first, path)| old_segment(fs, path, *first, log)).collect::<Result<Vec<_>, _>>()?;
+    let mut segments = Vec::new();
+    let mut superseded = Vec::new();
+    for (first, path) in names.iter().take(older) {
+        // `twins::check` meets an error again, and a salvage can go on.
+        if twins::is_superseded(fs, path, *first, log) == Ok(true) {
+            superseded.push(path.clone());
+        } else {
+            segments.push(old_segment(fs, path, *first, log)?);
+        }
+    }
+
     let (needed, unfinished, unreadable) = needed(fs, log, names.get(older..).unwrap_or_default())?;
     let mut walk = LogWalk::new(log, next, held.digest);
     let mut begin = Begin { first: next, digest: held.digest, segment: next, offset: FRAMES_AT };
@@ -78,7 +88,9 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
         stop = walk.unfinished(fs, path, cut.is_some()).err();
     }
     segments.extend(needed);
+    stop = stop.or_else(|| twins::check(fs, &segments).err());
     let mut plan = walk.plan(segments, cut, unfinished);
+    plan.remove.extend(superseded);
     plan.recovery.damage.push(damage);
     Ok(Behind { plan, begin, stop })
 }

@@ -28,6 +28,11 @@ pub(super) struct Spare {
 pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::Result<Option<Spare>> {
     let Some(next) = next_use(&segment.header) else { return Ok(None) };
     let path = dir.join(segment::spare_name(segment.header.first));
+    // A copy in two passes has the file under both names, and the log knows the spare one already.
+    if fs.metadata(&path)?.is_some() {
+        return Ok(None);
+    }
+
     fs.rename(&segment.path, &path)?;
     Ok(Some(Spare { path, len: segment.header.len, next, written: segment.written }))
 }

@@ -26,9 +26,10 @@ use crate::log::local::repair::{copied_back, copy_back};
 use crate::log::local::sectors;
 use crate::log::local::segment::{Naming, Segment, error_at, unless_missing};
 use crate::log::local::spare_descriptors::SpareDescriptor;
+use crate::log::local::twins;
 use crate::recent::rows::ValuePlace;
 
-const RETIRED: &str = "val";
+pub(super) const RETIRED: &str = "val";
 
 /// Keeps a segment's file while it lives.
 #[derive(Debug, Default)]
@@ -122,6 +123,12 @@ impl ValueFiles {
         let path = self.retired_path(first);
         let pins = lock(&self.pins);
         let Some(pin) = pins.get(&first).cloned() else { return Ok(false) };
+        let has_twin = self.fs.metadata(&path)?.is_some() && segment.is_in_place();
+        if has_twin {
+            drop(pins);
+            return self.retire_beside_twin(segment, &pin).map(|()| true);
+        }
+
         // `put_back_retired` writes a deleted file again.
         unless_missing(self.fs.rename(&segment.path, &path))?;
         drop(pins);
@@ -129,6 +136,25 @@ impl ValueFiles {
         pin.keep(&Arc::new(OpenSegment { segment: first, path, file: Arc::clone(&segment.file) }));
         pin.retired.store(true, SeqCst);
         Ok(true)
+    }
+
+    /// The value file stays, and the segment goes.
+    fn retire_beside_twin(&self, segment: &Segment, pin: &SegmentPin) -> io::Result<()> {
+        let first = segment.header.first;
+        if !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.log).map_err(io::Error::other)? {
+            return Err(ErrorKind::NotFound.into());
+        }
+
+        let path = self.retired_path(first);
+        let file = self.fs.open(&path, OpenMode::Read)?;
+        // The program that copied it may not have synced it.
+        self.fs.open(&path, OpenMode::ReadWrite)?.sync()?;
+        self.fs.remove(&segment.path)?;
+        self.fs.sync_dir(&self.dir)?;
+
+        pin.keep(&Arc::new(OpenSegment { segment: first, path, file }));
+        pin.retired.store(true, SeqCst);
+        Ok(())
     }
 
     /// Finds the files that an earlier process retired. Errors: `Corrupt` if a pinned file is missing; `Io`.

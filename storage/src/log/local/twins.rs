@@ -1,0 +1,69 @@
+//! Decides between `N.seg` and `N.val`, which only a mixture of two copies of a directory has.
+//!
+//! A segment becomes a value file after its last frame, so the value file is right, and the segment is an older copy of
+//! it. That is checked frame by frame, because the copy of the value file may have been interrupted.
+
+use std::path::{Path, PathBuf};
+
+use crate::api::error::Error;
+use crate::api::types::{Digest, LogId, Position};
+use crate::fs::FileSystem;
+use crate::log::local::recover::{FoundFile, open_segment};
+use crate::log::local::segment::{FRAMES_AT, Segment, error_at};
+use crate::log::local::value_files::RETIRED;
+use crate::log::local::window::Window;
+
+/// True if a value file has the segment's number and all of its frames. Errors: `Corrupt` if it lacks some; `Io`.
+pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<bool, Error> {
+    let Some(twin) = twin_of(fs, path)? else { return Ok(false) };
+    if let FoundFile::Segment(values) = open_segment(fs, &twin, first, log)?
+        && Window::of(&values)?.len < values.header.len
+    {
+        return Err(mixture(&twin, "it is cut short"));
+    }
+
+    if intact_frames(fs, &twin, first, log)?.starts_with(&intact_frames(fs, path, first, log)?) {
+        return Ok(true);
+    }
+    Err(mixture(&twin, &format!("it lacks frames that {} has", path.display())))
+}
+
+/// Checks the segments that a start keeps. Errors: `Corrupt`, `Io`.
+pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Error> {
+    let Some((newest, older)) = segments.split_last() else { return Ok(()) };
+    for segment in older {
+        is_superseded(fs, &segment.path, segment.header.first, segment.header.log)?;
+    }
+
+    match twin_of(fs, &newest.path)? {
+        Some(twin) => Err(mixture(&twin, "the segments that followed it are missing")),
+        None => Ok(()),
+    }
+}
+
+fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error> {
+    let twin = segment.with_extension(RETIRED);
+    let found = fs.metadata(&twin).map_err(|error| error_at("looking for", &twin, &error))?;
+    Ok(found.is_some().then_some(twin))
+}
+
+/// The digest of each frame before the first damage.
+fn intact_frames(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Vec<Digest>, Error> {
+    let FoundFile::Segment(segment) = open_segment(fs, path, first, log)? else { return Ok(Vec::new()) };
+    let mut window = Window::of(&segment)?;
+    let mut digests = Vec::new();
+    let mut offset = FRAMES_AT;
+
+    while let Ok(frame) = window.frame(offset)? {
+        digests.push(segment.header.digest.chain(&frame.bytes));
+        offset = frame.next;
+    }
+    Ok(digests)
+}
+
+fn mixture(file: &Path, finding: &str) -> Error {
+    Error::corrupt(file.display().to_string(), format!("{finding}; {MIXED_COPIES}"))
+}
+
+pub(crate) const MIXED_COPIES: &str =
+    "the directory seems to mix two copies: copy it again into an empty directory, or with `rsync --delete`";
