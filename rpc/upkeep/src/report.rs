@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rpc_state::metrics::Metrics;
+use storage::upkeep::ClockCorrection;
 use storage::{Distribution, Keyspace, SlowWrites};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -41,6 +42,7 @@ pub async fn run(
         for report in keyspace.server().take_file_reports() {
             error!("{report}. Find the program that changes files in the data directory");
         }
+        keyspace.server().take_clock_correction().iter().for_each(log_clock_correction);
         if look == 0 || stopped {
             keyspace.take_history_losses().iter().for_each(|loss| metrics.space.lost_history(loss));
             keyspace.take_slow_writes().iter().for_each(log_slow_writes);
@@ -62,6 +64,20 @@ pub async fn run(
         if stopped {
             return;
         }
+    }
+}
+
+fn log_clock_correction(ClockCorrection { step_ms, undated, .. }: &ClockCorrection) {
+    let step_seconds = step_ms / 1000;
+    if undated.is_empty() {
+        warn!(step_seconds, "the clock was set; no revision has a wrong time");
+    } else {
+        warn!(
+            step_seconds,
+            "the clock was set, so the times of the revisions {} to {} are unknown now; name them by their numbers",
+            undated.start(),
+            undated.end()
+        );
     }
 }
 

@@ -103,8 +103,16 @@ pub(super) async fn deletions(
         let keys = part.map(|part| part.keys.clone());
         client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor: true, keys })
     };
-    let mut window = resolve(When::AgoMs(ago_ms), parts.first()).await?;
+    let dated = resolve(When::AgoMs(ago_ms), parts.first()).await;
+    let undated = dated.as_ref().err().and_then(rpc_wire::status::undated_in);
+    let mut window = match undated {
+        Some(first) => resolve(When::Revision(first), parts.first()).await?,
+        None => dated?,
+    };
     let mut notes = Vec::from_iter(window.floor_note(When::AgoMs(ago_ms)));
+    if let Some(first) = undated {
+        notes = vec![format!("the server's clock was wrong, so this list begins at revision {first}")];
+    }
     let now = window.now.unwrap_or_default().revision;
     if !whole && now - window.asked.unwrap_or_default().revision > QUICK_REVISIONS_MAX {
         window = resolve(When::Revision(now - QUICK_REVISIONS_MAX), parts.first()).await?;

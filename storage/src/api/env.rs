@@ -9,6 +9,11 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn monotonic(&self) -> Duration;
     /// Milliseconds since 1970.
     fn wall_ms(&self) -> u64;
+    /// The latest time that it may be, for a clock whose sources disagree. Only if this too is behind the store's history,
+    /// the store corrects that.
+    fn latest_wall_ms(&self) -> u64 {
+        self.wall_ms()
+    }
     /// True if `monotonic` follows real time. A jump is then a pause of the process, which does not count against
     /// leases. A clock that a test moves by hand keeps the default.
     fn is_real_time(&self) -> bool {

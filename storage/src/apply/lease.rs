@@ -136,6 +136,15 @@ impl State {
         }
     }
 
+    /// Lets the leases go on ageing from an earlier time.
+    pub(super) fn set_leases_back(&mut self, sources: &Sources, to_ms: u64) {
+        let mut active = sources.active.write();
+        for (id, row) in self.leases.iter_mut().filter(|(_, row)| !row.renewed) {
+            *row = LeaseRow { remaining_ms: row.left_ms(self.applied.time_ms), since_ms: to_ms, ..*row };
+            active.set_lease(*id, Some(*row));
+        }
+    }
+
     /// The position of the frame being applied, which identifies a grant or renewal. Two of them in one frame may share
     /// it, because an expiry is proposed only after that frame was applied. A timestamp would not work: two frames can
     /// have the same one.

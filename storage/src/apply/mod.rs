@@ -13,6 +13,7 @@ use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnR
 use crate::api::request::{AlarmKind, KeyRange};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision};
 use crate::apply::command::Command;
+use crate::apply::time::ClockCorrection;
 use crate::apply::unread::{OwedRead, Unread};
 use crate::base::SmallTables;
 use crate::log::TERM_WRITER;
@@ -31,6 +32,7 @@ pub(crate) mod overlap;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests;
+pub(crate) mod time;
 pub(crate) mod txn;
 pub(crate) mod unread;
 pub(crate) mod value_span;
@@ -95,6 +97,7 @@ pub(crate) struct Effects {
     pub(crate) leases: Vec<LeaseEvent>,
     /// The deferred reads of the outcomes, each with the index of its command, in order.
     pub(crate) unread: Vec<(usize, Box<Unread>)>,
+    pub(crate) clock: Option<ClockCorrection>,
 }
 
 /// A decoded frame, ready to apply.
@@ -167,7 +170,7 @@ impl State {
             if frame.header.member == TERM_WRITER {
                 self.renew_all_leases(sources, &mut effects.leases);
             }
-            self.applied.time_ms = self.applied.time_ms.max(frame.header.time_ms);
+            effects.clock = self.take_time(sources, frame)?;
             // Logged branches are valid only in the very state in which the writer decided them.
             let as_decided =
                 frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;

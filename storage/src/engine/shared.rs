@@ -14,6 +14,7 @@ use crate::api::reply::{Alarm, ScrubStep, Shrunk};
 use crate::api::request::{At, RangeRequest};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
+use crate::apply::time::{ClockCorrection, StoreTime};
 use crate::apply::txn::{check_at, place};
 use crate::base::{Base, Snapshot};
 use crate::engine::holds::RevisionHold;
@@ -48,6 +49,9 @@ pub(crate) struct Published {
     pub(crate) digest: Digest,
     /// The last term that began; 0 unless the log is shared.
     pub(crate) term: u64,
+    pub(crate) time: StoreTime,
+    /// The last correction of that time, until a server logs it.
+    pub(crate) clock_correction: Option<ClockCorrection>,
     /// The parts and the snapshot of base to read from.
     pub(crate) sources: Sources,
     /// Counts at the current revision.
@@ -437,6 +441,8 @@ impl Published {
             position: Position(0),
             digest: Digest::default(),
             term: 0,
+            time: StoreTime::default(),
+            clock_correction: None,
             disk,
             retention: Retention::new(&sources.base, state.applied.compacted),
             lists: RunningLists::default(),
@@ -458,6 +464,7 @@ impl Published {
         self.position = state.applied.position;
         self.digest = state.applied.digest;
         self.term = state.term();
+        self.time = state.time();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
         self.disk.note_applied(state, member);

@@ -95,10 +95,14 @@ impl ChangeHold {
     }
 
     /// The marks that date the revisions from `from` to `upto`, oldest first: the time in milliseconds since 1970, and
-    /// the revision that was reached then. The first mark may be of an earlier revision. Errors: `Io`, `Corrupt`.
+    /// the revision that was reached then. The first marks may be of earlier revisions. Errors: `Io`, `Corrupt`.
     pub fn marks(&self, from: Revision, upto: Revision) -> Result<Vec<(u64, Revision)>, Error> {
         let sources = self.keyspace.inner.shared.view().sources;
-        let mut behind = sources.time_of(from)?.and_then(|time_ms| time_ms.checked_sub(1));
+        let mut behind = sources.last_mark_upto(from)?.and_then(|time_ms| time_ms.checked_sub(1));
+        if let Some((begin_ms, _)) = sources.undated_from(behind.unwrap_or(0))? {
+            behind = begin_ms.checked_sub(1);
+        }
+
         let mut marks = Vec::new();
         loop {
             let step = sources.marks(behind, STEP_MARKS)?;

@@ -1,6 +1,7 @@
 //! Reads history: any revision from the floor on, compacted or not.
 
 use std::collections::BinaryHeap;
+use std::ops::RangeInclusive;
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::request::{At, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
+use crate::apply::time::StoreTime;
 use crate::apply::txn::check_at;
 use crate::keyspace::Keyspace;
 use crate::read::{FoundVersion, Sources};
@@ -30,6 +32,7 @@ pub struct HistoryView {
     quiet_floor: Revision,
     current: Revision,
     bytes_max: u64,
+    time: StoreTime,
 }
 
 /// A put or a deletion, without its value. Only the view that found it can fetch the value.
@@ -90,6 +93,7 @@ impl Keyspace {
             quiet_floor: floors.floor,
             floors,
             current: head.revision,
+            time: head.time,
             bytes_max: head.retention.bytes_max(head.disk.steady_limit()),
         }
     }
@@ -114,10 +118,7 @@ impl HistoryView {
     /// The time from which on the history is there if it begins at this revision, in milliseconds since 1970. For a
     /// revision without a time it is the first known time; `None` if there is none.
     pub fn time_since(&self, revision: Revision) -> Result<Option<u64>, Error> {
-        match self.time_of(revision)? {
-            None => Ok(self.keyspace.while_open(|| self.sources.marks(None, 1))?.pop().map(|(time_ms, _)| time_ms)),
-            known => Ok(known),
-        }
+        self.keyspace.while_open(|| self.sources.time_since(revision))
     }
 
     /// The lowest revision at which this key can be read.
@@ -148,9 +149,25 @@ impl HistoryView {
     }
 
     /// The revision at a time, in milliseconds since 1970. It has no change after that time, and may lack those of the
-    /// second before. `None` if no time is known that early.
+    /// second before. `None` if no time is known that early, or if [the clock was wrong](Self::undated_at) then.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
+        if self.awaits_correction() {
+            return self.keyspace.check_open().map(|()| None);
+        }
         self.keyspace.while_open(|| self.sources.reached_at(time_ms, self.current))
+    }
+
+    /// The revisions that the store may have had at a time for which its clock has turned out to be wrong. `None` for
+    /// any other time. For up to a second after the clock is set back, that concerns all times.
+    pub fn undated_at(&self, time_ms: u64) -> Result<Option<RangeInclusive<Revision>>, Error> {
+        if self.awaits_correction() {
+            return self.keyspace.check_open().map(|()| Some(self.floor()..=self.current));
+        }
+        self.keyspace.while_open(|| self.sources.undated_at(time_ms, self.current))
+    }
+
+    fn awaits_correction(&self) -> bool {
+        self.time.awaits_correction(self.keyspace.inner.shared.clock.latest_wall_ms())
     }
 
     /// The time of a revision, up to a second early; `None` if it is not known, as for imported revisions.

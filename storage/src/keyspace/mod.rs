@@ -330,6 +330,9 @@ impl Keyspace {
     /// first change. Exact to a second: one mark a second at most is kept. Blocks on the disk.
     /// Errors: `Io`, `Corrupt`, `Stopped`.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
+        if self.history().undated_at(time_ms)?.is_some() {
+            return Ok(None);
+        }
         Ok(self.while_open(|| self.inner.shared.view().sources.mark_at(time_ms))?.map(|(_, revision)| revision))
     }
 

@@ -7,6 +7,7 @@
 //! | a value file, the identity, the lock or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
 //! | a WAL that has grown | records its end |
+//! | a clock that was set back | has the committer log the time |
 //! | a quiet minute | asks for a flush |
 
 use std::io::ErrorKind;
@@ -16,7 +17,9 @@ use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
+use crate::apply::command::Command;
 use crate::data_dir::{Directory, Entry, write_atomic};
+use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
@@ -162,7 +165,7 @@ impl Monitor {
         let revision = shared.published().revision;
         self.files().record_end(revision)?;
         self.flush_if_due(shared);
-        Ok(())
+        log_corrected_time(shared)
     }
 
     fn record_last_end(&mut self, shared: &Shared) {
@@ -286,6 +289,17 @@ impl Monitor {
             shared.request_flush();
         }
     }
+}
+
+/// An idle store would otherwise keep its wrong times.
+fn log_corrected_time(shared: &Shared) -> Result<(), Error> {
+    let time = shared.published().time;
+    let (_, has_queued) = shared.queue.end_and_backlog();
+    if !has_queued && time.awaits_correction(shared.clock.latest_wall_ms()) {
+        // If the queue has filled, its commands log the time.
+        drop(shared.queue.push(Queued::unanswered(Command::time_tick())?));
+    }
+    Ok(())
 }
 
 fn written_again(path: &Path) -> String {

@@ -269,7 +269,7 @@ pub(super) fn start(
         await_delivery: Box::new(move |revision| block_on(delivering.wait_for(revision))),
         pass_unwatched: Box::new(move |revision| passing.pass_unwatched(revision)),
         next_look: Duration::ZERO,
-        pauses_logged: Duration::ZERO,
+        generation_begun: None,
     };
     if let Some(agreement) = shared.sequencer.agreement() {
         committer.join(agreement);

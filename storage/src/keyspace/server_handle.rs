@@ -1,6 +1,7 @@
 //! The calls that only a server makes on a keyspace.
 
 use crate::api::error::Error;
+use crate::apply::time::ClockCorrection;
 use crate::engine::shared::Shared;
 use crate::engine::space::offer_space;
 use crate::keyspace::Keyspace;
@@ -49,6 +50,12 @@ impl ServerHandle<'_> {
     /// True if the data directory is gone. It looks at the disk, which may block.
     pub fn has_lost_directory(self) -> bool {
         self.0.inner.shared.base().value_files().open_files().check_directory().is_err()
+    }
+
+    /// The last correction of the history's times since the previous call.
+    #[doc(hidden)]
+    pub fn take_clock_correction(self) -> Option<ClockCorrection> {
+        self.0.inner.shared.published().clock_correction.take()
     }
 
     /// One line for each file that was found deleted, replaced or truncated since the last call.

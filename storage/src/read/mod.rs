@@ -19,7 +19,7 @@ pub(crate) mod tally;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
-mod times;
+pub(crate) mod times;
 
 /// The sources of a read, newest first: the active part, the part being flushed, and base. Every version in one source
 /// is newer than all versions in the next.
@@ -166,17 +166,6 @@ impl Sources {
             Ok(true)
         })?;
         Ok(keys)
-    }
-
-    /// At most `max` marks later than the time `behind`, oldest first.
-    pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
-        let mut marks = self.base.marks(behind, max)?;
-        for part in self.frozen.iter().chain(std::iter::once(&self.active)) {
-            let from = behind.map_or(0, |time_ms| time_ms + 1);
-            marks.extend(part.read().marks.range(from..).take(max).map(|(time_ms, revision)| (*time_ms, *revision)));
-        }
-        marks.truncate(max);
-        Ok(marks)
     }
 
     /// Changes in order, whole revisions, `from` to `upto`, about `max_bytes`; from base first, then from the parts.

@@ -9,7 +9,7 @@
 )]
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,12 +41,18 @@ pub(crate) fn seeds(count: u64) -> impl Iterator<Item = u64> {
 #[derive(Debug, Default)]
 pub(super) struct TestClock {
     now_ms: AtomicU64,
+    ahead_ms: AtomicI64,
 }
 
 /// The wall clock when the monotonic one stands at zero.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
 impl TestClock {
+    /// Moves the wall clock alone.
+    fn step(&self, ms: i64) {
+        self.ahead_ms.fetch_add(ms, Ordering::SeqCst);
+    }
+
     pub(super) fn advance(&self, ms: u64) {
         self.now_ms.fetch_add(ms, Ordering::SeqCst);
     }
@@ -58,7 +64,7 @@ impl Clock for TestClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        EPOCH_MS + self.now_ms.load(Ordering::SeqCst)
+        (EPOCH_MS + self.now_ms.load(Ordering::SeqCst)).saturating_add_signed(self.ahead_ms.load(Ordering::SeqCst))
     }
 }
 

@@ -10,8 +10,9 @@ use storage::{Clock, MemberId};
 
 /// A clock whose time of day is the median of this machine's and the other members'.
 ///
-/// Of two middle values it takes the earlier one: the time of history never goes back, so a late clock does no lasting
-/// harm. A member that has a leader has been greeted, so it knows a second clock before it writes its first frame.
+/// Of two middle values it takes the earlier one: the time of history goes back only if the later one is behind it too,
+/// so a late clock does no harm.
+/// A member that has a leader has been greeted, so it knows a second clock before it writes its first frame.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
@@ -61,14 +62,18 @@ impl ClusterClock {
     }
 
     fn median_with(&self, own_ms: u64) -> u64 {
+        let mut clocks = self.clocks_with(own_ms);
+        let middle = (clocks.len() - 1) / 2;
+        *clocks.select_nth_unstable(middle).1
+    }
+
+    fn clocks_with(&self, own_ms: u64) -> Vec<u64> {
         let now = self.own.monotonic();
         let carried = |reading: &ClockReading| {
             let since_ms = u64::try_from(now.saturating_sub(reading.at).as_millis()).unwrap_or(u64::MAX);
             reading.wall_ms.saturating_add(since_ms)
         };
-        let mut clocks: Vec<u64> = self.readings.lock().values().map(carried).chain([own_ms]).collect();
-        let middle = (clocks.len() - 1) / 2;
-        *clocks.select_nth_unstable(middle).1
+        self.readings.lock().values().map(carried).chain([own_ms]).collect()
     }
 }
 
@@ -79,6 +84,16 @@ impl Clock for ClusterClock {
 
     fn wall_ms(&self) -> u64 {
         if self.is_unconfirmed.load(Ordering::Relaxed) { 0 } else { self.median_with(self.own.wall_ms()) }
+    }
+
+    fn latest_wall_ms(&self) -> u64 {
+        if self.is_unconfirmed.load(Ordering::Relaxed) {
+            return u64::MAX;
+        }
+
+        let mut clocks = self.clocks_with(self.own.wall_ms());
+        let middle = clocks.len() / 2;
+        *clocks.select_nth_unstable(middle).1
     }
 
     fn is_real_time(&self) -> bool {
@@ -128,6 +143,13 @@ mod tests {
         check(0, &[NOON_MS, NOON_MS]);
         check(NOON_MS, &[0, NOON_MS]);
         check(NOON_MS, &[u64::MAX, NOON_MS]);
+    }
+
+    #[test]
+    fn only_a_majority_of_clocks_sets_the_time_back() {
+        assert_eq!(clock_of(0, &[NOON_MS]).1.latest_wall_ms(), NOON_MS);
+        assert_eq!(clock_of(0, &[NOON_MS, NOON_MS]).1.latest_wall_ms(), NOON_MS);
+        assert_eq!(clock_of(0, &[0, NOON_MS]).1.latest_wall_ms(), 0);
     }
 
     #[test]

@@ -47,8 +47,11 @@ impl History for HistoryService {
         let now_ms = self.0.keyspace.wall_ms();
         // A caller that asks for no gaps must not be led below one.
         let view_of = if range.is_some() { Keyspace::uneven_history } else { Keyspace::history };
-        let read = self.read_in(view_of, move |view, _| resolve(view, &request, range.as_ref(), now_ms));
-        read.await.map(Response::new)
+        let read = self.read_in(view_of, move |view, _| match undated(view, &request, now_ms)? {
+            Some(refusal) => Ok(Err(refusal)),
+            None => resolve(view, &request, range.as_ref(), now_ms).map(Ok),
+        });
+        read.await?.map(Response::new)
     }
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
@@ -168,6 +171,18 @@ impl HistoryService {
 
 fn moment(view: &HistoryView, revision: Revision) -> Result<pb::Moment, Error> {
     Ok(pb::Moment { revision: revision.0, time_ms: view.time_of(revision)?.unwrap_or(0) })
+}
+
+/// The refusal of a time for which the clock was wrong. Below the floor, that makes no difference.
+fn undated(view: &HistoryView, request: &pb::ResolveRequest, now_ms: u64) -> Result<Option<Status>, Error> {
+    let time_ms = match request.when {
+        Some(When::TimeMs(time_ms)) if time_ms < now_ms => time_ms,
+        Some(When::AgoMs(ago_ms @ 1..)) => now_ms.saturating_sub(ago_ms),
+        _ => return Ok(None),
+    };
+
+    let around = view.undated_at(time_ms)?.filter(|around| *around.end() > view.floor());
+    Ok(around.map(|around| status::undated(view.floor().max(*around.start()).0, around.end().0)))
 }
 
 fn resolve(

@@ -93,30 +93,57 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
 /// second, measured from the newest; removing that mark would change its behaviour after a restart.
 fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Marks, sums)?;
+    if let Some(first_ms) = part.marks.keys().next() {
+        remove_marks_from(&mut table, *first_ms)?;
+    }
     for (time_ms, revision) in &part.marks {
         let key = time_ms.to_be_bytes();
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
     let mut outdated = outdated_marks(&table, floor.unwrap_or(part.applied.compacted))?;
     // The last mark below the floor tells the time of the floor.
-    outdated.pop_if(|_| floor.is_some());
-    for key in outdated {
-        table.remove(&key)?;
+    if floor.is_some() {
+        outdated.pop();
+    }
+    // The two marks that begin an undated stretch go together, and not before the mark that ends it.
+    if let [.., first, second] = outdated[..]
+        && second == (first.0 + 1, first.1)
+    {
+        outdated.truncate(outdated.len() - 2);
+    } else if let Some((last_ms, _)) = outdated.last()
+        && table.table.get(last_ms.saturating_add(1).to_be_bytes().as_slice()).in_table("marks")?.is_some()
+    {
+        outdated.pop();
+    }
+
+    for (time_ms, _) in outdated {
+        table.remove(&time_ms.to_be_bytes())?;
     }
     table.close(sums);
     Ok(())
 }
 
-fn outdated_marks(table: &Rows<'_>, compacted: Revision) -> Result<Vec<Vec<u8>>, Error> {
+/// There are such marks only after the clock was set back.
+fn remove_marks_from(table: &mut Rows<'_>, first_ms: u64) -> Result<(), Error> {
+    loop {
+        let newest = table.table.last().in_table("marks")?.map(|(key, _)| key.value().to_vec());
+        match newest {
+            Some(key) if key.as_slice() >= first_ms.to_be_bytes().as_slice() => table.remove_known(&key)?,
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn outdated_marks(table: &Rows<'_>, compacted: Revision) -> Result<Vec<(u64, Revision)>, Error> {
     let newest = table.table.last().in_table("marks")?.map(|(key, _)| key.value().to_vec());
     let mut outdated = Vec::new();
     for row in table.table.iter().in_table("marks")?.take(MARKS_REMOVED_MAX) {
         let (key, row) = row.in_table("marks")?;
-        let revision = Revision(layout::unseal("marks", key.value(), row.value())?.i64()?);
+        let (time_ms, revision) = read_mark(key.value(), row.value())?;
         if revision >= compacted || newest.as_deref() == Some(key.value()) {
             break;
         }
-        outdated.push(key.value().to_vec());
+        outdated.push((time_ms, revision));
     }
     Ok(outdated)
 }

@@ -37,11 +37,15 @@ impl Committer {
         }
 
         frame.commands = space::lift_alarms(&self.state, frame.commands)?;
+        let time_ms = self.date(&mut frame)?;
+        self.encode_and_log(frame, time_ms)
+    }
+
+    pub(super) fn encode_and_log(&mut self, mut frame: OwnFrame, time_ms: u64) -> Result<(), Error> {
         frame.times.decided = self.shared.clock.monotonic();
-        self.leave_pauses_out(frame.times.decided);
         self.at_rest = false;
 
-        let header = self.planner.window.next_header(&self.state.applied, self.shared.clock.wall_ms());
+        let header = self.planner.window.next_header(&self.state.applied, time_ms);
         let expiries: Vec<Command> = frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
         let len = frame.commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
         let mut buffer = FrameBuffer::with_capacity(&header, len);
@@ -134,6 +138,9 @@ impl Committer {
             failpoint!(PublishHalf);
             if head.compacted > compacted {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
+            }
+            if effects.clock.is_some() {
+                head.clock_correction.clone_from(&effects.clock);
             }
             head.tallies.learn(turnover);
             head.disk.note_log_size(log_bytes);

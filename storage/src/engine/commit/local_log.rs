@@ -18,8 +18,6 @@ use crate::log::{AppendError, Log, READ_BYTES};
 const ATTEMPTS: usize = 20;
 /// How long to wait for room in the log for a frame that may be in it already.
 const AGAIN: Duration = Duration::from_millis(10);
-/// Shorter pauses of the process are not worth a new row for each lease.
-const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 impl Committer {
     /// Appends the window's frame and applies it, after any earlier unapplied frames in the log.
@@ -120,19 +118,6 @@ impl Committer {
                 self.apply_stored(&stored)?;
             }
         }
-    }
-
-    /// A start ages the leases by the times in the frames, and those include pauses. So after a pause, a single node
-    /// writes as a new process would: `apply` then counts no time between the last frame and the next.
-    pub(super) fn leave_pauses_out(&mut self, now: Duration) {
-        let paused = self.shared.pauses.total(now);
-        if paused < self.pauses_logged + LOGGED_PAUSE_MIN || self.shared.sequencer.is_shared() {
-            return;
-        }
-
-        self.pauses_logged = paused;
-        self.shared.lease_clock.forget_logged_renewals();
-        self.planner.window.begin_generation(0);
     }
 
     /// Logs the time of an orderly stop, if there are leases.

@@ -5,6 +5,7 @@
 
 mod backpressure;
 pub(crate) mod deletions;
+mod frame_time;
 mod frames;
 mod kept_values;
 mod local_log;
@@ -56,8 +57,8 @@ pub(crate) struct Committer {
     pub(crate) pass_unwatched: Box<dyn Fn(Revision) -> bool + Send>,
     /// The first frame from this time on wakes the maintenance thread.
     pub(crate) next_look: Duration,
-    /// The pauses of the process that the log's leases have been spared.
-    pub(crate) pauses_logged: Duration,
+    /// The clocks at the first frame of this generation.
+    pub(crate) generation_begun: Option<frame_time::ClockReadings>,
 }
 
 /// The queue's count of events at two moments. An event that ends a wait for a flush may also concern a parked put or a

@@ -59,10 +59,13 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
 
 /// Raises the floor past the versions that are too old.
 fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
+    let wall_ms = shared.clock.wall_ms();
+    let is_dated = !shared.published().time.awaits_correction(wall_ms);
     let view = shared.view();
     let Some(old) = view.sources.base.kept() else { return Ok(()) };
     let retention_ms = u64::try_from(old.policy.retention.as_millis()).unwrap_or(u64::MAX);
-    let aged = view.sources.reached_at(shared.clock.wall_ms().saturating_sub(retention_ms), view.current)?;
+    let oldest_ms = wall_ms.saturating_sub(retention_ms);
+    let aged = if is_dated { view.sources.reached_at(oldest_ms, view.current)? } else { None };
 
     let mut kept = old.clone();
     kept.raise_floor(aged.unwrap_or(old.floor).min(view.compacted));

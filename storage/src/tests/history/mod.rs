@@ -4,6 +4,7 @@ use super::*;
 
 mod busy_keys;
 mod change_holds;
+mod clock_steps;
 mod compaction;
 mod floors;
 mod kept_model;
