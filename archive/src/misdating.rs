@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::catalog::LineObjects;
+use storage::Revision;
+
+use crate::bucket::Bucket;
+use crate::catalog::{Catalog, LineObjects};
 use crate::format::line::LineId;
 use crate::format::point::Point;
 use crate::reading::choice::Moment;
@@ -10,35 +13,89 @@ use crate::reading::choice::Moment;
 /// Two clocks may differ by so much.
 const CLOCK_SKEW_MAX_MS: u64 = 600_000;
 
-/// The part of a line whose times lie in the future.
+/// The part of a line that a clock has dated while it was ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misdating {
     line: LineId,
-    /// The time of the last object before that part; 0 if there is none.
-    last_sound_ms: u64,
+    /// The last object before that part; zeros if there is none.
+    last_sound: Point,
     first: Point,
+    last: Revision,
+    /// From this time on, the next line has the right times.
+    corrected_ms: Option<u64>,
 }
 
 impl LineObjects {
     /// `None` if no object is dated clearly after `now_ms`.
     pub fn misdating(&self, now_ms: u64) -> Option<Misdating> {
-        let is_sound = |end: &Point| end.time_ms <= now_ms.saturating_add(CLOCK_SKEW_MAX_MS);
+        self.misdating_beyond(now_ms, CLOCK_SKEW_MAX_MS)
+    }
+
+    fn misdating_beyond(&self, now_ms: u64, skew_ms: u64) -> Option<Misdating> {
+        let newest = self.newest().filter(|newest| newest.time_ms > now_ms.saturating_add(skew_ms))?;
         let ends = || self.objects.iter().map(|object| object.name.end);
-        let first = ends().find(|end| !is_sound(end))?;
-        let last_sound_ms = ends().take_while(is_sound).last().map_or(0, |end| end.time_ms);
-        Some(Misdating { line: self.id, last_sound_ms, first })
+        let last_past = ends().take_while(|end| end.time_ms <= now_ms).last();
+
+        let last_sound = self.before_jump(now_ms).or(last_past).unwrap_or_default();
+        let first = ends().find(|end| *end > last_sound)?;
+        Some(Misdating { line: self.id, last_sound, first, last: newest.revision, corrected_ms: None })
+    }
+
+    /// The last object before the clock jumped ahead, which has left a gap as long as the line's lead on `now_ms`.
+    fn before_jump(&self, now_ms: u64) -> Option<Point> {
+        let lead_ms = self.newest()?.time_ms.saturating_sub(now_ms);
+        let ends = || self.objects.iter().map(|object| object.name.end);
+        let is_jump =
+            |(before, after): &(Point, Point)| before.time_ms <= now_ms && before.time_ms + lead_ms <= after.time_ms;
+        ends().zip(ends().skip(1)).rfind(is_jump).map(|(before, _)| before)
+    }
+}
+
+impl Catalog {
+    /// As [`LineObjects::misdating`]. It also finds a part whose times have passed, by the line that has continued it.
+    #[doc(hidden)]
+    pub fn misdating(&self, line: &LineObjects, now_ms: u64) -> Option<Misdating> {
+        let corrected = || {
+            let next = self.line(self.ownership.continuation(line.id, line.newest()?.revision)?)?;
+            let corrected_ms = next.fulls().next()?.name.end.time_ms;
+            let misdating = line.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::STEP_MS_MIN / 2)?;
+            Some(Misdating { corrected_ms: Some(corrected_ms), ..misdating })
+        };
+        corrected().or_else(|| line.misdating(now_ms))
+    }
+
+    /// True if a line is ahead of its writer's clock, and that clock is the right one. A line that began too early could
+    /// have its parent pruned.
+    #[doc(hidden)]
+    pub fn needs_new_line(&self, bucket: &Bucket, line: &LineObjects, now_ms: u64) -> bool {
+        let does_bucket_agree = self.written_ms <= now_ms + Misdating::STEP_MS_MIN / 2;
+        // A directory has the clock of the writer.
+        let has_jump = bucket.is_directory() && line.before_jump(now_ms).is_some();
+        line.misdating_beyond(now_ms, Misdating::STEP_MS_MIN).is_some() && (does_bucket_agree || has_jump)
     }
 }
 
 impl Misdating {
+    /// A clock that is set back by less begins no new line.
+    #[doc(hidden)]
+    pub const STEP_MS_MIN: u64 = 60_000;
+
+    /// True if a later line has this moment with its right time.
+    #[doc(hidden)]
+    pub fn is_corrected_at(&self, moment: Moment) -> bool {
+        self.corrected_ms.is_some_and(|time_ms| moment.includes(Point { revision: self.last, time_ms }))
+    }
+
     /// True for a time that may lie within this part.
     pub fn obscures(&self, moment: Moment) -> bool {
-        matches!(moment, Moment::Time(time_ms) if time_ms > self.last_sound_ms)
+        matches!(moment, Moment::Time(time_ms) if time_ms > self.last_sound.time_ms)
     }
 }
 
 impl fmt::Display for Misdating {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the line {} is dated in the future from {} on, so a clock is or was wrong", self.line, self.first)
+        let Misdating { line, last_sound, first, last, .. } = self;
+        write!(f, "the line {line} is dated in the future from {first} on, so a clock is or was wrong ")?;
+        write!(f, "between the revisions {} and {last}", last_sound.revision.max(Revision::FIRST))
     }
 }

@@ -174,6 +174,12 @@ impl Ownership {
         std::iter::successors(parent_of(&line), parent_of)
     }
 
+    /// The timeline that became current with all changes of another one, which ends at `end`.
+    pub(crate) fn continuation(&self, line: LineId, end: Revision) -> Option<LineId> {
+        let continues = |parent: &LineParent| parent.line == line && parent.revision >= end;
+        self.succession.iter().copied().find(|id| self.parents.get(id).is_some_and(continues))
+    }
+
     /// The timelines that were or are current, in that order.
     pub(crate) fn succession(&self) -> &[LineId] {
         &self.succession

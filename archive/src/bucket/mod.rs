@@ -207,6 +207,10 @@ impl Bucket {
         self.storage.delete(paths)
     }
 
+    pub(crate) fn is_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
     /// Removes what killed writers have left in a directory. In a cloud a rule of the bucket does that.
     pub(crate) fn remove_leftovers(&self, before_ms: u64) {
         self.directory.iter().for_each(|directory| directory.remove_leftovers(before_ms));

@@ -86,6 +86,18 @@ impl Piece {
         (next != self.end.revision.next()).then_some(next)
     }
 
+    /// The revisions around a time for which the store has found its clock wrong.
+    pub(crate) fn undated_at(&self, time_ms: u64) -> Option<(Revision, Revision)> {
+        self.marks.windows(3).find_map(|marks| match *marks {
+            [first, second, end]
+                if storage::upkeep::begins_undated(first, second) && (first.0..end.0).contains(&time_ms) =>
+            {
+                Some((Revision(first.1.0 - 1), end.1))
+            }
+            _ => None,
+        })
+    }
+
     /// The newest revision that was certainly reached at a time before the end of the piece. It may lack the changes of
     /// the last second, as in the kept history.
     pub(crate) fn reached_at(&self, time_ms: u64) -> Revision {

@@ -40,12 +40,21 @@ impl Chain {
     }
 
     /// Joins a piece that continues the chain, as far as it lies before `goal`. Takes all other changes out of the
-    /// piece. Errors: `Damaged`, with the chain unchanged.
+    /// piece. Errors: `Damaged`, or `Refused` for an undated time, with the chain unchanged.
     pub(super) fn join(&mut self, name: &ObjectName, piece: &mut Piece, goal: Moment) -> Result<(), ArchiveError> {
         let reached = self.end.revision;
         if !self.has_past_of(piece) {
             return Err(ArchiveError::forked(name, reached));
         }
+        if let Moment::Time(time_ms) = goal
+            && let Some((first, last)) = piece.undated_at(time_ms)
+        {
+            return Err(ArchiveError::Refused(format!(
+                "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
+                 give a revision in place of the time"
+            )));
+        }
+
         let is_whole = goal.includes(piece.end);
         let tables = piece.tables.take();
         let last = match goal {

@@ -5,7 +5,6 @@
 //! 2. No other store shortens what production can restore.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use kit::support::server::Server;
 use kit::{Rng, seed, size};
@@ -43,11 +42,7 @@ impl Model {
     async fn new() -> Model {
         let bucket = MockBucket::start();
         let place = Place::s3(bucket.port);
-        let clock_library = place.scratch.path().join("shifted_clock.so");
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/backups/shifted_clock.c");
-        assert!(
-            Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&clock_library).status().unwrap().success()
-        );
+        let clock_library = place.clock_library();
 
         let production = place.start(&["--backup-keep=0"]).await;
         let line = place.first_line();

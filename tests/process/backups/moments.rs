@@ -187,3 +187,41 @@ async fn pruning_keeps_two_fulls_and_an_operator_can_remove_a_forgotten_value() 
     check_has(&place.restore(&["--at", &leaked]).err().unwrap(), "the backup lacks revision");
     assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
 }
+
+#[tokio::test]
+async fn a_corrected_clock_begins_a_timeline_and_the_wrong_period_stays_refused() {
+    let place = Place::directory();
+    let library = place.clock_library();
+    let mut server = place.start(&[]).await;
+    put(&server, "/a", "before").await;
+    upload(&server, "");
+    server.kill();
+
+    let end = server.scratch().join("corrected");
+    let shift = format!("LD_PRELOAD={} CLOCK_SHIFT_END={}", library.display(), end.display());
+    server.limit(Some(format!("export CLOCK_SHIFT_SECONDS=28800 {shift}")));
+    server.start_again().await;
+    put(&server, "/a", "ahead").await;
+    upload(&server, "");
+    let wrong = spelt(SystemTime::now());
+
+    std::fs::write(end, "").unwrap();
+    server.await_line("the times of the revisions 3 to 3 are unknown").await;
+    server.await_line("the newest objects of the backup are dated in the future").await;
+    put(&server, "/a", "good").await;
+    upload(&server, "");
+    let (good, contents) = (spelt(SystemTime::now()), Contents::of(&server).await);
+    put(&server, "/a", "bad").await;
+    upload(&server, "");
+
+    assert_eq!(place.lines(), 2);
+    assert_eq!(place.restored(&["--at", &good]).await, contents);
+    place.run("check", &[]).unwrap();
+    check_has(&server.run(&format!("show /a --at {wrong}")).unwrap_err(), "between the revisions 2 and 3");
+
+    let target = server.scratch().join("restored");
+    let mut next_day =
+        place.command(&["backup", "restore", &place.url, "--at", &wrong, "--data-dir", target.to_str().unwrap()]);
+    let refusal = next_day.env("LD_PRELOAD", library).env("CLOCK_SHIFT_SECONDS", "86400").output().unwrap();
+    check_has(&String::from_utf8_lossy(&refusal.stderr), "between the revisions 2 and 3");
+}

@@ -178,6 +178,14 @@ impl Place {
         all
     }
 
+    /// Builds `shifted_clock.c`.
+    pub(super) fn clock_library(&self) -> PathBuf {
+        let library = self.scratch.path().join("shifted_clock.so");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/backups/shifted_clock.c");
+        assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
+        library
+    }
+
     /// The timeline that `backup list` prints first.
     pub(super) fn first_line(&self) -> String {
         self.run("list", &[]).unwrap().split_once("timeline ").unwrap().1[..20].to_owned()

@@ -109,7 +109,9 @@ fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> R
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;
-    report.faults.extend(line.misdating(now_ms()).map(|misdating| misdating.to_string()));
+    let misdating =
+        catalog.misdating(line, now_ms()).filter(|misdating| !misdating.is_corrected_at(archive::Moment::Newest));
+    report.faults.extend(misdating.map(|misdating| misdating.to_string()));
 
     let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
     let summary = format!(

@@ -122,7 +122,8 @@ fn moment_from(when: When, present_ms: u64) -> Result<Moment, CommandError> {
 /// Refuses a time that cannot be found, because the clock of a writer was ahead.
 fn check_dating(catalog: &Catalog, line: Option<LineId>, at: Moment) -> Result<(), CommandError> {
     let lines = RestoreRequest { line, ..RestoreRequest::default() }.lines(catalog);
-    match lines.filter_map(|stored| stored.misdating(now_ms())).find(|misdating| misdating.obscures(at)) {
+    let mut misdatings = lines.filter_map(|stored| catalog.misdating(stored, now_ms()));
+    match misdatings.find(|misdating| misdating.obscures(at) && (line.is_some() || !misdating.is_corrected_at(at))) {
         Some(misdating) => Err(format!("{misdating}; give a revision in place of the time, or another --line").into()),
         None => Ok(()),
     }

@@ -121,11 +121,16 @@ impl Application<'_> {
 
         let current = work.settled_revision()?;
         let child_of = |line| Some(LineParent { line, revision: current });
+        let is_misdated = stored.as_ref().is_some_and(|stored| {
+            catalog.ownership.owners().eq([stored.id])
+                && catalog.ownership.admits(stored.id)
+                && catalog.needs_new_line(&work.settings.bucket, stored, work.keyspace().wall_ms())
+        });
         let (origin, parent) = match (key, &work.note) {
             (Some(key), _) if self.has_diverged(key, stored.as_ref(), current)? => {
                 (StoreOrigin::Diverged(key.id), child_of(key.id))
             }
-            (Some(key), _) if own.is_none() => (StoreOrigin::Continues(key.id), child_of(key.id)),
+            (Some(key), _) if own.is_none() || is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
             (Some(key), _) => (
                 StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
                 if stored.is_some() { child_of(key.id) } else { key.parent },

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{FullUpload, LineKey, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
+use archive::{FullUpload, LineKey, Misdating, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
 use rpc_net::memory::MemoryAccount;
 use rpc_state::backup::{BackupExtent, BackupTask};
 use storage::Revision;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::admission::AdmittedLine;
 use super::job::{Backoff, Job};
@@ -52,6 +52,8 @@ pub(super) struct LineWriter {
     last_seen: Point,
     /// The time of the newest object. The next one is later, whatever the clock says.
     newest_ms: u64,
+    /// That time was clearly in the future at the last step, or at the admission.
+    was_ahead: bool,
 }
 
 impl LineWriter {
@@ -111,13 +113,14 @@ impl LineWriter {
             owner_watch,
             last_seen: Point::default(),
             newest_ms: stored.and_then(|stored| stored.newest()).map_or(0, |newest| newest.time_ms),
+            was_ahead: true,
             line,
         }
     }
 
     /// False if the bucket is not as this writer has left it, so that the writer must start again.
     pub(super) fn step(&mut self) -> bool {
-        if self.owner_watch.outcome().is_some() {
+        if self.owner_watch.outcome().is_some() || self.was_clock_set_back() {
             return false;
         }
         self.collect_full();
@@ -133,6 +136,16 @@ impl LineWriter {
         self.step_stream(awaits_full);
         self.publish(&now);
         self.reviews.step(self.stream.as_ref().filter(|stream| stream.has_full).map(|stream| stream.confirmed))
+    }
+
+    /// True once for each step back. The admission then decides on a new line.
+    fn was_clock_set_back(&mut self) -> bool {
+        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::STEP_MS_MIN;
+        let is_news = !std::mem::replace(&mut self.was_ahead, is_ahead) && is_ahead;
+        if is_news {
+            warn!("the clock was set back, so the newest objects of the backup are dated in the future");
+        }
+        is_news
     }
 
     fn begin_due_work(&mut self, now: RoundStart, awaits_full: bool) {
