@@ -72,6 +72,8 @@ pub use keyspace::transaction_scan::TransactionScan;
 pub use keyspace::update::{Update, UpdateError, UpdateReply};
 pub use keyspace::watch_iter::WatchIter;
 pub use keyspace::write_permit::WritePermit;
+#[doc(inline)]
+pub use log::WalRefusal;
 pub use watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
 
 // These have their own pages in the documentation.

@@ -24,6 +24,9 @@ impl Context {
     }
 
     async fn cause_of_no_space(&self) -> String {
+        if let Some(refusal) = self.keyspace.wal_refusal() {
+            return refusal.to_string();
+        }
         if let Some(shortage) = self.config.node.volume_shortage() {
             return shortage.to_owned();
         }

@@ -174,7 +174,8 @@ pub const CAUSE_BYTES_MAX: usize = 1024;
 
 /// A refusal with its cause.
 pub fn with_cause(mut status: Status, cause: &str) -> Status {
-    debug_assert!(cause.len() <= CAUSE_BYTES_MAX, "the caller shortens a cause that has a key");
+    // A path may have any length.
+    let cause = (0..=CAUSE_BYTES_MAX).rev().find_map(|len| cause.get(..len)).unwrap_or_default();
     status.metadata_mut().insert_bin(CAUSE, MetadataValue::from_bytes(cause.as_bytes()));
     status
 }

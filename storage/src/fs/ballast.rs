@@ -16,6 +16,8 @@ use crate::locks::lock;
 
 /// The least that is released at once, because file systems use slightly more space than requested.
 const RELEASED_BYTES_MIN: u64 = 128 << 10;
+/// A creation or a rename that fails with so much free space lacks something else, such as an inode.
+const METADATA_BYTES_MAX: u64 = 16 << 20;
 /// The ballast grows by at least this much, unless less is missing.
 const TAKEN_BYTES_MIN: u64 = 64 << 10;
 
@@ -104,12 +106,20 @@ impl Ballast {
     /// Runs `work`, which needs `bytes` of space. While the disk is full, releases ballast and retries. `work` must be
     /// safe to repeat.
     fn meet<T>(&self, bytes: u64, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let mut has_released = false;
         loop {
+            let may_help = || bytes > 0 || !has_released || self.is_volume_full();
             match work() {
-                Err(error) if error.kind() == ErrorKind::StorageFull && self.release(bytes) => {}
+                Err(error) if error.kind() == ErrorKind::StorageFull && may_help() && self.release(bytes) => {
+                    has_released = true
+                }
                 done => return done,
             }
         }
+    }
+
+    fn is_volume_full(&self) -> bool {
+        self.fs.volume(&self.path).is_ok_and(|volume| volume.free < METADATA_BYTES_MAX)
     }
 
     fn held(&self) -> MutexGuard<'_, HeldBlocks> {

@@ -6,6 +6,7 @@
 //! | a segment that is gone or truncated | has the log repair itself |
 //! | a value file, the identity, the lock or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
+//! | a WAL that the system has refused | has the log try again |
 //! | a WAL that has grown | records its end |
 //! | a clock that was set back | has the committer log the time |
 //! | a quiet minute | asks for a flush |
@@ -153,7 +154,7 @@ impl Monitor {
         }
         self.frame = newest;
 
-        if !is_log_whole {
+        if !is_log_whole || self.files().refusal().is_some() {
             self.files().suspect();
             shared.queue.poke();
         }
@@ -280,6 +281,14 @@ impl Monitor {
         let is_quiet = self.looks == 0 && position.0 - self.counted_from.0 < QUIET_FRAMES;
         if self.looks == 0 {
             self.counted_from = position;
+        }
+
+        // On a read-only volume, a flush would end the keyspace.
+        if let Some(refusal) = self.files().refusal() {
+            if refusal.lacks_space() && flushed < position {
+                shared.request_flush();
+            }
+            return;
         }
 
         // A request that finds nothing to flush has the log release its files.

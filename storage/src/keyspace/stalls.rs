@@ -1,4 +1,4 @@
-//! Runs the watchdog, and reports a stalled disk.
+//! Runs the watchdog, and reports a disk that stalls or refuses the WAL.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use crate::engine::shared::Shared;
 use crate::engine::watchdog::DiskWait;
 use crate::keyspace::Keyspace;
 use crate::keyspace::timers::Timers;
+use crate::log::WalRefusal;
 
 impl Keyspace {
     /// The read, write or fsync that has been hanging for [5 seconds](DiskWait::STALL) or more, if there is one. Never
@@ -16,6 +17,12 @@ impl Keyspace {
     /// returns, and before any later write. The keyspace then goes on by itself.
     pub fn disk_stall(&self) -> Option<DiskWait> {
         self.oldest_disk_wait().filter(DiskWait::is_stall)
+    }
+
+    /// Why writes fail with `NoSpace` if the system refuses the WAL: it lacks bytes, inodes, a disk quota or permission.
+    /// The keyspace tries again twice a second. Never waits for the disk.
+    pub fn wal_refusal(&self) -> Option<WalRefusal> {
+        self.inner.shared.base().value_files().open_files().refusal()
     }
 
     /// The call to the disk that has been running longest, however young it is.

@@ -16,10 +16,12 @@ use super::membership::Membership;
 pub(super) const VOLUME_SHORT: &str =
     "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
 
-/// The reason why the disk takes no writes, if it does not: the data directory is gone, or the disk is stalled.
+/// The reason why the disk takes no writes, if it does not: the data directory is gone, the system refuses the WAL,
+/// or the disk is stalled.
 pub(super) fn disk_trouble(keyspace: &Keyspace) -> Option<String> {
     let loss = keyspace.server().directory_loss().map(|loss| loss.to_string());
-    loss.or_else(|| keyspace.disk_stall().map(|wait| wait.to_string()))
+    let refusal = || keyspace.wal_refusal().map(|refusal| refusal.to_string());
+    loss.or_else(refusal).or_else(|| keyspace.disk_stall().map(|wait| wait.to_string()))
 }
 
 impl Membership {
@@ -43,9 +45,10 @@ impl Membership {
 
     /// The answer of a member that is out of service.
     pub(super) fn stall_refusal(&self, stall: Stall) -> Status {
-        match self.keyspace.server().directory_loss() {
-            Some(loss) => status::stalled(&loss),
-            None => status::stalled(&stall),
+        match (self.keyspace.server().directory_loss(), self.keyspace.wal_refusal()) {
+            (Some(loss), _) => status::stalled(&loss),
+            (None, Some(refusal)) => status::stalled(&refusal),
+            (None, None) => status::stalled(&stall),
         }
     }
 

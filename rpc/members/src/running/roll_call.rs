@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use storage::{Keyspace, MemberId};
 use tokio::time::timeout;
 
-use super::health::VOLUME_SHORT;
+use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
 use super::node::Node;
 use crate::protocol::{MemberCondition, PeerAnswer, PeerQuestion};
@@ -51,7 +51,7 @@ impl MemberCondition {
             revision: status.revision.0,
             used_bytes: status.used_bytes,
             has_leader: true,
-            trouble: keyspace.disk_stall().map(|wait| wait.to_string()),
+            trouble: disk_trouble(keyspace),
         }
     }
 }

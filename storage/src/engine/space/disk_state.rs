@@ -6,6 +6,9 @@
 //! | `Alarm` | `AlarmRaised` | `AlarmCleared` | This member's NOSPACE stops the puts of all members. |
 //! | `VolumeShort` | `VolumeFilled` | `VolumeFreed` | A member refuses its own clients' puts. |
 //! | `Overrun` | `AppliedBeyondLimit` | `BelowLimit` | A member frees space for the puts of others, which cannot wait. |
+//!
+//! The log owns its own two faults, because a member writes it before the keyspace opens: a refused write and a lost
+//! directory. See `log/local/open_files.rs`.
 
 /// A row of the table above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,6 +26,7 @@ use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{LogId, Position, Revision};
 use crate::fs::{File, FileSystem, OpenMode};
+use crate::log::local::refusal::is_refusal;
 use crate::log::local::segment::error_at;
 
 const MAGIC: [u8; 8] = *b"SPWALEND";
@@ -135,7 +136,7 @@ impl EndFile {
         self.newest.file_bytes(self.log)
     }
 
-    /// Raises the record durably. A full disk leaves it behind, which is safe. Errors: `Io`.
+    /// Raises the record durably. A full or read-only disk leaves it behind, which is safe. Errors: `Io`.
     pub(super) fn raise(&mut self, to: LogEnd) -> Result<(), Error> {
         let raised = LogEnd {
             end: to.end.max(self.newest.end),
@@ -147,7 +148,7 @@ impl EndFile {
         }
 
         match self.write(raised) {
-            Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
+            Err(error) if is_refusal(&error) => Ok(()),
             written => written.map_err(|error| error_at("writing", &self.path, &error)),
         }
     }

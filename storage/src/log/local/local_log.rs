@@ -15,6 +15,7 @@ use crate::log::local::frame_reader::FrameReader;
 use crate::log::local::growth::SegmentGrowth;
 use crate::log::local::open_files::OpenFiles;
 use crate::log::local::recover::{Recovery, place};
+use crate::log::local::refusal::{RefusedStep, WalRefusal, is_refusal};
 use crate::log::local::sectors::{Layout, Use, data_offset};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
 use crate::log::local::skip_damage::{Begin, Behind, Held};
@@ -266,6 +267,12 @@ impl LocalLog {
         let now = || self.timed.as_ref().map(|(clock, _)| clock.monotonic()).unwrap_or_default();
         let begun = now();
         let written = segment.file.write_direct(offset, &self.sectors);
+        if let Some(error) = written.as_ref().err().filter(|error| is_refusal(error))
+            && Window::of(segment).and_then(|mut window| window.first_written(offset)) == Ok(None)
+        {
+            self.files.note_refusal(WalRefusal::new(RefusedStep::Append, &segment.path, error));
+            return Err(AppendError::Full);
+        }
         failpoint!(Sync, |error| self.fail(error).map_err(AppendError::Final));
         let synced_from = now();
         let written = written.and_then(|()| segment.file.sync());
@@ -287,6 +294,7 @@ impl LocalLog {
             self.refuse_if_cut()?;
         }
         self.files.appended(position, offset);
+        self.files.note_success(RefusedStep::Append);
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
@@ -355,6 +363,7 @@ impl Log for LocalLog {
                 self.publish();
                 return Ok(goes(&self.segments));
             }
+            Err(error) if is_refusal(&error) && oldest.is_in_place() => return Ok(false),
             Err(error) => {
                 let error = error_at("renaming", &oldest.path, &error);
                 return self.fail(error);
@@ -369,6 +378,7 @@ impl Log for LocalLog {
         // Sync the directory each time: if a crash kept an older segment but not a newer one, the log would have a gap.
         match unless_missing(gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare))) {
             Ok(spare) => self.spares.extend(spare),
+            Err(error) if is_refusal(&error) && oldest.is_in_place() => return Ok(false),
             Err(error) => {
                 let error = error_at("removing", &oldest.path, &error);
                 return self.fail(error);
@@ -399,7 +409,7 @@ impl Log for LocalLog {
         }
         match self.begin_segment(self.segment_bytes, digest) {
             Err(NoSegment::Failed(error)) => self.fail(error),
-            Err(NoSegment::Full) => Ok(false),
+            Err(NoSegment::Refused(_)) => Ok(false),
             Ok(()) => Ok(true),
         }
     }
@@ -414,7 +424,7 @@ impl Log for LocalLog {
             }
             match self.begin_segment(self.segment_bytes, digest) {
                 Err(NoSegment::Failed(error)) => return self.fail(error),
-                Err(NoSegment::Full) => return Err(Error::NoSpace),
+                Err(NoSegment::Refused(_)) => return Err(Error::NoSpace),
                 Ok(()) => self.erased_below = self.end,
             }
         }
@@ -461,7 +471,10 @@ impl LocalLog {
         let header = Header::of_new_file(id, first, digest, rounded(segment_bytes), fs.sector_bytes(dir));
         remove_leftover(&*fs, dir, header)?;
         let segment = segment::create(&*fs, dir, header, Naming::Current).map_err(|none| match none {
-            NoSegment::Full => Error::NoSpace,
+            NoSegment::Refused(refusal) if refusal.lacks_space() => Error::NoSpace,
+            NoSegment::Refused(refusal) => {
+                Error::Io { doing: "creating a log".to_owned(), reason: refusal.to_string() }
+            }
             NoSegment::Failed(error) => error,
         })?;
         let recovery = Recovery { digest, ..Recovery::default() };
@@ -477,6 +490,9 @@ impl LocalLog {
 
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
+        // A refusal must end also while only small frames come.
+        let retries =
+            self.files.is_suspect() && self.files.refusal().is_some_and(|it| it.step == RefusedStep::NewSegment);
         self.repair_if_suspect()?;
         self.remove_outgrown_spares().or_else(|error| self.fail(error)).map_err(AppendError::Final)?;
 
@@ -488,18 +504,18 @@ impl LocalLog {
         let need = layout.stretch(len) as u64;
         // A large frame may have had its room made, with a reserve that a short segment would lack.
         let shortens = need <= self.segment_bytes / 2 && self.is_outgrown(active.len);
-        if fits && active.layout.serves_as(layout) && !shortens {
+        if fits && active.layout.serves_as(layout) && !shortens && !retries {
             return Ok(());
         }
 
         let least = self.segment_bytes.max(rounded(FRAMES_AT + need));
         failpoint!(Segment, |error| self.fail(error).map_err(AppendError::Final));
         let mut made = self.next_len(need, least).and_then(|long| match self.begin_segment(long, digest) {
-            Err(NoSegment::Full) if long > least => self.begin_segment(least, digest),
+            Err(NoSegment::Refused(_)) if long > least => self.begin_segment(least, digest),
             made => made,
         });
         // The remaining spare files are too short; delete them to free space.
-        while let Err(NoSegment::Full) = made
+        while matches!(&made, Err(NoSegment::Refused(refusal)) if refusal.lacks_space())
             && let Some(spare) = self.spares.pop()
         {
             made = spare.remove(&*self.fs).map_err(NoSegment::Failed).and_then(|()| self.begin_segment(least, digest));
@@ -510,7 +526,10 @@ impl LocalLog {
         match made {
             Err(NoSegment::Failed(error)) => self.fail(error).map_err(AppendError::Final),
             // On a full disk, a frame that fits stays in the current segment despite its outdated layout or length.
-            Err(NoSegment::Full) if !fits => Err(AppendError::Full),
+            Err(NoSegment::Refused(refusal)) if !fits => {
+                self.files.note_refusal(refusal);
+                Err(AppendError::Full)
+            }
             _ => self.refuse_if_cut(),
         }
     }
@@ -533,6 +552,7 @@ impl LocalLog {
         }
         made?;
 
+        self.files.note_success(RefusedStep::NewSegment);
         self.publish();
         self.files.record_end(Revision::default()).map_err(NoSegment::Failed)
     }
@@ -550,8 +570,12 @@ impl LocalLog {
         let header = Header::of_new_file(log, first, digest, len, self.sector_bytes);
         // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);
-        let reused = spare.map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (log, first, digest), naming));
-        let segment = match reused.map_err(NoSegment::Failed)? {
+        let reused =
+            spare.clone().map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (log, first, digest), naming));
+        if matches!(reused, Err(NoSegment::Refused(_))) {
+            self.spares.extend(spare);
+        }
+        let segment = match reused? {
             Some(segment) => segment,
             None if in_place => segment::replace(fs, &self.dir, header, naming)?,
             None => segment::create(fs, &self.dir, header, naming)?,

@@ -20,6 +20,7 @@ use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
 use crate::log::frame;
 use crate::log::local::end_file::{EndFile, LogEnd};
+use crate::log::local::refusal::{RefusedStep, WalRefusal};
 use crate::log::local::sectors::SECTOR;
 use crate::log::local::segment::{Segment, error_at};
 
@@ -37,6 +38,7 @@ pub(crate) struct OpenFiles {
     database: OnceLock<DatabaseFile>,
     end_file: Mutex<Option<EndFile>>,
     loss: OnceLock<Error>,
+    refusal: Mutex<Option<WalRefusal>>,
     is_suspect: AtomicBool,
     is_cut: AtomicBool,
     grown_len: AtomicU64,
@@ -182,6 +184,19 @@ impl OpenFiles {
         let mut sector = [0; SECTOR];
         active.file.read_at(mark.offset, &mut sector).is_err()
             || frame::decode_head(active.header.layout.data(&sector)).is_ok_and(|head| head.position == mark.position)
+    }
+
+    /// Set from a refused frame until the refused step succeeds.
+    pub(crate) fn refusal(&self) -> Option<WalRefusal> {
+        lock(&self.refusal).clone()
+    }
+
+    pub(super) fn note_refusal(&self, refusal: WalRefusal) {
+        *lock(&self.refusal) = Some(refusal);
+    }
+
+    pub(super) fn note_success(&self, step: RefusedStep) {
+        lock(&self.refusal).take_if(|refusal| refusal.step == step);
     }
 
     /// Has the log check its files before its next frame.

@@ -27,6 +27,7 @@ use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, File, FileSystem, OpenMode};
+use crate::log::local::refusal::{RefusedStep, WalRefusal, is_refusal};
 use crate::log::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTES, TAG_HEADER, Unit, Use, is_zero};
 
 /// A write that reaches allocated but unwritten blocks is extended with zeros to the next multiple of this.
@@ -114,8 +115,8 @@ pub(super) enum HeaderSector {
 /// Why there is no new segment.
 #[derive(Debug)]
 pub(super) enum NoSegment {
-    /// The disk is full; nothing was changed.
-    Full,
+    /// Nothing was changed.
+    Refused(WalRefusal),
     Failed(Error),
 }
 
@@ -263,18 +264,18 @@ pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header, naming: N
         fs.remove(&path).map_err(error)?;
     }
     let made = make(fs, dir, header, path.clone())?;
-    made.take_name(fs, dir, naming).map_err(NoSegment::Failed)
+    made.take_name(fs, dir, naming)
 }
 
 fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Result<Segment, NoSegment> {
     let file = match fs.open(&path, OpenMode::CreateNew) {
         Ok(file) => file,
-        Err(error) if is_full(&error) => return Err(NoSegment::Full),
+        Err(error) if is_refusal(&error) => return Err(refused(&path, &error)),
         Err(error) => return Err(failed("creating", &path, &error)),
     };
     match file.allocate(0, header.len) {
         Ok(()) => {}
-        Err(error) if is_full(&error) => return give_up(fs, dir, &path),
+        Err(error) if is_refusal(&error) => return give_up(fs, dir, &path).and(Err(refused(&path, &error))),
         Err(error) => return Err(failed("allocating", &path, &error)),
     }
     let segment = Segment { header, path, file, written: FRAMES_AT };
@@ -285,10 +286,9 @@ fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Resul
 }
 
 /// Removes an unfinished file. Syncs the directory, so that recovery finds at most one such file, always the newest.
-fn give_up(fs: &dyn FileSystem, dir: &Path, path: &Path) -> Result<Segment, NoSegment> {
+fn give_up(fs: &dyn FileSystem, dir: &Path, path: &Path) -> Result<(), NoSegment> {
     let gone = fs.remove(path).and_then(|()| fs.sync_dir(dir));
-    gone.map_err(|error| failed("removing", path, &error))?;
-    Err(NoSegment::Full)
+    gone.map_err(|error| failed("removing", path, &error))
 }
 
 impl Segment {
@@ -309,14 +309,17 @@ impl Segment {
     }
 
     /// Renames a complete file to its segment name, replacing any file with that name.
-    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path, naming: Naming) -> Result<Segment, Error> {
+    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path, naming: Naming) -> Result<Segment, NoSegment> {
         let path = dir.join(naming.name(self.header.first));
         let named = fs.rename(&self.path, &path);
-        failpoint!(SegmentName, Err);
+        if let Some(error) = named.as_ref().err().filter(|error| is_refusal(error)) {
+            return Err(refused(&path, error));
+        }
+        failpoint!(SegmentName, |error| Err(NoSegment::Failed(error)));
         let named = named.and_then(|()| fs.sync_dir(dir));
         // Reopen the file: direct I/O finds it by the path that it was opened with.
         let opened = named.and_then(|()| fs.open(&path, OpenMode::ReadWrite));
-        let file = opened.map_err(|error| error_at("naming", &path, &error))?;
+        let file = opened.map_err(|error| failed("naming", &path, &error))?;
         Ok(Segment { path, file, ..self })
     }
 
@@ -346,10 +349,6 @@ impl Segment {
     }
 }
 
-pub(super) fn is_full(error: &io::Error) -> bool {
-    error.kind() == ErrorKind::StorageFull
-}
-
 /// For a step on a file or folder that somebody else may have deleted.
 pub(super) fn unless_missing<T: Default>(outcome: io::Result<T>) -> io::Result<T> {
     outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
@@ -357,6 +356,10 @@ pub(super) fn unless_missing<T: Default>(outcome: io::Result<T>) -> io::Result<T
 
 pub(super) fn error_at(doing: &str, path: &Path, error: &io::Error) -> Error {
     Error::io(format!("{doing} {}", path.display()), error)
+}
+
+pub(super) fn refused(path: &Path, error: &io::Error) -> NoSegment {
+    NoSegment::Refused(WalRefusal::new(RefusedStep::NewSegment, path, error))
 }
 
 fn failed(doing: &str, path: &Path, error: &io::Error) -> NoSegment {

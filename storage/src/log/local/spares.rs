@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
+use crate::log::local::refusal::is_refusal;
 use crate::log::local::sectors::{Layout, Use};
-use crate::log::local::segment::{self, Header, HeaderSector, Naming, Segment, error_at, unless_missing};
+use crate::log::local::segment::{self, Header, HeaderSector, Naming, NoSegment, Segment, error_at, unless_missing};
 
 /// A former segment file. Its frames are obsolete, and its blocks stay allocated.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Spare {
     path: PathBuf,
     pub(super) len: u64,
@@ -45,17 +46,22 @@ pub(super) fn take(
     spare: Spare,
     (log, first, digest): (LogId, Position, Digest),
     naming: Naming,
-) -> Result<Option<Segment>, Error> {
+) -> Result<Option<Segment>, NoSegment> {
     let Spare { path, len, next, written } = spare;
     let file = unless_missing(fs.open(&path, OpenMode::ReadWrite).map(Some));
-    let Some(file) = file.map_err(|error| error_at("opening", &path, &error))? else { return Ok(None) };
+    let file = match file {
+        Ok(Some(file)) => file,
+        Ok(None) => return Ok(None),
+        Err(error) if is_refusal(&error) => return Err(segment::refused(&path, &error)),
+        Err(error) => return Err(NoSegment::Failed(error_at("opening", &path, &error))),
+    };
     if file.len_at(&path).is_ok_and(|found| found != Some(len)) {
-        return Spare { path, len, next, written }.remove(fs).map(|()| None);
+        return Spare { path, len, next, written }.remove(fs).map(|()| None).map_err(NoSegment::Failed);
     }
 
     let header = Header { log, first, digest, len, layout: Layout::suiting(fs.sector_bytes(dir), next) };
     let segment = Segment { header, path, file, written };
-    segment.write_header()?;
+    segment.write_header().map_err(NoSegment::Failed)?;
     segment.take_name(fs, dir, naming).map(Some)
 }
 

@@ -22,6 +22,7 @@ use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
 use crate::log::local::open_files::OpenFiles;
 use crate::log::local::recover;
+use crate::log::local::refusal::is_refusal;
 use crate::log::local::repair::{copied_back, copy_back};
 use crate::log::local::sectors;
 use crate::log::local::segment::{Naming, Segment, error_at, unless_missing};
@@ -236,12 +237,16 @@ impl ValueFiles {
         let mut retired = Vec::new();
         lock(&self.pins).retain(|segment, pin| {
             let Some(pin) = Arc::get_mut(pin) else { return true };
-            retired.extend(pin.is_retired().then(|| self.retired_path(*segment)));
+            retired.extend(pin.is_retired().then(|| (*segment, self.retired_path(*segment))));
             false
         });
-        for path in &retired {
+        for (segment, path) in &retired {
             self.open_files.check_directory()?;
             match self.fs.remove(path) {
+                // A later call tries again.
+                Err(error) if is_refusal(&error) => {
+                    self.pin(*segment).retired.store(true, SeqCst);
+                }
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error_at("removing", path, &error)),
                 _ => {}
             }
