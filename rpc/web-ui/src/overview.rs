@@ -23,6 +23,7 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
         members: &members,
         alarms: &keyspace.status().alarms,
         full_store: full_store.as_deref(),
+        is_ballast_short: keyspace.server().is_ballast_short(),
         certificates: &server.state.metrics.certificates.all(),
         tls_problems: &server.state.metrics.certificates.problems(),
         now_seconds: keyspace.wall_ms() / 1000,

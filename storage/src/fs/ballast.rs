@@ -74,6 +74,25 @@ impl Ballast {
         self.held().bytes
     }
 
+    /// True if less than half of the target is reserved.
+    pub(crate) fn is_short(&self) -> bool {
+        self.bytes() < self.target / 2
+    }
+
+    /// False if somebody has deleted, replaced or truncated the file.
+    pub(crate) fn is_in_place(&self) -> bool {
+        let held = self.held();
+        let len = held.file.as_ref().and_then(|file| file.len_at(&self.path).ok());
+        len.is_none_or(|len| len >= Some(held.bytes))
+    }
+
+    /// Gives up a file that is not in place. The next `restore` begins a new one.
+    pub(crate) fn begin_anew(&self) {
+        let mut held = self.held();
+        held.cut(0);
+        *held = HeldBlocks { file: None, bytes: 0, has_holes: false };
+    }
+
     /// Raises the target by so many bytes, from the next `restore` until the next call. A target of 0 stays.
     pub(crate) fn set_extra(&self, bytes: u64) {
         self.extra.store(if self.target == 0 { 0 } else { bytes }, Ordering::Relaxed);
@@ -141,7 +160,7 @@ impl HeldBlocks {
 
     fn grow(&mut self, fs: &dyn FileSystem, path: &Path, more: u64) {
         if self.file.is_none() {
-            self.file = fs.open(path, OpenMode::CreateNew).ok();
+            self.file = fs.open(path, OpenMode::CreateNew).or_else(|_| fs.open(path, OpenMode::ReadWrite)).ok();
         }
         let Some(file) = &self.file else { return };
         if file.allocate(self.bytes, more).is_ok() {

@@ -54,8 +54,13 @@ impl HeldLock for RealLock {
         if self.note.is_empty() {
             return Ok(());
         }
-        self.file.set_len(0)?;
-        self.file.write_all_at(self.note.as_bytes(), 0)
+
+        // The note is a courtesy, so a full volume must not stop a start. In place, it usually needs no new block.
+        let written = self.file.write_all_at(self.note.as_bytes(), 0);
+        match written.and_then(|()| self.file.set_len(self.note.len() as u64)).map_err(no_room) {
+            Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
+            signed => signed,
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | no database file | ends the keyspace, which stays readable |
 //! | a segment that is gone or truncated | has the log repair itself |
-//! | a value file, the identity, the lock or the record of the WAL's end gone | writes it again |
+//! | a value file, the identity, the lock, the ballast or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
 //! | a WAL that the system has refused | has the log try again |
 //! | a WAL that has grown | records its end |
@@ -147,7 +147,8 @@ impl Monitor {
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
         let is_log_whole = has_frames && self.files().are_in_place() && !self.files().is_cut();
-        let is_amiss = !is_log_whole || !self.are_other_files_in_place();
+        let has_ballast = shared.room.ballast.is_in_place();
+        let is_amiss = !is_log_whole || !has_ballast || !self.are_other_files_in_place();
         self.is_settling = is_amiss && !self.is_settling;
         if self.is_settling {
             return Ok(());
@@ -161,6 +162,11 @@ impl Monitor {
         if is_amiss {
             self.put_back_other_files();
             self.files().check_directory()?;
+        }
+        if !has_ballast {
+            shared.room.ballast.begin_anew();
+            shared.wake_maintenance();
+            self.files().report("the ballast was deleted or truncated; the store reserves its space again".to_owned());
         }
 
         let revision = shared.published().revision;

@@ -3,7 +3,7 @@
 use crate::api::error::Error;
 use crate::apply::time::ClockCorrection;
 use crate::engine::shared::Shared;
-use crate::engine::space::offer_space;
+use crate::engine::space::{DiskCondition, offer_space};
 use crate::keyspace::Keyspace;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
@@ -30,6 +30,12 @@ impl ServerHandle<'_> {
     /// the server is to delete them now, and then withdraw the offer.
     pub fn offer_space(self, is_open: bool) -> bool {
         offer_space(&self.0.inner.shared, is_open)
+    }
+
+    /// True while the volume lacks the space for half of the ballast.
+    #[doc(hidden)]
+    pub fn is_ballast_short(self) -> bool {
+        self.0.inner.shared.published().disk.has(DiskCondition::BallastShort)
     }
 
     /// True if corruption has ended the writes.

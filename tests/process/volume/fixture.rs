@@ -1,4 +1,4 @@
-//! A volume of its own for a server: a tmpfs, or whatever kind is named.
+//! A volume of its own for a server: a tmpfs, a file system on a loop device, or a directory that is named.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -11,6 +11,10 @@ use tempfile::TempDir;
 
 /// Names a directory on a volume to use instead.
 const NAMED: &str = "STERNPOST_TEST_VOLUME";
+/// Names the file system to use in place of tmpfs.
+pub(super) const KIND: &str = "STERNPOST_TEST_FILE_SYSTEM";
+/// XFS needs 300 MiB.
+const IMAGE_MIB: u64 = 320;
 /// The size of the tmpfs.
 const VOLUME_MIB: u64 = 64;
 
@@ -33,11 +37,26 @@ impl Volume {
             volume.empty();
             return volume;
         }
+        std::env::var(KIND)
+            .map_or_else(|_| Volume::tmpfs(&format!("size={VOLUME_MIB}m")), |kind| Volume::formatted(&kind))
+    }
+
+    pub fn tmpfs(options: &str) -> Volume {
+        Volume::mounted(Command::new("mount").args(["-t", "tmpfs", "-o", options, "sternpost-test"]))
+    }
+
+    /// The loop device keeps the image until it is unmounted.
+    pub fn formatted(kind: &str) -> Volume {
+        let image = tempfile::NamedTempFile::new().expect("a file");
+        image.as_file().set_len(IMAGE_MIB << 20).expect("a sparse file");
+        let made = Command::new(format!("mkfs.{kind}")).arg("-q").arg(image.path()).status();
+        assert!(made.expect("mkfs is there").success());
+        Volume::mounted(Command::new("mount").args(["-o", "loop"]).arg(image.path()))
+    }
+
+    fn mounted(command: &mut Command) -> Volume {
         let mount = TempDir::new().expect("a directory");
-        let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &format!("size={VOLUME_MIB}m"), "sternpost-test"]).arg(mount.path());
-        let status = command.status().expect("mount is there");
-        assert!(status.success(), "a tmpfs of {VOLUME_MIB} MiB cannot be mounted");
+        assert!(command.arg(mount.path()).status().expect("mount is there").success(), "{command:?} fails");
         Volume { path: mount.path().to_owned(), mount: Some(mount) }
     }
 

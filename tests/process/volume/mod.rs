@@ -1,8 +1,10 @@
 //! A small volume fills up under a real server, again and again, and writes come back each time without hands.
 //!
 //! The volume is a tmpfs, which takes root. `STERNPOST_TEST_VOLUME` names a directory on a volume of another kind instead, which is emptied.
+//! `STERNPOST_TEST_FILE_SYSTEM` names a file system to format, such as `xfs`.
 
 pub(crate) mod fixture;
+mod shortages;
 mod simulated;
 
 use std::sync::Arc;
@@ -31,7 +33,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// How often; `None` and a skipped test at the small size, or without a volume.
 fn cycles() -> Option<u64> {
-    let why_not = match size(0, 15, 200) {
+    // A formatted volume holds five times as much.
+    let long = if std::env::var_os(fixture::KIND).is_some() { 3 } else { 15 };
+    let why_not = match size(0, long, 200) {
         0 => "it needs STERNPOST_TEST_SIZE=long",
         cycles if Volume::can_be_made() => return Some(cycles),
         _ => "only root mounts a tmpfs",

@@ -46,6 +46,7 @@ impl Overview {
             alarms: &status.alarms,
             backup: backup.as_ref(),
             full_store: full_store.as_deref(),
+            is_ballast_short: keyspace.server().is_ballast_short(),
             certificates: &certificates,
             tls_problems: &config.state.metrics.certificates.problems(),
             now_seconds: now_ms / 1000,

@@ -40,6 +40,8 @@ pub struct HealthFacts<'a> {
     pub backup: Option<&'a BackupStatus>,
     /// The cause and the next step, if the store is full or nearly so.
     pub full_store: Option<&'a str>,
+    /// That of this member.
+    pub is_ballast_short: bool,
     /// Those of this member, sorted.
     pub certificates: &'a [CertificateExpiry],
     /// What is wrong with this member's TLS files, apart from an expiry.
@@ -85,6 +87,11 @@ impl HealthFacts<'_> {
         problems.extend(self.members.iter().filter_map(|member| self.of_member(member)));
         problems.extend(self.of_backup());
         problems.extend(self.of_space());
+        if self.is_ballast_short {
+            let advice = "It is deleted or used up, so a full volume can block deletions. Free space on the volume, \
+                and the server reserves it again.";
+            problems.push(HealthProblem::mild("the ballast is missing", advice));
+        }
         problems.extend(self.of_certificates());
         problems.extend(self.tls_problems.iter().map(|why| {
             HealthProblem::mild("a TLS file has a problem", format!("Check it before any restart: {why}."))
@@ -233,6 +240,7 @@ mod tests {
             alarms: &[],
             backup: None,
             full_store: None,
+            is_ballast_short: false,
             certificates: &[],
             tls_problems: &[],
             now_seconds: 0,

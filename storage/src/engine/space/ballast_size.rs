@@ -6,6 +6,7 @@
 use crate::api::options::SEGMENT_BYTES;
 use crate::base::{COMMIT_BYTES, worst_part_bytes};
 use crate::engine::shared::{Published, Shared};
+use crate::engine::space::DiskEvent;
 use crate::fs::Volume;
 use crate::log::LONG;
 
@@ -45,6 +46,8 @@ pub(super) fn restore(shared: &Shared, volume: Volume) {
     drop(head);
 
     ballast.restore(volume.free.saturating_sub(ballast.bytes()));
+    let event = if ballast.is_short() { DiskEvent::BallastSpent } else { DiskEvent::BallastRefilled };
+    shared.published().disk.note(event);
 }
 
 /// A flush in pieces frees no log before it has passed a whole segment. The usual ballast bridges one of the usual length.

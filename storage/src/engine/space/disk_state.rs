@@ -6,6 +6,7 @@
 //! | `Alarm` | `AlarmRaised` | `AlarmCleared` | This member's NOSPACE stops the puts of all members. |
 //! | `VolumeShort` | `VolumeFilled` | `VolumeFreed` | A member refuses its own clients' puts. |
 //! | `Overrun` | `AppliedBeyondLimit` | `BelowLimit` | A member frees space for the puts of others, which cannot wait. |
+//! | `BallastShort` | `BallastSpent` | `BallastRefilled` | `status` warns that a full volume could block deletions. |
 //!
 //! The log owns its own two faults, because a member writes it before the keyspace opens: a refused write and a lost
 //! directory. See `log/local/open_files.rs`.
@@ -17,6 +18,7 @@ pub(crate) enum DiskCondition {
     Alarm,
     VolumeShort,
     Overrun,
+    BallastShort,
 }
 
 /// The only way to change a condition.
@@ -30,6 +32,8 @@ pub(crate) enum DiskEvent {
     VolumeFreed,
     AppliedBeyondLimit,
     BelowLimit,
+    BallastSpent,
+    BallastRefilled,
 }
 
 /// A set of conditions.
@@ -51,6 +55,8 @@ impl DiskState {
             DiskEvent::VolumeFreed => self.without(DiskCondition::VolumeShort),
             DiskEvent::AppliedBeyondLimit => self.with(DiskCondition::Overrun),
             DiskEvent::BelowLimit => self.without(DiskCondition::Overrun),
+            DiskEvent::BallastSpent => self.with(DiskCondition::BallastShort),
+            DiskEvent::BallastRefilled => self.without(DiskCondition::BallastShort),
         }
     }
 
@@ -74,6 +80,7 @@ mod tests {
         (Alarm, AlarmRaised, AlarmCleared),
         (VolumeShort, VolumeFilled, VolumeFreed),
         (Overrun, AppliedBeyondLimit, BelowLimit),
+        (BallastShort, BallastSpent, BallastRefilled),
     ];
 
     #[test]
