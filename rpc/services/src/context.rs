@@ -14,7 +14,7 @@ use rpc_wire::convert::Envelope;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::{Access, Caller, Judged, Rights};
-use storage::log::Standing;
+use storage::log::{DirectoryLoss, Standing};
 use storage::{Error, Keyspace, MemberId, Pending, Revision};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
@@ -23,6 +23,8 @@ use super::inline_reads::InlineReads;
 use super::reading::{ReadError, Reading, WhileAwaited};
 use crate::config::ServiceConfig;
 
+const DIRECTORY_MOVED: &str =
+    "the data directory of this server was moved; move it back, or restart the server on the new path";
 const DIRECTORY_LOST: &str = "the data directory of this server was deleted, moved or replaced; run \
     `sternpost snapshot save FILE` before the server ends";
 
@@ -83,9 +85,10 @@ impl Context {
 
     /// The status of a write that has failed. Without its cause, `server stopped` would invite a restart of the last copy.
     pub(super) fn write_failure(&self, error: &Error) -> Status {
-        match self.keyspace.server().directory_loss() {
+        match self.keyspace.server().kind_of_directory_loss() {
+            Some(DirectoryLoss::Moved) => status::with_cause(status::of(error), DIRECTORY_MOVED),
+            Some(DirectoryLoss::Back) | None => status::of(error),
             Some(_) => status::with_cause(status::of(error), DIRECTORY_LOST),
-            None => status::of(error),
         }
     }
 

@@ -15,7 +15,7 @@ use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
 
 use super::client_tls::ClientTls;
-use super::last_copy::{self, unless_directory_is_lost};
+use super::last_copy::{self, KeyspaceEnd, unless_directory_is_lost};
 use super::lobby::Lobby;
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
@@ -102,8 +102,11 @@ impl BoundServer {
                 let_go();
                 serving.end_in_order(signal, &mut self.signals).await
             }
-            error = last_copy::failure(&node) => {
+            end = last_copy::end_of_keyspace(&node) => {
                 let_go();
+                let KeyspaceEnd::Failed(error) = end else {
+                    return Err(serving.end_to_reopen(&mut self.signals).await);
+                };
                 match remedy(error.clone().into()) {
                     Some(order) => serving.end_to_heal(order, &mut self.signals).await,
                     None => serving.end_after_failure(&error).await,

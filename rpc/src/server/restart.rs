@@ -1,4 +1,5 @@
-//! The restart in place, by which a member comes to fetch the state, or to be replaced.
+//! The restart in place, by which a member comes to fetch the state, or to be replaced, and a server reopens its
+//! directory.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -19,24 +20,32 @@ pub(super) fn start_again(mut order: RestartOrder, served: Duration) -> std::io:
     if order.defect == Defect::Behind {
         tracing::warn!("{}", order.reason);
     }
-    super::logging::finish();
 
     let is_same_remedy = |earlier: &RestartOrder| earlier.defect.needs_new_id() == order.defect.needs_new_id();
     let earlier = RestartOrder::of_this_process().filter(|earlier| served < RECOVERED_AFTER && is_same_remedy(earlier));
     order.restarts = earlier.map_or(0, |earlier| earlier.restarts).saturating_add(1);
 
+    replace_process(Some(&order))
+}
+
+/// Returns only with an error.
+pub(super) fn replace_process(order: Option<&RestartOrder>) -> std::io::Error {
+    super::logging::finish();
     let mut command = match system::own_program() {
         Ok(program) => Command::new(program),
         Err(error) => return error,
     };
-    command.arg0(first_argument()).args(std::env::args_os().skip(1)).env(RestartOrder::VARIABLE, order.text()).exec()
+
+    match order {
+        Some(order) => command.env(RestartOrder::VARIABLE, order.text()),
+        None => command.env_remove(RestartOrder::VARIABLE),
+    };
+    command.arg0(first_argument()).args(std::env::args_os().skip(1)).exec()
 }
 
 /// Gives a restarted process its name back: Linux calls it `exe`, after the path that it was started by.
 pub(super) fn restore_name() {
-    if RestartOrder::of_this_process().is_some()
-        && let Some(name) = Path::new(&first_argument()).file_name()
-    {
+    if let Some(name) = Path::new(&first_argument()).file_name() {
         system::name_process(name);
     }
 }

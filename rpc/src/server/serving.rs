@@ -197,6 +197,12 @@ impl ServingNode {
         Ok(())
     }
 
+    /// Restarts the process as it was first started.
+    pub(super) async fn end_to_reopen(&mut self, signals: &mut Signals) -> ExitCode {
+        self.hang_up().await;
+        signals.end_or(|| restart::replace_process(None))
+    }
+
     /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that failed.
     pub(super) async fn end_after_failure(&mut self, error: &storage::Error) -> ExitCode {
         error!(%error, "the keyspace failed; the server ends");

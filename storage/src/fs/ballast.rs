@@ -255,6 +255,10 @@ impl File for BallastedFile {
         self.file.len()
     }
 
+    fn has_name(&self) -> bool {
+        self.file.has_name()
+    }
+
     fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
         self.file.len_at(path)
     }

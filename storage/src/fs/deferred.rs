@@ -195,6 +195,10 @@ impl File for DeferredFile {
         self.seen().len()
     }
 
+    fn has_name(&self) -> bool {
+        self.file.has_name()
+    }
+
     fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
         self.file.len_at(path)
     }

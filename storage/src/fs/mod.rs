@@ -172,6 +172,10 @@ pub trait File: Send + Sync + Debug {
         let _ = path;
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// True if the file is known to have a name, in whatever directory.
+    fn has_name(&self) -> bool {
+        false
+    }
     /// Fills `buffer` from `offset`; `UnexpectedEof` past the end.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
     /// Begins to read a byte range into the page cache. Only speed depends on it.

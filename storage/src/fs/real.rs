@@ -214,6 +214,10 @@ impl File for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn has_name(&self) -> bool {
+        self.file.metadata().is_ok_and(|own| own.nlink() > 0)
+    }
+
     fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
         let (found, len) = match system::id_and_len(path) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),

@@ -2,7 +2,7 @@
 //!
 //! | it finds | it does |
 //! |---|---|
-//! | no database file | ends the keyspace, which stays readable |
+//! | no database file | ends the keyspace, which stays readable, and looks for its return |
 //! | a segment that is gone or truncated | has the log repair itself |
 //! | a value file, the identity, the lock, the ballast or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
@@ -25,7 +25,7 @@ use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
-use crate::log::{EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles};
+use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
@@ -132,6 +132,7 @@ impl Monitor {
     }
 
     fn look(&mut self, shared: &Shared) {
+        self.files().review_loss(|| self.are_other_files_in_place());
         if shared.failure().is_none()
             && let Err(error) = self.look_after_files(shared)
         {
@@ -240,7 +241,7 @@ impl Monitor {
             // The simulated disk locks names, so the directory's own lock still holds there.
             Err(error) if error.kind() == ErrorKind::WouldBlock && error.to_string() == self.lock_note => return Ok(()),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                self.files().lose(&path, "it was deleted, and another process has opened the directory");
+                self.files().lose(&path, DirectoryLoss::Taken);
                 return Ok(());
             }
             Err(error) => return Err(failure("locking", &path, &error)),

@@ -5,6 +5,7 @@ use crate::apply::time::ClockCorrection;
 use crate::engine::shared::Shared;
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::keyspace::Keyspace;
+use crate::log::DirectoryLoss;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
 /// methods of [`Keyspace`].
@@ -51,6 +52,12 @@ impl ServerHandle<'_> {
     /// The error that has ended the keyspace because its data directory is gone. Reads and snapshots still work.
     pub fn directory_loss(self) -> Option<Error> {
         self.0.inner.shared.base().value_files().open_files().loss()
+    }
+
+    /// What has become of that directory, as of half a second ago.
+    #[doc(hidden)]
+    pub fn kind_of_directory_loss(self) -> Option<DirectoryLoss> {
+        self.0.inner.shared.base().value_files().open_files().kind_of_loss()
     }
 
     /// True if the data directory is gone. It looks at the disk, which may block.

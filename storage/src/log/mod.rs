@@ -18,9 +18,9 @@ mod tests;
 
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
-#[doc(hidden)]
-pub use local::WalRefusal;
 pub use local::spare_descriptors::keep_value_files_open;
+#[doc(hidden)]
+pub use local::{DirectoryLoss, WalRefusal};
 pub(crate) use local::{
     EndFile, FrameMark, LONG, LogDamage, LogEnd, LogScrub, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL,
     SegmentPin, ValueFiles, ValuePointer, ValueReader,

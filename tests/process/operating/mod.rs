@@ -1,5 +1,6 @@
 //! The server as operators and their tools meet it: log lines, addresses, large headers.
 
+mod accidents;
 mod compression;
 mod full_store;
 mod open_files;

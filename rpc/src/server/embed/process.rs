@@ -18,6 +18,7 @@ use super::StartError;
 use super::cancelled::{self, StartingThread};
 use super::panic_watch::PanicWatch;
 use crate::flags::Settings;
+use crate::server::last_copy::{KeyspaceEnd, end_of_keyspace};
 use crate::server::client_tls::ClientTls;
 use crate::server::lobby::Entrance;
 use crate::server::serving::{ServingNode, WiredNode};
@@ -216,7 +217,10 @@ async fn serve(
                 }
                 Ok(ending)
             }
-            error = crate::server::last_copy::failure(&node) => Err(error),
+            end = end_of_keyspace(&node) => {
+                let (KeyspaceEnd::Failed(error) | KeyspaceEnd::DirectoryBack(error)) = end;
+                Err(error)
+            }
         }
     };
 

@@ -119,6 +119,10 @@ impl File for SimFile {
     }
 
     /// It is not counted, and meets no fault.
+    fn has_name(&self) -> bool {
+        lock(&self.state).names.values().any(|node| Arc::ptr_eq(node, &self.node))
+    }
+
     fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
         let state = lock(&self.state);
         let is_named = state.names.get(&plain(path)).is_some_and(|node| Arc::ptr_eq(node, &self.node));

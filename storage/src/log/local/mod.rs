@@ -25,6 +25,7 @@ pub(crate) use end_file::{EndFile, LogEnd};
 pub use frame_reader::FrameReader;
 pub(crate) use lengths::LONG;
 pub use local_log::LocalLog;
+pub use open_files::DirectoryLoss;
 pub(crate) use open_files::{FrameMark, OpenFiles, SETTLE_INTERVAL};
 pub use recover::Recovery;
 pub use refusal::WalRefusal;

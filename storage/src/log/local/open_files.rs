@@ -37,13 +37,48 @@ pub(crate) struct OpenFiles {
     /// Set once a keyspace runs on the log.
     database: OnceLock<DatabaseFile>,
     end_file: Mutex<Option<EndFile>>,
-    loss: OnceLock<Error>,
+    /// With the file that has shown it.
+    loss: Mutex<Option<(DirectoryLoss, PathBuf)>>,
     refusal: Mutex<Option<WalRefusal>>,
     is_suspect: AtomicBool,
     is_cut: AtomicBool,
     grown_len: AtomicU64,
     has_outgrown_segment: AtomicBool,
     reports: Mutex<Vec<String>>,
+}
+
+/// What has become of a data directory that has left its path. The keyspace takes no more writes in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DirectoryLoss {
+    /// Only this process may still have the data.
+    Deleted,
+    /// The database file and the segments have other names.
+    Moved,
+    /// Another process has opened it.
+    Taken,
+    /// All files are in their places again, so a new start has all data.
+    Back,
+}
+
+impl DirectoryLoss {
+    fn reason(self) -> &'static str {
+        match self {
+            DirectoryLoss::Deleted => {
+                "it was deleted, moved or replaced, alone or with its directory; only this process may still have the \
+                 data, so save a snapshot before it ends"
+            }
+            DirectoryLoss::Moved => {
+                "it was moved, alone or with its directory; move it back, or restart on the new path. If you cannot find \
+                 it, save a snapshot before this process ends"
+            }
+            DirectoryLoss::Taken => {
+                "it was deleted, and another process has opened the directory; only this process may still have the \
+                 data, so save a snapshot before it ends"
+            }
+            DirectoryLoss::Back => "it had left its path, and is back with all data; open the directory again",
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -92,7 +127,34 @@ impl OpenFiles {
 
     /// The loss of the data directory, if a look has found it.
     pub(crate) fn loss(&self) -> Option<Error> {
-        self.loss.get().cloned()
+        let (loss, path) = lock(&self.loss).clone()?;
+        Some(Error::Io { doing: format!("writing to {}", path.display()), reason: loss.reason().to_owned() })
+    }
+
+    pub(crate) fn kind_of_loss(&self) -> Option<DirectoryLoss> {
+        lock(&self.loss).as_ref().map(|(loss, _)| *loss)
+    }
+
+    /// Looks for a lost directory again. `are_others_in_place` tells of the files beside the database file and the log.
+    pub(crate) fn review_loss(&self, are_others_in_place: impl FnOnce() -> bool) {
+        let Some(database) = self.database.get() else { return };
+        let Some(file) = lock(&database.file).clone() else { return };
+        if matches!(self.kind_of_loss(), None | Some(DirectoryLoss::Taken)) {
+            return;
+        }
+
+        let is_back = matches!(file.len_at(&database.path), Ok(Some(_)))
+            && self.are_in_place()
+            && !self.is_cut()
+            && are_others_in_place();
+        let loss = if is_back { DirectoryLoss::Back } else { self.whereabouts(&*file) };
+        *lock(&self.loss) = Some((loss, database.path.clone()));
+    }
+
+    fn whereabouts(&self, database: &dyn File) -> DirectoryLoss {
+        let segments = lock(&self.log).segments.clone();
+        let have_names = database.has_name() && segments.iter().all(|segment| segment.file.has_name());
+        if have_names { DirectoryLoss::Moved } else { DirectoryLoss::Deleted }
     }
 
     /// Looks for the data directory. Errors: `Io` once it is lost, and from then on.
@@ -101,16 +163,15 @@ impl OpenFiles {
     }
 
     fn check_database(&self, database: &DatabaseFile, file: Option<&dyn File>) -> Result<(), Error> {
-        if file.is_some_and(|file| matches!(file.len_at(&database.path), Ok(None))) {
-            self.lose(&database.path, "it was deleted, moved or replaced, alone or with its directory");
+        if let Some(file) = file.filter(|file| matches!(file.len_at(&database.path), Ok(None))) {
+            self.lose(&database.path, self.whereabouts(file));
         }
         self.loss().map_or(Ok(()), Err)
     }
 
     /// Gives the data directory up, because of one of its files.
-    pub(crate) fn lose(&self, path: &Path, why: &str) {
-        let reason = format!("{why}; only this process may still have the data, so save a snapshot before it ends");
-        self.loss.get_or_init(|| Error::Io { doing: format!("writing to {}", path.display()), reason });
+    pub(crate) fn lose(&self, path: &Path, loss: DirectoryLoss) {
+        lock(&self.loss).get_or_insert_with(|| (loss, path.to_owned()));
     }
 
     /// Runs `replace`, which gives the name of the database file to another file. Errors: `Io`; those of `replace`.
