@@ -24,9 +24,11 @@ async fn ask(target: &Target) -> Result<String, String> {
     let answer = target.ask("/health", CONNECT_TIMEOUT).await?;
     let endpoint = &target.name;
     let page: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let advice = answer.headers.get(rpc_wire::notice::ADVICE_HEADER).and_then(|advice| advice.to_str().ok());
+    let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
     match ["health", "reason"].map(|field| page.get(field).and_then(|text| text.as_str())) {
         [Some("true"), _] => Ok(format!("{endpoint} is healthy")),
-        [_, Some(reason)] => Err(format!("{endpoint} is unhealthy: {}", reason.escape_debug())),
+        [_, Some(reason)] => Err(format!("{endpoint} is unhealthy: {}{advice}", reason.escape_debug())),
         _ => Err(format!(
             "{endpoint} has no health page ({}): name a URL that serves pages; for an etcd, use `etcdctl endpoint health`",
             answer.status

@@ -18,11 +18,13 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
     let keyspace = server.node.keyspace();
     let backup = server.state.backup.status();
     let full_store = server.state.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
+    let corruption = keyspace.corruption();
     let facts = HealthFacts {
         backup: backup.as_ref(),
         members: &members,
         alarms: &keyspace.status().alarms,
         full_store: full_store.as_deref(),
+        corruption: corruption.as_ref(),
         is_ballast_short: keyspace.server().is_ballast_short(),
         certificates: &server.state.metrics.certificates.all(),
         tls_problems: &server.state.metrics.certificates.problems(),

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use storage::Error;
+use storage::log::LocalLog;
 use tokio::sync::watch;
 use tracing::{error, warn};
 
@@ -20,6 +21,9 @@ pub const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is s
 pub const AFTER_DAMAGE_WHILE_RUNNING: &str = "first save the data with `sternpost snapshot save FILE`, and keep the \
     server running until you have tried that; then stop it, run `sternpost verify DIR`, and restore a snapshot or save \
     the intact data with `sternpost verify --salvage NEW DIR`";
+
+/// The header in which `/health` gives its advice. The body is the same as etcd's.
+pub const ADVICE_HEADER: &str = "sternpost-advice";
 
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 static DAMAGE: LazyLock<watch::Sender<Option<Error>>> = LazyLock::new(watch::Sender::default);
@@ -47,6 +51,26 @@ pub fn tell(error: &Error) {
         }
         _ => {}
     }
+}
+
+/// The corrupt file and the next step. It leaves out the row, whose key the caller may have no right to learn.
+pub fn advice_on(corruption: &Error) -> String {
+    format!(
+        "the file {} is corrupt. A member of three or more heals itself; on a single node, {AFTER_DAMAGE_WHILE_RUNNING}",
+        file_of(corruption)
+    )
+}
+
+/// The same for the last corruption that this process has met.
+pub fn advice_on_last_damage() -> Option<String> {
+    DAMAGE.borrow().as_ref().map(advice_on)
+}
+
+/// A place in the WAL is a path with an offset. Any other lies in the database file.
+fn file_of(corruption: &Error) -> &str {
+    let place = if let Error::Corrupt { place, .. } = corruption { place } else { "" };
+    let file = place.rsplit_once(" at offset ").and_then(|(path, _)| path.rsplit('/').next());
+    file.filter(|name| LocalLog::owns_file(name)).unwrap_or("base.redb")
 }
 
 /// Announces corruption that the store has found without failing a request.

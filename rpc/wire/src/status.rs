@@ -27,6 +27,11 @@ pub fn of(error: &Error) -> Status {
         Error::NoRoomToShrink { needed, free } => {
             Status::new(code, format!("{text}: {needed} bytes needed, {free} free"))
         }
+        Error::Corrupt { .. } => with_cause(Status::new(code, text), &notice::advice_on(error)),
+        Error::CorruptAlarm => match notice::advice_on_last_damage() {
+            Some(advice) => with_cause(Status::new(code, text), &advice),
+            None => Status::new(code, text),
+        },
         _ => Status::new(code, text),
     }
 }

@@ -179,7 +179,7 @@ impl ChosenEndpoint {
         } else if status::is_request_too_large(refusal) {
             "the server's --max-request-bytes sets the limit"
         } else if status::is_corruption(refusal) {
-            "`sternpost health` shows whether the alarm CORRUPT is raised; if it is not, the server's log has the cause"
+            "`sternpost status` shows whether the alarm CORRUPT is raised, and the next step; the server's log has the cause"
         } else if status::is_not_ready(refusal) {
             "wait until `sternpost health` passes, or name another member in --endpoints; if it lasts, the server's log \
              has the cause"

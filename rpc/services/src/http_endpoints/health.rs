@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::response::Response;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
+use rpc_wire::notice;
 use storage::AlarmKind;
 
 use super::answer;
@@ -21,7 +22,15 @@ pub(super) async fn answer(subject: Arc<dyn ServerView>, query: Query) -> Respon
     counted.checks().health(reason.is_none());
     match reason {
         None => answer::text(StatusCode::OK, "text/plain; charset=utf-8", body("true", "")),
-        Some(reason) => answer::plain(StatusCode::SERVICE_UNAVAILABLE, body("false", &reason) + "\n"),
+        Some(reason) => {
+            let mut answer = answer::plain(StatusCode::SERVICE_UNAVAILABLE, body("false", &reason) + "\n");
+            if counted.alarms().contains(&AlarmKind::Corrupt)
+                && let Some(Ok(advice)) = notice::advice_on_last_damage().map(HeaderValue::try_from)
+            {
+                answer.headers_mut().insert(notice::ADVICE_HEADER, advice);
+            }
+            answer
+        }
     }
 }
 

@@ -41,11 +41,13 @@ impl Overview {
         let backup = config.state.backup.status();
         let certificates = config.state.metrics.certificates.all();
         let full_store = config.state.metrics.space.full_store().map(|full| full.advice(may_see_keys));
+        let corruption = keyspace.corruption();
         let facts = HealthFacts {
             members: &members,
             alarms: &status.alarms,
             backup: backup.as_ref(),
             full_store: full_store.as_deref(),
+            corruption: corruption.as_ref(),
             is_ballast_short: keyspace.server().is_ballast_short(),
             certificates: &certificates,
             tls_problems: &config.state.metrics.certificates.problems(),

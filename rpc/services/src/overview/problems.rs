@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use rpc_members::{Attendee, MemberCondition, Presence};
 use rpc_net::edge::{CertificateExpiry, ExpiryStage};
 use rpc_state::backup::BackupStatus;
+use rpc_wire::notice;
 use rpc_wire::pb::sternpost::v1::overview_member::State;
-use storage::{Alarm, AlarmKind};
+use storage::{Alarm, AlarmKind, Error};
 
 /// A member that lacks more revisions is behind. Members answer at different moments, so a busy cluster always shows some lag.
 const LAG_MAX: i64 = 10_000;
@@ -40,6 +41,8 @@ pub struct HealthFacts<'a> {
     pub backup: Option<&'a BackupStatus>,
     /// The cause and the next step, if the store is full or nearly so.
     pub full_store: Option<&'a str>,
+    /// The verdict on this member's files.
+    pub corruption: Option<&'a Error>,
     /// That of this member.
     pub is_ballast_short: bool,
     /// Those of this member, sorted.
@@ -123,9 +126,13 @@ impl HealthFacts<'_> {
                     `sternpost alarm disarm` clears an alarm that outlasts its cause";
                 ("NOSPACE", format!("Puts are refused: {}.", self.full_store.unwrap_or(usual)))
             }
-            AlarmKind::Corrupt => {
-                ("CORRUPT", "Stored data is corrupt or differs between members. The log names the place.".to_owned())
-            }
+            AlarmKind::Corrupt => match self.corruption {
+                Some(corruption) => ("CORRUPT", format!("In the data directory, {}.", notice::advice_on(corruption))),
+                None => (
+                    "CORRUPT",
+                    "Stored data is corrupt or differs between members. The log names the place.".to_owned(),
+                ),
+            },
         };
         HealthProblem::grave(format!("alarm {kind}"), format!("{raiser}{advice}"))
     }
@@ -240,6 +247,7 @@ mod tests {
             alarms: &[],
             backup: None,
             full_store: None,
+            corruption: None,
             is_ballast_short: false,
             certificates: &[],
             tls_problems: &[],
