@@ -7,6 +7,8 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use rpc_history_client::quoted;
 
+use crate::error::CommandError;
+
 /// The values of `--output`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
@@ -103,5 +105,17 @@ impl<Flags: Args> Args for WithSources<Flags> {
 
     fn augment_args_for_update(command: Command) -> Command {
         Flags::augment_args_for_update(command)
+    }
+}
+
+/// The prefix of `--prefix PREFIX`, or of `KEY --prefix` as etcdctl has it.
+pub(crate) fn chosen_prefix<'a>(
+    key: Option<&'a str>,
+    flag: Option<&'a Option<String>>,
+) -> Result<Option<&'a str>, CommandError> {
+    match (key, flag.map(Option::as_deref)) {
+        (_, None) => Ok(None),
+        (Some(prefix), Some(None)) | (None, Some(Some(prefix))) => Ok(Some(prefix)),
+        _ => Err(CommandError::Usage("give one prefix, as `KEY --prefix` or `--prefix KEY`".to_owned())),
     }
 }

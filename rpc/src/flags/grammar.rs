@@ -92,7 +92,24 @@ fn not_a_flag(argument: &str) -> Stop {
     if ["true", "false"].contains(&argument) {
         return Stop::usage(format!("{argument:?} is not a flag; as in etcd, write a boolean as --FLAG={argument}"));
     }
-    Stop::usage(format!("{argument:?} is not a flag, and no command at this place"))
+
+    let advice = similar_command(argument).map(|command| format!("; try `sternpost {command}`")).unwrap_or_default();
+    Stop::usage(format!("{argument:?} is not a flag, and no command at this place{advice}"))
+}
+
+/// The command that other tools call so, or that is a typing error away.
+fn similar_command(word: &str) -> Option<String> {
+    let synonym = match word {
+        "delete" | "remove" | "rm" => "del",
+        "set" => "put",
+        "ls" | "list" => "get '' --prefix --keys-only",
+        "salvage" => "verify --salvage NEW DIR",
+        _ => {
+            let mut names = rpc_cli::all().map(|command| command.get_name().to_owned());
+            return names.find(|name| strsim::damerau_levenshtein(name, word) == 1);
+        }
+    };
+    Some(synonym.to_owned())
 }
 
 /// Checks every value against its flag's kind and fills in the defaults. A wrong value gives way to the default. `file` is

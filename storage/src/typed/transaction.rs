@@ -35,6 +35,24 @@ impl<T> Objects<T> {
         self.prefixed("").list_in(transaction)
     }
 
+    /// The number of objects that [`Objects::list_in`] gives, with the same guard. It decodes none. Errors: `Store`.
+    ///
+    /// ```
+    /// # use storage::{Keyspace, fs::SimFs};
+    /// # let keyspace = Keyspace::builder("/data").simulated_disk(&SimFs::new()).open()?;
+    /// let seats = keyspace.objects::<u32>("seats/");
+    /// seats.put("ada", &1).wait()?;
+    /// let taken = keyspace.transaction(|keys| {
+    ///     seats.put_in(keys, "bob", &2)?;
+    ///     Ok(seats.count_in(keys)?)
+    /// });
+    /// assert_eq!(taken.wait()?.value, 2);
+    /// # Ok::<(), storage::BoxError>(())
+    /// ```
+    pub fn count_in(&self, transaction: &mut Transaction) -> Result<usize, ObjectError<T>> {
+        self.prefixed("").count_in(transaction)
+    }
+
     /// Creates or replaces an object, which keeps its lease. Errors: `Unencodable`, `Store`.
     pub fn put_in(&self, transaction: &mut Transaction, name: &str, value: &T) -> Result<(), ObjectError<T>> {
         Ok(transaction.put(self.key_in(transaction, name), self.codec.bytes(name, value)?)?)
@@ -68,6 +86,11 @@ impl<T> ObjectSubset<T> {
     pub fn list_in(&self, transaction: &mut Transaction) -> TransactionList<T> {
         let prefix = self.objects.key_in(transaction, &self.name_prefix);
         TransactionList { scan: transaction.scan_prefix(prefix), codec: Arc::clone(&self.objects.codec) }
+    }
+
+    /// As [`Objects::count_in`].
+    pub fn count_in(&self, transaction: &mut Transaction) -> Result<usize, ObjectError<T>> {
+        Ok(self.list_in(transaction).scan.try_fold(0, |count, found| found.map(|_| count + 1))?)
     }
 }
 

@@ -252,3 +252,24 @@ async fn a_terminal_is_asked_before_every_key_is_deleted() {
         check(&server, "get / --prefix --count-only", left);
     }
 }
+
+#[tokio::test]
+async fn a_prefix_may_come_before_its_flag_and_a_missing_flag_is_named() {
+    let (server, mut client) = connected(&[]).await;
+    client.put("secret/a", "old", None).await.unwrap();
+    client.put("secret/a", "new", None).await.unwrap();
+
+    for command in ["history", "undo", "forget"] {
+        let refusal = server.run(&format!("{command} secret/")).unwrap_err();
+        assert!(refusal.contains("add --prefix") && !refusal.contains("no file has"), "{refusal}");
+        assert!(server.run(&format!("{command} --prefix")).unwrap_err().contains("give one prefix"));
+    }
+    assert!(server.run("undo secret/ --prefix").unwrap_err().contains("--deleted --since"));
+    for line in ["history", "diff --from 2", "undo --to 2 --changed --yes", "top --once", "forget"] {
+        assert!(server.run(&format!("{line} secret/ --prefix")).unwrap().contains("secret"), "{line}");
+    }
+
+    for (typed, meant) in [("delete", "`sternpost del`"), ("stauts", "`sternpost status`")] {
+        assert!(server.run(typed).unwrap_err().contains(meant), "{typed}");
+    }
+}

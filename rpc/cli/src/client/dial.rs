@@ -72,7 +72,7 @@ pub(crate) struct Target {
 pub(crate) struct FirstAnswer {
     pub(super) channel: Channel,
     pub(crate) status: StatusCode,
-    headers: HeaderMap,
+    pub(crate) headers: HeaderMap,
     /// Empty if the page is too long or incomplete.
     pub(crate) body: Bytes,
 }

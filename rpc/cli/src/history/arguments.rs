@@ -3,7 +3,7 @@
 use clap::Args;
 use rpc_history_client::{KeySelection, KubeRegistry, PastClient, TypedName, when};
 
-use crate::arguments::{WithSources, spelt};
+use crate::arguments::{WithSources, chosen_prefix, spelt};
 use crate::client::{Connection, HEADING};
 use crate::error::CommandError;
 
@@ -34,9 +34,9 @@ pub(super) struct ManyKeys {
     /// Namespace of the object; without one, the whole namespace
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// All keys that begin so
-    #[arg(long, conflicts_with_all = ["key", "namespace"])]
-    prefix: Option<String>,
+    /// All keys that begin with PREFIX, or with KEY
+    #[arg(long, conflicts_with_all = ["name", "namespace"])]
+    prefix: Option<Option<String>>,
     /// Objects of every namespace
     #[arg(short = 'A', long, conflicts_with_all = ["prefix", "namespace"])]
     all_namespaces: bool,
@@ -90,20 +90,28 @@ impl OneKey {
 }
 
 impl ManyKeys {
-    pub(super) fn choice(&self) -> KeyChoice<'_> {
-        KeyChoice {
+    pub(super) fn choice(&self) -> Result<KeyChoice<'_>, CommandError> {
+        let keys = KeyChoice {
             key: self.key.as_deref(),
             name: self.name.as_deref(),
             namespace: self.namespace.as_deref(),
-            prefix: self.prefix.as_deref(),
+            prefix: None,
             all_namespaces: self.all_namespaces,
             takes_type: true,
             may_have_vanished: false,
-        }
+        };
+        keys.with_prefix(self.prefix.as_ref())
     }
 }
 
-impl KeyChoice<'_> {
+impl<'a> KeyChoice<'a> {
+    pub(super) fn with_prefix(self, flag: Option<&'a Option<String>>) -> Result<KeyChoice<'a>, CommandError> {
+        Ok(match chosen_prefix(self.key, flag)? {
+            Some(prefix) => KeyChoice { key: None, prefix: Some(prefix), ..self },
+            None => self,
+        })
+    }
+
     pub(super) async fn select(self, client: &PastClient, etcd_prefix: &str) -> Result<KeySelection, CommandError> {
         let KeyChoice { name, all_namespaces, may_have_vanished, .. } = self;
         let registry = KubeRegistry::new(etcd_prefix);

@@ -8,7 +8,7 @@ use rpc_history_client::pb;
 use super::Question;
 use super::arguments::{KeyChoice, OneKey, ServerFlags};
 use crate::console::{confirm, print};
-use crate::error::CommandError;
+use crate::error::{CommandError, note};
 
 const HELP: &str =
     "An existing key keeps its current value. If the etcd API could still read an old version, the store is compacted past it;
@@ -24,9 +24,9 @@ const IN_BACKUP: &str = "note: the backup in the bucket keeps the old values; `s
 pub(crate) struct ForgetArgs {
     #[command(flatten)]
     keys: OneKey,
-    /// All keys that begin so
-    #[arg(long, conflicts_with_all = ["key", "namespace"])]
-    prefix: Option<String>,
+    /// All keys that begin with PREFIX, or with KEY
+    #[arg(long, conflicts_with_all = ["name", "namespace"])]
+    prefix: Option<Option<String>>,
     /// Do not ask at a terminal if the prefix is empty, which means all keys
     #[arg(short, long)]
     yes: bool,
@@ -35,7 +35,7 @@ pub(crate) struct ForgetArgs {
 }
 
 pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
-    let keys = KeyChoice { prefix: args.prefix.as_deref(), may_have_vanished: true, ..args.keys.choice() };
+    let keys = KeyChoice { may_have_vanished: true, ..args.keys.choice() }.with_prefix(args.prefix.as_ref())?;
     Question::new(keys, &args.server, None).run(async |inquiry| {
         // An unset shell variable makes an empty prefix. A script is not asked: it may mean all keys.
         if inquiry.selection.is_whole_store() && stdin().is_terminal() && !args.yes {
@@ -48,6 +48,13 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
             inquiry.client.call("/sternpost.v1.History/Forget", pb::ForgetRequest { key, range_end }).await?;
         if reply.is_backed_up {
             print(inquiry.client.advise(IN_BACKUP))?;
+        }
+        let below = inquiry.note_on_keys_below().await?;
+        if let Some(below) = &below
+            && !reply.had_versions
+            && !inquiry.selection.is_known(inquiry.client).await?
+        {
+            return Err(format!("{label} has no history; {below}").into());
         }
         let outcome = match (reply.had_versions, reply.compacted) {
             (true, 0) => format!("forgot the old versions of {label}"),
@@ -66,6 +73,8 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
             )
             .into());
         }
-        print(format_args!("{outcome}; no file has an old value of it any more"))
+        print(format_args!("{outcome}; no file has an old value of it any more"))?;
+        below.iter().for_each(|below| note(format_args!("note: {below}")));
+        Ok(())
     })
 }

@@ -79,16 +79,16 @@ struct ListingFlags {
 }
 
 impl ListingFlags {
-    fn question<'a>(&'a self, keys: &'a ManyKeys) -> Question<'a> {
+    fn question<'a>(&'a self, keys: &'a ManyKeys) -> Result<Question<'a>, CommandError> {
         let ListingFlags { skip_status, show_secrets, output, .. } = *self;
         let status = if skip_status { StatusView::Hidden } else { StatusView::Shown };
         let view = ChangeView { output, status, show_secrets, ..ChangeView::PLAIN };
-        Question { view, ..Question::new(keys.choice(), &self.server, Some(&self.backup)) }
+        Ok(Question { view, ..Question::new(keys.choice()?, &self.server, Some(&self.backup)) })
     }
 }
 
 pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
-    let mut question = args.listing.question(&args.keys);
+    let mut question = args.listing.question(&args.keys)?;
     question.since = args.since;
     question.view = ChangeView { only_deletions: args.deleted, verbose: args.verbose, ..question.view };
     let is_text = args.listing.output != Format::Json;
@@ -139,7 +139,7 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
 }
 
 pub(crate) fn diff(args: &DiffArgs) -> Result<(), CommandError> {
-    let question = Question { moments: vec![args.from, args.to], ..args.listing.question(&args.keys) };
+    let question = Question { moments: vec![args.from, args.to], ..args.listing.question(&args.keys)? };
     question.run(async |inquiry| {
         let (from, resolved) = inquiry.resolve("from", args.from).await?;
         let (to, _) = inquiry.resolve("to", args.to).await?;

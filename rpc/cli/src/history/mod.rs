@@ -12,7 +12,7 @@ pub(super) mod undo;
 
 use objects::{FieldChange, escaped_line};
 use rpc_history_client::when::{self, When};
-use rpc_history_client::{HistoryExtent, KeySelection, PastError, pb};
+use rpc_history_client::{HistoryExtent, KeySelection, KubeRegistry, PastError, pb};
 use rpc_wire::status;
 use tonic::Status;
 
@@ -192,6 +192,22 @@ impl Inquiry<'_> {
         fields.iter().flat_map(lines).try_for_each(|line| print(format_args!("          {line}")))
     }
 
+    /// For a user who has named one key, and may have meant a prefix.
+    async fn note_on_keys_below(&self) -> Result<Option<String>, CommandError> {
+        let keys = &self.selection.keys;
+        let Some(word) = self.question.keys.key.filter(|word| keys.key == word.as_bytes()) else { return Ok(None) };
+        let registry = KubeRegistry::new(&self.question.server.registry.etcd_prefix);
+        let mut below = KeySelection::prefix(registry, word);
+        below.keys.key = [word.as_bytes(), &[0]].concat().into();
+
+        match below.is_known(self.client).await {
+            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
+            is_known => {
+                Ok(is_known?.then(|| "other keys that begin so have history: add --prefix for them".to_owned()))
+            }
+        }
+    }
+
     /// Fails unless one of the keys has a history.
     async fn check_known(&self, resolved: &pb::ResolveResponse) -> Result<(), CommandError> {
         if self.selection.is_known(self.client).await? {
@@ -202,7 +218,8 @@ impl Inquiry<'_> {
             self.selection.label(),
             when::moment(resolved.floor.unwrap_or_default())
         );
-        Err([vec![line], self.selection.gap_notes(&resolved.gaps, 0)].concat().join("; ").into())
+        let below = Vec::from_iter(self.note_on_keys_below().await?);
+        Err([vec![line], below, self.selection.gap_notes(&resolved.gaps, 0)].concat().join("; ").into())
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) struct UndoArgs {
     #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "deleted", conflicts_with = "to")]
     since: Option<When>,
     /// The moment to go back to [default for one key: before its last change]
-    #[arg(long, value_name = "WHEN", value_parser = when::parse, required_unless_present_any = ["deleted", "since", "key", "namespace"])]
+    #[arg(long, value_name = "WHEN", value_parser = when::parse)]
     to: Option<When>,
     /// Also put living keys back to their old values
     #[arg(long)]
@@ -91,8 +91,14 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         moments: Vec::from_iter(args.to),
         is_undo: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
-        ..Question::new(args.keys.choice(), &args.server, Some(&args.backup))
+        ..Question::new(args.keys.choice()?, &args.server, Some(&args.backup))
     };
+
+    if question.keys.key.or(question.keys.namespace).is_none() && args.to.or(args.since).is_none() {
+        return Err(CommandError::Usage(
+            "several keys need a moment: give --to WHEN or --deleted --since WHEN".to_owned(),
+        ));
+    }
 
     question.run(async |mut inquiry| {
         let mut implied = None;

@@ -105,10 +105,10 @@ pub(crate) fn run(args: &DelArgs) -> Result<(), CommandError> {
                 Err(CommandError::PartlyDeleted { cause: Box::new(client.explain(cause)), deleted: deleted.count })
             }
         };
-        if args.keys.prefix
+        if (args.keys.prefix || args.keys.from_key || args.keys.range_end.is_some())
             && let Some(span) = span
         {
-            let hint = undo_hint::line(client, &args.keys.key, WireRange::of(&args.keys), span);
+            let hint = undo_hint::line(client, &args.keys, span);
             if let Ok(Some(line)) = until_interrupted(async { Ok(hint.await) }).await {
                 note(line);
             }

@@ -8,7 +8,7 @@ use rpc_history_client::when::When;
 use rpc_history_client::{pb, quoted};
 use tonic::Status;
 
-use super::range::WireRange;
+use super::range::{RangeArgs, WireRange};
 use crate::client::{self, Client};
 
 /// The revisions in which a command has deleted keys.
@@ -30,7 +30,9 @@ struct SpanChanges {
 }
 
 /// `None` unless keys were deleted, and the server has a history for them: an etcd has none.
-pub(super) async fn line(client: &Client, prefix: &str, range: WireRange, span: DeletionSpan) -> Option<String> {
+pub(super) async fn line(client: &Client, args: &RangeArgs, span: DeletionSpan) -> Option<String> {
+    let prefix = args.key.as_str();
+    let range = WireRange::of(args);
     if escaped_line(prefix) != prefix {
         return None;
     }
@@ -47,6 +49,14 @@ pub(super) async fn line(client: &Client, prefix: &str, range: WireRange, span: 
     };
     if changes.deletions == 0 {
         return None;
+    }
+
+    // An undo takes no other range than a prefix.
+    if !args.prefix {
+        let rest = format!("{}{}", span.before, client.connection().repeated());
+        return Some(escaped_line(format!(
+            "to undo this and all later deletions: sternpost undo --deleted --since {rest}"
+        )));
     }
 
     let separator = if prefix.starts_with('-') { '=' } else { ' ' };

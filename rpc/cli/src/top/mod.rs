@@ -16,7 +16,7 @@ use rpc_state::traffic::WINDOW_SECONDS;
 use rpc_state::units::duration;
 use tokio::time::sleep;
 
-use crate::arguments::{Format, formats};
+use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};
 use crate::console::print;
 use crate::error::{CommandError, note};
@@ -41,9 +41,12 @@ pub(crate) struct TopArgs {
     /// Only this namespace
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Only the keys that begin so
+    /// The prefix, if --prefix has no value
+    #[arg(requires = "prefix")]
+    key: Option<String>,
+    /// Only the keys that begin with PREFIX, or with KEY
     #[arg(long)]
-    prefix: Option<String>,
+    prefix: Option<Option<String>>,
     /// The segments of a row's prefix, behind --prefix [default: 2, with --prefix 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     depth: Option<u32>,
@@ -91,7 +94,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 
 pub(crate) fn run(args: &TopArgs) -> Result<(), CommandError> {
     let is_json = args.output == Format::Json;
-    let request = view::request(args);
+    let request = view::request(args, chosen_prefix(args.key.as_deref(), args.prefix.as_ref())?);
     let show = |table: &pb::TopResponse| {
         let text = if is_json {
             escaped_json(&top_json(table), false)

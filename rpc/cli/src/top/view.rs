@@ -38,11 +38,11 @@ fn value_of<T: Copy + Default>(choices: &[Choice<T>], name: &str) -> T {
     choices.iter().find(|choice| choice.name == name).map(|choice| choice.value).unwrap_or_default()
 }
 
-pub(super) fn request(args: &TopArgs) -> TopRequest {
+pub(super) fn request(args: &TopArgs, prefix: Option<&str>) -> TopRequest {
     TopRequest {
         by: value_of(&GROUPINGS, &args.by).into(),
         order: value_of(&ORDERS, &args.sort).into(),
-        prefix: args.prefix.clone().unwrap_or_default().into(),
+        prefix: prefix.unwrap_or_default().to_owned().into(),
         namespace: args.namespace.clone().unwrap_or_default(),
         // An empty one would mean the standard one.
         etcd_prefix: format!("{}/", args.etcd_prefix),
