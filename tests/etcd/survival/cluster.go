@@ -1,0 +1,181 @@
+// One node or three members of either kind, each with a disk and links that an event can delay.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"sternpost/tests/etcd/servers"
+)
+
+const secret = "secret"
+
+type member struct {
+	*servers.Server
+	disk  *disk
+	link  delay
+	admin *clientv3.Client
+}
+
+type cluster struct {
+	ctx      context.Context
+	password bool
+	dir      string
+	// The leader is the first.
+	members []*member
+}
+
+func (m *member) start(ctx context.Context) error {
+	done := make(chan error)
+	m.disk.starts <- func() { done <- m.Run(ctx) }
+	return <-done
+}
+
+func (c *cluster) start(kind servers.Kind, size int) error {
+	if err := c.prepare(kind, size); err != nil {
+		return err
+	}
+	if err := inParallel(size, func(i int) error { return c.members[i].start(c.ctx) }); err != nil {
+		return err
+	}
+
+	var ordered servers.Members
+	for _, m := range c.members {
+		ordered = append(ordered, m.Server)
+	}
+	if err := ordered.LeaderFirst(c.ctx); err != nil {
+		return err
+	}
+	c.members = slices.SortedFunc(slices.Values(c.members), func(a, b *member) int {
+		return slices.Index(ordered, a.Server) - slices.Index(ordered, b.Server)
+	})
+
+	if err := c.addUsers(); err != nil {
+		return err
+	}
+	return inParallel(size, func(i int) (err error) {
+		c.members[i].admin, err = c.connect("root", 0, c.members[i])
+		return err
+	})
+}
+
+func (c *cluster) prepare(kind servers.Kind, size int) error {
+	binary, err := servers.Binary(kind)
+	if err != nil {
+		return err
+	}
+	if c.dir, err = servers.Scratch(); err != nil {
+		return err
+	}
+
+	var relays []net.Listener
+	var founders []string
+	for i := range size {
+		listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
+		d, diskErr := newDisk(c.ctx)
+		if err := errors.Join(listenErr, diskErr); err != nil {
+			return err
+		}
+		relays = append(relays, listener)
+		founders = append(founders, fmt.Sprintf("m%d=http://%s", i, listener.Addr()))
+		c.members = append(c.members, &member{disk: d})
+	}
+
+	for i, m := range c.members {
+		name, advertised, _ := strings.Cut(founders[i], "=")
+		client, clientErr := servers.FreePort()
+		peer, peerErr := servers.FreePort()
+		dir := filepath.Join(c.dir, name)
+		flags := []string{"--bcrypt-cost=4"}
+		if size > 1 {
+			flags = append(flags, "--name", name, "--listen-peer-urls", "http://"+peer,
+				"--initial-advertise-peer-urls", advertised, "--initial-cluster", strings.Join(founders, ","))
+		}
+		m.Server, err = servers.Prepare(kind, binary, dir, "http://"+client, nil, flags...)
+		if err := errors.Join(err, clientErr, peerErr, os.Mkdir(dir, 0o700)); err != nil {
+			return err
+		}
+		go relay(c.ctx, relays[i], peer, m, c.members)
+	}
+	return nil
+}
+
+// addUsers adds root, and the user of the long-lived clients.
+func (c *cluster) addUsers() error {
+	client, err := c.connect("", 0, c.members[leader])
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{"root", "app"} {
+		_, userErr := client.UserAdd(c.ctx, name, secret)
+		_, roleErr := client.RoleAdd(c.ctx, name)
+		_, grantErr := client.UserGrantRole(c.ctx, name, name)
+		_, rightErr := client.RoleGrantPermission(c.ctx, name, "/", "0", clientv3.PermissionType(clientv3.PermReadWrite))
+		err = errors.Join(err, userErr, roleErr, grantErr, rightErr)
+	}
+	if c.password && err == nil {
+		_, err = client.AuthEnable(c.ctx)
+	}
+	return err
+}
+
+// connect makes a client that lives as long as the cluster.
+func (c *cluster) connect(user string, autoSync time.Duration, members ...*member) (*clientv3.Client, error) {
+	config := clientv3.Config{Context: c.ctx, Logger: zap.NewNop(), DialTimeout: 10 * second, AutoSyncInterval: autoSync}
+	if user != "" && c.password {
+		config.Username, config.Password = user, secret
+	}
+	for _, m := range members {
+		config.Endpoints = append(config.Endpoints, m.Endpoint)
+	}
+
+	client, err := clientv3.New(config)
+	if err == nil {
+		context.AfterFunc(c.ctx, func() { _ = client.Close() })
+	}
+	return client, err
+}
+
+// retry repeats a call of the judge itself until it succeeds.
+func (c *cluster) retry(call func(context.Context) error) (err error) {
+	for deadline := time.Now().Add(30 * second); time.Now().Before(deadline); time.Sleep(second / 10) {
+		ctx, cancel := context.WithTimeout(c.ctx, 3*second)
+		err = call(ctx)
+		cancel()
+		if err == nil {
+			break
+		}
+	}
+	return err
+}
+
+func (c *cluster) close() {
+	for _, m := range c.members {
+		if m.Server != nil && m.Alive() {
+			_ = m.Kill()
+		}
+		close(m.disk.starts)
+	}
+	_ = os.RemoveAll(c.dir)
+}
+
+func inParallel(count int, work func(int) error) error {
+	errs := make([]error, count)
+	var group sync.WaitGroup
+	for i := range count {
+		group.Go(func() { errs[i] = work(i) })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}

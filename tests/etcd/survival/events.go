@@ -1,0 +1,135 @@
+// The table of events.
+package main
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+type action func(*cluster) error
+
+type event struct {
+	name   string
+	sizes  []int
+	happen action
+}
+
+// The members, by their roles before the event.
+const (
+	leader = iota
+	follower
+	other
+)
+
+const (
+	second = time.Second
+	hung   = time.Hour
+)
+
+var (
+	three = []int{3}
+	both  = []int{1, 3}
+)
+
+// Those that lose clients on both servers come first, because they take longest.
+var events = []event{
+	{"the leader's process pauses for 7 s", both, during(7*second, paused(leader))},
+	{"the leader is cut off for 7 s", three, during(7*second, links(hung, leader))},
+	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
+	{"all disks pause for 15 s", both, during(15*second, disks(hung, leader, follower, other))},
+	{"all disks pause for 7 s", three, during(7*second, disks(hung, leader, follower, other))},
+	{"both followers' disks pause for 12 s", three, during(12*second, disks(hung, follower, other))},
+	{"the disks of leader and follower pause for 8 s", three, during(8*second, disks(hung, leader, follower))},
+	{"the leader's disk pauses for 10 s", three, during(10*second, disks(hung, leader))},
+	{"the leader's disk pauses for 2 s", both, during(2*second, disks(hung, leader))},
+	{"a follower's disk pauses for 10 s", three, during(10*second, disks(hung, follower))},
+	{"all disks are slow for 8 s", both, during(8*second, disks(second/2, leader, follower, other))},
+	{"both followers' disks are slow for 6 s", three, during(6*second, disks(second*9/10, follower, other))},
+	{"the leader's disk is slow for 8 s", three, during(8*second, disks(second*9/10, leader))},
+	{"the leader moves beside a slow disk", three, during(6*second, disks(second*9/10, follower), moveLeader)},
+	{"a follower's process pauses for 2 s", three, during(2*second, paused(follower))},
+	{"the leader's links are slow for 6 s", three, during(6*second, links(second/5, leader))},
+	{"the leader restarts", both, restart(leader)},
+	{"a follower restarts", three, restart(follower)},
+	{"the leader moves", three, moveLeader},
+	{"a compaction and a defragmentation run", both, maintain},
+}
+
+// during takes the steps, and heals all faults after that time.
+func during(length time.Duration, steps ...action) action {
+	return func(c *cluster) error {
+		var err error
+		for _, step := range steps {
+			err = errors.Join(err, step(c))
+		}
+		time.Sleep(length)
+
+		for _, m := range c.members {
+			m.disk.delay.set(0)
+			m.link.set(0)
+			err = errors.Join(err, syscall.Kill(m.Pid(), syscall.SIGCONT))
+		}
+		return err
+	}
+}
+
+// disks delays each fsync of those members that exist.
+func disks(length time.Duration, roles ...int) action {
+	return func(c *cluster) error {
+		for _, role := range roles {
+			if role < len(c.members) {
+				c.members[role].disk.delay.set(length)
+			}
+		}
+		return nil
+	}
+}
+
+// links delays all bytes between a member and the others.
+func links(length time.Duration, role int) action {
+	return func(c *cluster) error {
+		c.members[role].link.set(length)
+		return nil
+	}
+}
+
+func paused(role int) action {
+	return func(c *cluster) error { return syscall.Kill(c.members[role].Pid(), syscall.SIGSTOP) }
+}
+
+func restart(role int) action {
+	return func(c *cluster) error {
+		m := c.members[role]
+		return errors.Join(m.Kill(), m.start(c.ctx))
+	}
+}
+
+func moveLeader(c *cluster) error {
+	return c.retry(func(ctx context.Context) error {
+		successor := c.members[other]
+		status, err := successor.admin.Status(ctx, successor.Endpoint)
+		if err != nil || status.Leader == status.Header.MemberId {
+			return err
+		}
+		_, err = c.members[leader].admin.MoveLeader(ctx, status.Header.MemberId)
+		return err
+	})
+}
+
+func maintain(c *cluster) error {
+	admin := c.members[leader].admin
+	put, err := admin.Put(c.ctx, watchedKey, "")
+	if err != nil {
+		return err
+	}
+	_, err = admin.Compact(c.ctx, put.Header.Revision, clientv3.WithCompactPhysical())
+	for _, m := range c.members {
+		_, failure := m.admin.Defragment(c.ctx, m.Endpoint)
+		err = errors.Join(err, failure)
+	}
+	return err
+}
