@@ -1,13 +1,16 @@
 //! Decides stalls, NOSPACE and leadership transfers from one table of the members' health.
 //!
 //! Raft alone notices none of them: a member whose committer waits still answers heartbeats, and may go on leading.
+//!
+//! A member leaves service only if its clients have a better place: a quorum is ahead of it, or its own WAL cannot be
+//! written. The age of a disk call decides nothing, because shared storage pauses under all members at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use storage::log::Standing;
-use storage::{AlarmKind, DiskWait, Keyspace, MemberId, Position};
+use storage::{AlarmKind, Keyspace, MemberId, Position};
 
 use crate::handle::ClusterHandle;
 use crate::table::MemberTable;
@@ -24,7 +27,7 @@ pub enum Stall {
     /// Its volume has no room for the log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
-    /// Its disk is stalled, or it does not apply what the others have committed. Older members know no other variant.
+    /// It does not apply what the others have committed. Older members know no other variant.
     #[error("this member does not keep up with the others; check its disk, CPU and link")]
     NoProgress,
 }
@@ -98,8 +101,6 @@ pub struct HealthTable<'a> {
     pub members: &'a MemberTable,
     /// Its own health.
     pub own: MemberHealth,
-    /// Its oldest running call to the disk.
-    pub disk_wait: Option<DiskWait>,
     /// That of the others.
     pub peers: BTreeMap<MemberId, PeerHealth>,
     /// The members that have a NOSPACE alarm. True if only an operator may clear it.
@@ -187,9 +188,8 @@ impl HealthRules {
         self.behind = pending.filter(|_| !is_new_standing).or(ahead.map(|theirs| (theirs, now)));
 
         let is_overdue = self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election);
-        let is_disk_stalled = table.disk_wait.as_ref().is_some_and(DiskWait::is_stall);
         let stays = pending.is_some() && own.stall == Some(Stall::NoProgress);
-        (is_disk_stalled || is_overdue || stays).then_some(Stall::NoProgress)
+        (is_overdue || stays).then_some(Stall::NoProgress)
     }
 }
 

@@ -7,6 +7,8 @@ pub mod health;
 pub mod identity;
 pub mod last_copy;
 pub mod quorum;
+#[doc(hidden)]
+pub mod renewal;
 #[cfg(test)]
 mod tests;
 pub mod verdict;

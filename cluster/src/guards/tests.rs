@@ -270,8 +270,7 @@ fn actions(own: MemberHealth, reports: &[(MemberId, MemberHealth)]) -> Vec<Healt
     let absent = [B, C].map(|id| (id, PeerHealth::Absent));
     let peers = absent.into_iter().chain(reports.iter().map(|(id, it)| (*id, PeerHealth::Reported(*it)))).collect();
     let standing = Standing { term: 1, leader: Some(A) };
-    let table =
-        HealthTable { id: A, standing, members: &table(), own, disk_wait: None, peers, alarms: [(C, false)].into() };
+    let table = HealthTable { id: A, standing, members: &table(), own, peers, alarms: [(C, false)].into() };
 
     let mut rules = HealthRules::default();
     let mut all = Vec::new();

@@ -1,6 +1,6 @@
 //! Hands the leadership on if the followers' disks are much faster than the leader's.
 //!
-//! Followers commit without the leader's disk, but lease renewals and the leader's own clients wait for it. The leader
+//! Followers commit without the leader's disk, but the leader's own clients wait for it. The leader
 //! times each entry twice: until its own sync, and until a quorum without it has confirmed. On equal disks the first takes
 //! at most twice as long, because an entry may find a write running. One fast follower is not enough: its election
 //! would need the vote of a slow disk, which may come too late again and again.
@@ -15,7 +15,7 @@ use super::{RaftNode, TICKS_PER_HEARTBEAT};
 const SLOWER_FACTOR: usize = 4;
 /// Its slow time halves after so many election timeouts. If it is slow for over half of the time, that reaches this span.
 const SPAN_ELECTIONS: usize = 5;
-/// A member that leads again so soon after it has handed over stays, unless it hangs: the leadership has gone in a circle.
+/// A member that leads again so soon after it has handed over stays, until it stalls: the leadership has gone in a circle.
 const CIRCLE_ELECTIONS: usize = 60;
 
 /// The waits of one leader, in ticks.
@@ -67,12 +67,10 @@ impl RaftNode {
         let Some(oldest) = pace.waits.front().filter(is_slow) else { return };
         pace.slow_ticks += 1;
 
-        // A lease of 5 s has 3.3 s left when its renewal is due, so a hung disk must not lead for that long.
-        let is_hung = oldest.own >= election * 5 / 2;
         let is_due = oldest.own >= election * 3 / 2 || pace.slow_ticks >= SPAN_ELECTIONS * election;
         let is_circle =
             pace.handed_over.is_some_and(|(of, at)| of < term && self.ticks - at < CIRCLE_ELECTIONS * election);
-        if is_hung || (is_due && !is_circle) {
+        if is_due && !is_circle {
             self.pace = Pace { handed_over: Some((term, self.ticks)), ..Pace::default() };
             warn!("this member hands the leadership on, because its disk is much slower than the followers'");
             self.hand_over(None);

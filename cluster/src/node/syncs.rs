@@ -11,7 +11,8 @@ use storage::Error;
 
 use super::{RaftNode, Surroundings};
 
-/// A follower sends nothing while a write has run for so many election timeouts. The leader then treats it as down.
+/// A follower sends nothing while a write has run for so many election timeouts, and a quorum has gone on without it.
+/// The leader then treats it as down, and sends no more entries for its queue.
 const STALL_ELECTIONS: usize = 5;
 
 /// What waits for the disk.
@@ -55,7 +56,7 @@ impl RaftNode {
 
     pub(super) fn is_stalled_follower(&self) -> bool {
         let is_old = self.ticks - self.unsynced.ordered_at > STALL_ELECTIONS * self.settings.election_ticks;
-        is_old && !self.leads() && self.store.has_order()
+        is_old && !self.leads() && self.store.has_order() && self.raw.raft.raft_log.committed > self.store.last_synced()
     }
 
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.

@@ -413,15 +413,10 @@ fn a_hung_leader_hands_over_whatever_the_followers_did_before_but_not_in_a_circl
         bench.leader_of(B).unwrap()
     });
     assert_eq!(leaders, [A, C, A, A, A]);
-
-    bench.slow_disks = vec![A];
-    bench.propose(A, "newer");
-    bench.pass(3 * ELECTION_TICKS);
-    assert_eq!(bench.leader_of(B), Some(C), "a longer wait would cost leases");
 }
 
 #[test]
-fn followers_fall_silent_once_their_disks_are_stalled() {
+fn followers_whose_disks_pause_together_keep_their_leader() {
     let mut bench = Bench::new();
     bench.slow_disks = vec![B, C];
     bench.propose(A, "new");
@@ -429,5 +424,5 @@ fn followers_fall_silent_once_their_disks_are_stalled() {
         bench.pass(elections * ELECTION_TICKS);
         bench.leader_of(A)
     });
-    assert_eq!(leaders, [Some(A), None]);
+    assert_eq!(leaders, [Some(A), Some(A)]);
 }

@@ -152,7 +152,6 @@ impl World {
             standing: view.standing,
             members: &view.table,
             own: process.health(),
-            disk_wait: process.keyspace.oldest_disk_wait(),
             peers: view.table.members.keys().map(|id| (*id, probe(*id).unwrap_or(PeerHealth::Absent))).collect(),
             alarms: HealthTable::alarms_of(&process.keyspace, false),
         })

@@ -7,7 +7,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::Message;
 use rpc_members::{MemberGate, Node};
-use rpc_net::edge::RevisionFloor;
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
@@ -96,11 +95,6 @@ impl Context {
     pub(super) async fn barrier(&self) -> Result<(), Status> {
         self.config.node.check_not_stalled()?;
         self.config.node.barrier().await.map_err(|error| status::of(&error))
-    }
-
-    /// True if the call's connection was told a revision that is not applied here yet.
-    pub(super) fn is_behind<T>(&self, call: &Request<T>) -> bool {
-        call.extensions().get::<RevisionFloor>().is_some_and(|floor| floor.is_above(self.keyspace.revision()))
     }
 
     /// Answers a stream of requests. `end` learns whether the client needs a leader, and gives the error that ends it.

@@ -107,7 +107,7 @@ impl Kv for KvService {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         self.context.count(&request).range(request.get_ref());
         let caller = caller(&request);
-        let serializable = request.get_ref().serializable && !self.context.is_behind(&request);
+        let serializable = request.get_ref().serializable;
         let request = request.into_inner();
         let request = convert::range(request).map_err(|error| status::of(&error))?;
         let range = request.range.clone();
@@ -134,7 +134,7 @@ impl Kv for KvService {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         self.context.count(&request).range(request.get_ref());
         let caller = caller(&request);
-        let serializable = request.get_ref().serializable && !self.context.is_behind(&request);
+        let serializable = request.get_ref().serializable;
         let request = request.into_inner();
         let request = convert::range_stream(request)?;
         let range = request.range.clone();
@@ -187,7 +187,7 @@ impl Kv for KvService {
         let undo = UndoLine::of(&request);
         let caller = caller(&request);
         let size = super::history::txn_size(&request);
-        let serializable = is_serializable(request.get_ref()) && !self.context.is_behind(&request);
+        let serializable = is_serializable(request.get_ref());
         let request = request.into_inner();
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {

@@ -4,10 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use rpc_auth::{Credentials, caller};
 use rpc_members::Node;
-use rpc_net::edge::RevisionFloor;
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
@@ -76,14 +75,12 @@ impl Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
-        let floor: RevisionFloor = request.extensions().get().cloned().unwrap_or_default();
         let stopping = context.stopping();
         let answers = |requests: Streaming<pb::LeaseKeepAliveRequest>| {
             let renew = move |request: Result<pb::LeaseKeepAliveRequest, Status>| {
                 let context = Arc::clone(&context);
                 let credentials = credentials.clone();
-                let floor = floor.clone();
-                async move { renew(&context, &credentials, &floor, request?.id).await }
+                async move { renew(&context, &credentials, request?.id).await }
             };
             let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
             // The first error ends the stream.
@@ -95,13 +92,7 @@ impl Lease for LeaseService {
             })
         };
 
-        // At `no leader`, etcd's Go client gives its leases up, although another member would renew them.
-        let node = self.context.config.node.clone();
-        let cause = move |error| node.check_not_stalled().err().unwrap_or(error);
-        Ok(self
-            .context
-            .while_led(request, Node::end_of_renewals, answers)
-            .map(|answers| answers.map_err(cause).boxed()))
+        Ok(self.context.while_led(request, Node::end_of_renewals, answers))
     }
 
     async fn lease_time_to_live(
@@ -173,33 +164,24 @@ impl Lease for LeaseService {
 async fn renew(
     context: &Arc<Context>,
     credentials: &Credentials,
-    floor: &RevisionFloor,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
-    if let Some(renewal) = context.config.node.renew_directly(caller, LeaseId(id)).await {
-        floor.raise(renewal.revision);
-        return Ok(pb::LeaseKeepAliveResponse { header: context.header(renewal.revision), id, ttl: renewal.ttl });
-    }
-    context.config.node.unless_stalled(catch_up_and_renew(context, credentials, id)).await
-}
-
-async fn catch_up_and_renew(
-    context: &Arc<Context>,
-    credentials: &Credentials,
-    id: i64,
-) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    context.barrier().await?;
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
+    let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
+    let ttl = context.config.node.renew_as(caller, LeaseId(id), catch_up_and_renew(context, credentials, id)).await?;
+    Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
+}
+
+async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, id: i64) -> Result<i64, Status> {
+    context.barrier().await?;
     let access = context.keyspace.access();
     if access.is_enabled() {
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.short(check).await?.map_err(status::refused)?;
     }
-    let ttl = context.config.node.renew(LeaseId(id)).await?;
-    Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) })
+    Ok(context.config.node.renew(LeaseId(id)).await?.unwrap_or(0))
 }
 
 /// Checks that the caller may read all keys of a lease.

@@ -120,9 +120,9 @@ impl LeaseClock {
         inner.logs_renewals && !inner.leases.is_empty()
     }
 
-    /// Gives a lease that has not run out its whole TTL, and promises nothing.
-    pub(crate) fn extend(&self, id: LeaseId, now: Duration) {
-        self.lock().extend(id, self.pauses.running(now));
+    /// Gives a lease that has not run out its whole TTL, and promises nothing. False for any other lease.
+    pub(crate) fn extend(&self, id: LeaseId, now: Duration) -> bool {
+        self.lock().extend(id, self.pauses.running(now))
     }
 
     /// The same for every lease.
@@ -130,7 +130,9 @@ impl LeaseClock {
         let now = self.pauses.running(now);
         let mut inner = self.lock();
         let ids: Vec<LeaseId> = inner.leases.keys().copied().collect();
-        ids.into_iter().for_each(|id| inner.extend(id, now));
+        for id in ids {
+            inner.extend(id, now);
+        }
     }
 
     /// Logs the next renewal of each lease, as after a start.
@@ -328,11 +330,11 @@ impl LeaseClockInner {
         }
     }
 
-    fn extend(&mut self, id: LeaseId, now: Duration) {
+    fn extend(&mut self, id: LeaseId, now: Duration) -> bool {
         let running = self.leases.get(&id).filter(|timer| timer.expiring.is_none() && timer.deadline > now);
-        if let Some(ttl) = running.map(|timer| timer.ttl) {
-            self.set_deadline(id, now + seconds(ttl));
-        }
+        let Some(ttl) = running.map(|timer| timer.ttl) else { return false };
+        self.set_deadline(id, now + seconds(ttl));
+        true
     }
 
     /// Makes sure that the lease is among those that `due` finds.

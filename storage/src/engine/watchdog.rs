@@ -151,7 +151,7 @@ impl Shared {
         // Otherwise they would fill the queue.
         self.queue.drop_commands(|queued| queued.is_withdrawn(now));
         if self.sequencer.is_shared() {
-            // A stalled member answers no renewal.
+            // A renewal still needs the disk with checkpoints, or if its client must log in first.
             self.lease_clock.extend_all(now);
         }
     }

@@ -54,7 +54,8 @@ impl Keyspace {
     /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
     /// first renewal, `TooManyRequests`, `OutcomeUnknown` if either has timed out on a stalled disk.
     ///
-    /// On a shared log only the member that keeps the time renews; others answer `OutcomeUnknown`.
+    /// On a shared log only the member that keeps the time renews; others answer `OutcomeUnknown`. As in etcd, it may
+    /// renew a lease whose revocation it has not applied yet.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.unowned();
         Pending::new(async move {
@@ -63,10 +64,7 @@ impl Keyspace {
                     return Err(error);
                 }
                 if keyspace.inner.shared.sequencer.is_shared() {
-                    // The wait for apply must not count against the lease.
-                    keyspace.inner.shared.lease_clock.extend(id, keyspace.inner.shared.clock.monotonic());
-                    // A term that is not applied after this began after the call, and gives the lease its whole TTL.
-                    keyspace.caught_up().await?;
+                    keyspace.confirm_leadership(id).await?;
                     if !keyspace.keeps_time() {
                         return Err(Error::OutcomeUnknown);
                     }
@@ -96,6 +94,19 @@ impl Keyspace {
                 }
             }
         })
+    }
+
+    /// Confirms the quorum before a renewal. A later term begins after the call, and gives the lease its whole TTL.
+    /// Waits for `apply` only at the start of a term, and for a lease that is unknown or overdue.
+    async fn confirm_leadership(&self, id: LeaseId) -> Result<(), Error> {
+        let shared = &self.inner.shared;
+        // The waits must not count against the lease.
+        let is_living = shared.lease_clock.extend(id, shared.clock.monotonic());
+
+        match shared.sequencer.read_barrier().await? {
+            Some(committed) if !is_living || !self.keeps_time() => shared.applied_up_to(committed).await,
+            _ => Ok(()),
+        }
     }
 
     /// Lets leases keep their remaining TTL when this member's leadership ends: from now on it logs every renewal.

@@ -68,7 +68,7 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
     let revision = fleet.client(1).await.put("b", "1", None).await.unwrap().header().unwrap().revision();
     renewals.keep_alive().await.unwrap();
     let answer = answers.message().await.unwrap().unwrap();
-    assert_eq!((answer.ttl(), answer.header().unwrap().revision()), (600, revision));
+    assert_eq!((answer.ttl(), answer.header().unwrap().revision()), (600, revision - 1));
 
     while let Ok(Some(_)) = events.message().await {}
     check_refusal(client.put("refused", "", None).await, "does not keep up");
@@ -76,12 +76,13 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
     let of_go_client = refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Put").await;
     assert_eq!(of_go_client, "there is no connection available");
 
-    // The renewal has told only the first connection the revision of "b".
     let serializable = Some(GetOptions::new().with_serializable());
-    check_refusal(client.get("b", serializable.clone()).await, "does not keep up");
-    assert_eq!(fleet.client(0).await.get("b", serializable).await.unwrap().count(), 0);
+    assert_eq!(client.get("b", serializable).await.unwrap().count(), 0);
     let json = renew_and_read_as_json(&fleet, lease).await;
-    assert!(json.contains(r#""TTL":"600""#) && json.contains("does not keep up"), "{json}");
+    assert!(
+        json.contains(r#""TTL":"600""#) && json.matches(&format!(r#""revision":"{}""#, revision - 1)).count() == 2,
+        "{json}"
+    );
 
     renewals.keep_alive().await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
@@ -92,7 +93,7 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
 
     fleet.stop(1).await;
     renewals.keep_alive().await.unwrap();
-    check_refusal(answers.message().await, "sternpost: ");
+    check_refusal(answers.message().await, "request timed out");
 
     drop(frozen);
     assert_eq!(fleet.get(0, "b").await.as_deref(), Some("1"));
@@ -140,11 +141,7 @@ async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor()
     let _frozen = FrozenVolume::freeze(&path);
     fleet.put(1, "b", "1").await;
     renewals.keep_alive().await.unwrap();
-    // The renewal does not wait for the stall. It succeeds if the successor leads already.
-    match answers.message().await {
-        Ok(answer) => assert_eq!(answer.unwrap().ttl(), 600),
-        refused => check_refusal(refused, "has not finished"),
-    }
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
 
     fleet.servers[0].await_line("much slower than the followers'").await;
     fleet.leader_among(&[1, 2]).await;

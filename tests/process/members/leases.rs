@@ -48,8 +48,7 @@ async fn only_with_checkpoints_a_lease_keeps_its_age_and_no_renewal_is_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_has_the_revision_with_which_it_answers_a_renewal() {
-    // A follower waits for a quarter of this.
-    let fleet = Fleet::found("http", &["--election-timeout=4000"]).await;
+    let fleet = Fleet::found("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
     let mut client = fleet.client(follower).await;
     let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();

@@ -90,7 +90,7 @@ pub enum PeerQuestion {
     TrafficAndConflicts,
     /// Like `Probe`, with the receiver's health and incarnation.
     Health,
-    /// Like `RenewFor`, with the receiver's revision.
+    /// Like `RenewFor`, after the receiver has caught up, and with its revision.
     RenewWithRevision(Caller, LeaseId),
 }
 

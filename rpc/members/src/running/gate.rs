@@ -15,6 +15,9 @@ use tonic::Status;
 use super::membership::Membership;
 use rpc_auth::{AccessGate, Credentials};
 
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
 /// The gate of a member, around that of a single node.
 #[derive(Debug)]
 pub struct MemberGate(pub AccessGate, pub Arc<Membership>);
@@ -40,7 +43,8 @@ fn needs_log(path: &str) -> bool {
         ("etcdserverpb.KV", method) => !method.starts_with("Range"),
         ("etcdserverpb.Cluster", method) => method != "MemberList",
         ("etcdserverpb.Maintenance", method) => method == "Alarm",
-        ("etcdserverpb.Lease" | "etcdserverpb.Auth" | "v3lockpb.Lock" | "v3electionpb.Election", _) => true,
+        ("etcdserverpb.Lease", method) => method != "LeaseKeepAlive",
+        ("etcdserverpb.Auth" | "v3lockpb.Lock" | "v3electionpb.Election", _) => true,
         _ => false,
     }
 }
@@ -71,11 +75,6 @@ impl MemberGate {
     /// True if the client would rather look elsewhere than wait for an election.
     pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
-    }
-
-    /// True for renewals that this member can pass to a leader. That needs no log, so it works during a stall.
-    fn forwards(&self, request: &Request<Body>) -> bool {
-        request.uri().path() == "/etcdserverpb.Lease/LeaseKeepAlive" && self.1.can_forward_renewals()
     }
 
     /// Catches up and learns the call's token, if the call needs that.
@@ -124,7 +123,6 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
-            Err(_) if self.forwards(request) => None,
             Err(stalled) if needs_log(request.uri().path()) => {
                 let refusal = status::before_start(request, stalled);
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
@@ -139,8 +137,17 @@ impl Admission for MemberGate {
             return Err(refusal.clone());
         }
 
-        let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
-        if MemberGate::needs_leader(request.headers()) && is_of_no_use() && !self.forwards(request) {
+        let member = &self.1;
+        let path = request.uri().path();
+        if let Some(stall) = member.stall().filter(|_| path == WATCH) {
+            return Err(member.stall_refusal(stall));
+        }
+
+        let is_of_use = || match path {
+            KEEP_ALIVE => member.can_reach_leader(),
+            _ => member.standing().leader.is_some() && member.stall().is_none(),
+        };
+        if MemberGate::needs_leader(request.headers()) && !is_of_use() {
             return Err(status::leaderless());
         }
         self.0.admit(request)

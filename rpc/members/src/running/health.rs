@@ -30,7 +30,7 @@ impl Membership {
         *self.stall.borrow()
     }
 
-    /// The same in words. They name the disk's trouble, which `Stall` cannot.
+    /// What probes, `status` and the metric report. It includes a trouble of the disk that ends no service.
     pub(super) fn stall_reason(&self) -> Option<String> {
         disk_trouble(&self.keyspace).or_else(|| self.stall().map(|stall| stall.to_string()))
     }
@@ -76,7 +76,6 @@ impl Membership {
             standing: view.standing,
             members: &view.table,
             own: self.health(),
-            disk_wait: self.keyspace.oldest_disk_wait(),
             peers: self.others().into_iter().map(|id| (id, self.peers.health_of(id))).collect(),
             alarms: HealthTable::alarms_of(&self.keyspace, self.has_sticky_alarms),
         })
@@ -92,6 +91,7 @@ impl Membership {
                 return self.set_stall(Some(Stall::NoProgress));
             }
 
+            self.peers.metrics.peers.set_stalled(self.stall_reason().is_some());
             let is_short = self.keyspace.is_volume_short();
             match (std::mem::replace(&mut was_short, is_short), is_short) {
                 (false, true) => warn!("{VOLUME_SHORT}"),
@@ -148,7 +148,7 @@ impl Membership {
 
     fn set_stall(&self, stall: Option<Stall>) {
         self.stall.send_replace(stall);
-        self.peers.metrics.peers.set_stalled(stall.is_some());
+        self.peers.metrics.peers.set_stalled(self.stall_reason().is_some());
         self.peers.metrics.peers.set_role(self.role(self.shown_standing().leader));
         match stall.and(self.stall_reason()) {
             Some(reason) => error!("{reason}; its watches end, and it is not ready"),

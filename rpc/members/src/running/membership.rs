@@ -25,7 +25,6 @@ use tracing::{error, info, warn};
 
 use super::displacement::Tenant;
 use super::readiness::Readiness;
-use super::revision_wait::RevisionWait;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::transport::peers::Peers;
 use rpc_auth::Tokens;
@@ -49,7 +48,6 @@ pub struct Membership {
     /// True from the resync of an outvoted member until a comparison finds it sound.
     pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_desk: Mutex<LeaveDesk>,
-    pub(crate) revision_wait: RevisionWait,
     /// The leader that granted the last renewal.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
     pub(crate) started: Instant,

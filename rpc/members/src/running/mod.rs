@@ -19,7 +19,6 @@ mod peer_server;
 mod promotion;
 pub(super) mod readiness;
 mod renewals;
-pub(super) mod revision_wait;
 pub(super) mod roll_call;
 mod seat_changes;
 pub(super) mod single;

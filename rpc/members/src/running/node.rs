@@ -17,7 +17,7 @@ use super::growth::Growth;
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
 use super::single::SingleNode;
-use crate::protocol::{PeerQuestion, Renewal};
+use crate::protocol::PeerQuestion;
 use crate::start_error::StartError;
 use rpc_auth::{AccessGate, Tokens};
 use rpc_state::state::ServerState;
@@ -170,7 +170,8 @@ impl Node {
         Some(async move {
             tokio::select! {
                 () = member.leaderless(), if needs_leader => status::leaderless(),
-                stall = member.stalled() => if needs_leader { status::leaderless() } else { member.stall_refusal(stall) },
+                // After this error, etcd's Go client resumes its watches. After `no leader`, it would give them up.
+                stall = member.stalled() => member.stall_refusal(stall),
             }
         })
     }
@@ -181,8 +182,11 @@ impl Node {
         needs_leader.then_some(async move {
             loop {
                 member.leaderless().await;
-                if !member.can_forward_renewals() {
-                    return status::leaderless();
+                while member.standing().leader.is_none() {
+                    if !member.can_reach_leader() {
+                        return status::leaderless();
+                    }
+                    tokio::time::sleep(member.peers.settings.heartbeat).await;
                 }
             }
         })
@@ -213,21 +217,20 @@ impl Node {
         }
     }
 
-    /// Renews a lease the short way of members. `None` if the caller must use `barrier` and `renew`.
-    pub async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
-        let Node::Member(member) = self else { return None };
-        Box::pin(member.renew_directly(caller()?, id)).await
-    }
-
-    /// Waits for a renewal that needs the log. A stall or a hung disk refuses it, before a short lease runs out.
-    pub async fn unless_stalled<T>(&self, renewal: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-        let Node::Member(member) = self else { return renewal.await };
-        tokio::select! {
-            biased;
-            renewed = renewal => renewed,
-            stall = member.stalled() => Err(member.stall_refusal(stall)),
-            refusal = Box::pin(member.disk_delays_renewal()) => Err(refusal),
+    /// Renews a lease, and answers its TTL or 0. `judged_here` does that with `barrier` and `renew`; a member avoids it.
+    pub async fn renew_as(
+        &self,
+        caller: impl FnOnce() -> Option<Caller>,
+        id: LeaseId,
+        judged_here: impl Future<Output = Result<i64, Status>>,
+    ) -> Result<i64, Status> {
+        if let Node::Member(member) = self
+            && let Some(caller) = caller()
+        {
+            let renewal = Box::pin(member.in_time(member.renew_anywhere(caller, id, judged_here)));
+            return renewal.await.map_err(|error| status::of(&error))?;
         }
+        judged_here.await
     }
 
     /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.

@@ -191,10 +191,10 @@ impl Membership {
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
             }
             PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
-            PeerQuestion::RenewFor(caller, id) => {
-                Some(PeerAnswer::Seconds(self.renew_for(caller, id).await.map(|renewal| renewal.ttl)))
+            PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
+            PeerQuestion::RenewWithRevision(caller, id) => {
+                self.catch_up_and_renew_for(caller, id).await.map(PeerAnswer::Renewed)
             }
-            PeerQuestion::RenewWithRevision(caller, id) => self.renew_for(caller, id).await.map(PeerAnswer::Renewed),
             PeerQuestion::Tokens(tokens) => self.keep_tokens(tokens).await.map(|()| PeerAnswer::TokensKept),
             PeerQuestion::Applied => Some(PeerAnswer::Applied(keyspace.status().applied)),
             PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),

@@ -1,87 +1,97 @@
-//! The short way of a lease's renewal: one question, which the leader judges and answers. It outlasts a hung disk here.
+//! Renews a lease through the leader. For a living lease, that waits for no disk and no `apply` on any member.
 
-use futures_util::StreamExt;
+use std::pin::pin;
+
+use cluster::guards::renewal::RenewerSearch;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use rpc_wire::status;
 use storage::access::Caller;
-use storage::{DiskWait, LeaseId, MemberId};
-use tokio::time::{sleep, timeout};
+use storage::{LeaseId, MemberId};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
 
-/// The answer to a renewal waits for its revision for at most this share of an election timeout.
-const WAIT_SHARE: u32 = 4;
-
 impl Membership {
-    /// `None` sends the caller the long way: the leader has refused, is changing, or runs an older release.
-    pub(super) async fn renew_directly(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
-        let question = PeerQuestion::RenewWithRevision(caller, id);
-        let mut renewal = tokio::select! {
-            biased;
-            renewal = self.first_renewal(Vec::from_iter(self.likely_leader()), &question) => renewal,
-            _ = self.disk_delays_renewal() => None,
-        };
-        if renewal.is_none() && self.hung_disk().is_some() {
-            renewal = self.first_renewal(self.others(), &question).await;
-        }
-        let renewal = renewal?;
-
-        let wait_max = self.peers.settings.election / WAIT_SHARE;
-        let catch_up = async { self.keyspace.caught_up().await };
-        self.revision_wait.wait(self.keyspace.revision(), renewal.revision, wait_max, catch_up).await;
-        Some(renewal)
-    }
-
-    /// True if `renew_directly` has a member to ask.
-    pub(super) fn can_forward_renewals(&self) -> bool {
-        self.shown_standing().leader.is_some() || self.hung_disk().is_some()
-    }
-
-    /// A member whose vote waits for the disk cannot follow a new leader. If each renewal waited for the old one first,
-    /// a stream with many leases would fall behind.
-    fn likely_leader(&self) -> Option<MemberId> {
-        if self.hung_disk().is_some() { *self.last_renewer.lock() } else { self.shown_standing().leader }
-    }
-
-    /// Asks these members at once. Only a leader renews.
-    async fn first_renewal(&self, members: Vec<MemberId>, question: &PeerQuestion) -> Option<Renewal> {
-        let ask = |member: MemberId| async move {
-            (member, timeout(self.peers.settings.election, self.ask(member, question.clone())).await)
+    /// Asks until a member renews, and answers the TTL; 0 if there is no such lease.
+    ///
+    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So `judged_here`
+    /// joins in after a refusal of the likely leader. It catches up, and checks the caller's rights itself.
+    pub(super) async fn renew_anywhere(
+        &self,
+        caller: Caller,
+        id: LeaseId,
+        judged_here: impl Future<Output = Result<i64, Status>>,
+    ) -> Result<i64, Status> {
+        // This member may have acknowledged a revocation that the leader has yet to apply.
+        let question = match self.keyspace.lease_time_to_live(id, false) {
+            Ok(None) => PeerQuestion::RenewWithRevision(caller, id),
+            _ => PeerQuestion::RenewFor(caller, id),
         };
 
-        let mut answers: FuturesUnordered<_> = members.into_iter().map(ask).collect();
-        while let Some((member, answer)) = answers.next().await {
-            if let Ok(PeerAnswer::Renewed(renewal)) = answer {
-                *self.last_renewer.lock() = Some(member);
-                return Some(renewal);
-            }
-        }
-        None
-    }
+        let heartbeat = self.peers.settings.heartbeat;
+        let first = self.last_renewer.lock().or(self.standing().leader).unwrap_or(self.id());
+        let mut search = RenewerSearch::new(first, self.view().table.voters(), heartbeat);
+        let mut answers = FuturesUnordered::new();
+        let mut judged_here = pin!(judged_here.fuse());
+        let mut has_first_refused = false;
+        let begun = Instant::now();
 
-    /// A call to the disk that has run for an election timeout while a quorum is ahead. A stall comes too late for a
-    /// lease of 5 s.
-    fn hung_disk(&self) -> Option<DiskWait> {
-        let wait = self.keyspace.oldest_disk_wait().filter(|wait| wait.age >= self.peers.settings.election)?;
-        self.with_health_table(|table| table.applied_by_others() > Some(table.own.applied)).then_some(wait)
-    }
-
-    /// Resolves once the disk hangs.
-    pub(super) async fn disk_delays_renewal(&self) -> Status {
         loop {
-            sleep(2 * self.peers.settings.heartbeat).await;
-            if let Some(wait) = self.hung_disk() {
-                return status::stalled(&wait);
+            for member in search.take_due(begun.elapsed()) {
+                answers.push(self.ask_to_renew(member, question.clone()));
+            }
+
+            tokio::select! {
+                biased;
+                Some((member, ttl)) = answers.next() => {
+                    if let Some(ttl) = ttl {
+                        *self.last_renewer.lock() = Some(member);
+                        return Ok(ttl);
+                    }
+                    has_first_refused |= member == first;
+                    search.note_refusal(member, begun.elapsed());
+                }
+                outcome = &mut judged_here, if has_first_refused => {
+                    if !outcome.as_ref().is_err_and(status::is_passing) {
+                        return outcome;
+                    }
+                }
+                () = sleep(heartbeat) => {}
             }
         }
     }
 
-    /// The leader's side. The renewal itself catches up, so the second check sees every acknowledged change of rights.
-    pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
+    async fn ask_to_renew(&self, member: MemberId, question: PeerQuestion) -> (MemberId, Option<i64>) {
+        match timeout(2 * self.peers.settings.election, self.ask(member, question)).await {
+            Ok(PeerAnswer::Seconds(ttl)) => (member, ttl),
+            Ok(PeerAnswer::Renewed(renewal)) => (member, Some(renewal.ttl)),
+            _ => (member, None),
+        }
+    }
+
+    /// True if this member, or one that answers it, has a leader.
+    pub(super) fn can_reach_leader(&self) -> bool {
+        self.standing().leader.is_some() || self.with_health_table(|table| table.does_another_serve())
+    }
+
+    /// The leader's side. If the renewal has had to catch up, the second check sees the lease's keys.
+    pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<i64> {
+        if !self.leads() {
+            return None;
+        }
+
         self.check_renewal(&caller, id).await?;
         let ttl = self.keyspace.lease_keep_alive(id).await.ok()?.unwrap_or(0);
+        self.check_renewal(&caller, id).await.map(|()| ttl)
+    }
+
+    /// The same after all acknowledged writes. Members of release 0.6.0 pass the revision on.
+    pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
+        let ttl = self.renew_for(caller.clone(), id).await?;
+        self.keyspace.caught_up().await.ok()?;
         self.check_renewal(&caller, id).await?;
 
         // A grant or a revocation may have come between the renewal and this revision.

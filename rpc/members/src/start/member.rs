@@ -21,7 +21,6 @@ use crate::notes::DirectoryNote;
 use crate::running::displacement::Tenant;
 use crate::running::membership::Membership;
 use crate::running::readiness::Readiness;
-use crate::running::revision_wait::RevisionWait;
 use crate::running::tasks;
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
@@ -127,7 +126,6 @@ pub(crate) fn serve(
         readiness: watch::Sender::new(Readiness::Starting),
         is_on_probation: was_outvoted.into(),
         leave_desk: Mutex::default(),
-        revision_wait: RevisionWait::default(),
         last_renewer: None.into(),
         started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,

@@ -29,7 +29,6 @@ use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
 use super::reply_budget::UnsentReplies;
-use super::revision_floor::RevisionFloor;
 use super::tls::ClientName;
 use super::write_buffer::Gathered;
 use crate::meters::RareLine;
@@ -142,7 +141,6 @@ struct Connection<'a> {
     input: Arc<InputMeter>,
     unread: Arc<UnreadBodies>,
     websocket: WebsocketSlot,
-    revision_floor: RevisionFloor,
 }
 
 impl<'a> Connection<'a> {
@@ -152,7 +150,6 @@ impl<'a> Connection<'a> {
             input: Arc::new(InputMeter::new(protocol.limits.header_bytes_max as usize)),
             unread: Arc::new(UnreadBodies::new(&protocol.limits)),
             websocket: WebsocketSlot::default(),
-            revision_floor: RevisionFloor::default(),
             protocol,
             place,
             client,
@@ -285,7 +282,6 @@ fn answer(
     if request.version() == Version::HTTP_11 {
         request.extensions_mut().insert(connection.websocket.clone());
     }
-    connection.revision_floor.attach(&mut request);
 
     let admitted = match connection.accounts.as_ref().map(|accounts| (accounts, accounts.calls.admit(&request))) {
         Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(front::refuse(&request, status)))),

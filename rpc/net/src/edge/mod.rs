@@ -19,7 +19,6 @@ mod origins;
 pub mod peer_urls;
 mod reply_budget;
 mod resolver;
-mod revision_floor;
 mod serve;
 mod strangers;
 #[cfg(test)]
@@ -39,7 +38,6 @@ pub use limits::Limits;
 pub use listen::{Listener, ReachedAddress, bind};
 pub use origins::{WebSettings, authority, host_name};
 pub use resolver::connect;
-pub use revision_floor::RevisionFloor;
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{

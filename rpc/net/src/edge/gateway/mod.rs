@@ -27,7 +27,6 @@ pub(super) use self::websocket::WebsocketSlot;
 use super::connection_slots::Occupant;
 use super::front::Grpc;
 use super::listen::ReachedAddress;
-use super::revision_floor::RevisionFloor;
 use crate::memory::MemoryAccount;
 use rpc_wire::json::{JsonRoute, ROUTES};
 use rpc_wire::status;
@@ -54,7 +53,6 @@ pub(super) async fn answer(
         client,
         from: Arc::clone(from),
         reached: request.extensions().get().copied(),
-        revision_floor: request.extensions().get().cloned(),
         route,
         metadata: metadata(request.headers()),
     };
@@ -102,7 +100,6 @@ fn cut_off_on_call(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<(
 struct JsonCall {
     grpc: Grpc,
     reached: Option<ReachedAddress>,
-    revision_floor: Option<RevisionFloor>,
     client: Option<SocketAddr>,
     from: Arc<Occupant>,
     route: &'static JsonRoute,
@@ -126,9 +123,6 @@ impl JsonCall {
         *call.headers_mut() = self.metadata;
         if let Some(reached) = self.reached {
             call.extensions_mut().insert(reached);
-        }
-        if let Some(floor) = self.revision_floor {
-            call.extensions_mut().insert(floor);
         }
         Ok(JsonReplies::new(self.grpc.answer_newcomer(call, self.client, &self.from).await, self.route, memory))
     }
