@@ -1,7 +1,7 @@
 //! The store's time: it follows the frames, and goes back only by a logged command.
 //!
 //! A frame with an earlier time may just have been delayed, so it changes nothing. A writer whose clock is clearly behind
-//! the store's time begins its frame with a *set-back*. The changes that the wrong clock has dated become undated; see
+//! the store's time logs a *set-back*. The changes that the wrong clock has dated become undated; see
 //! `read/times.rs`.
 //!
 //! | the clock | the changes that become undated |
@@ -58,7 +58,7 @@ impl StoreTime {
         self.set_back(wall_ms).is_some() || self.is_return(wall_ms)
     }
 
-    /// The command that a frame begins with, if the clock is clearly behind.
+    /// The command to log if the clock is clearly behind.
     pub(crate) fn set_back(self, wall_ms: u64) -> Option<Command> {
         let command = Command::LeaseExpire(LeaseId(0), Position(SETS_BACK | self.now_ms));
         (wall_ms.saturating_add(SKEW_MS) < self.now_ms).then_some(command)
@@ -94,8 +94,12 @@ impl State {
         let time = self.time();
         let wall_ms = frame.header.time_ms;
         // Another member's set-back may have come first.
-        let is_asked = matches!(frame.commands.first(), Some(Command::LeaseExpire(LeaseId(0), Position(mark)))
-            if mark & SETS_BACK != 0 && mark ^ SETS_BACK <= time.now_ms);
+        let is_asked = frame.commands.iter().any(|command| match command {
+            Command::LeaseExpire(LeaseId(0), Position(mark)) => {
+                mark & SETS_BACK != 0 && mark ^ SETS_BACK <= time.now_ms
+            }
+            _ => false,
+        });
 
         let last_sound_ms = if is_asked && time.set_back(wall_ms).is_some() {
             self.set_leases_back(sources, wall_ms);

@@ -158,7 +158,7 @@ impl HistoryView {
     }
 
     /// The revisions that the store may have had at a time for which its clock has turned out to be wrong. `None` for
-    /// any other time. For up to a second after the clock is set back, that concerns all times.
+    /// any other time. For a few seconds after the clock is set back, that concerns all times.
     pub fn undated_at(&self, time_ms: u64) -> Result<Option<RangeInclusive<Revision>>, Error> {
         if self.awaits_correction() {
             return self.keyspace.check_open().map(|()| Some(self.floor()..=self.current));

@@ -30,6 +30,8 @@ use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
 const LAST_REPAIR_PAUSES: u32 = 20;
+/// A member sets the time back only after so many looks, by when it has read the others' clocks again.
+const CLOCK_LOOKS: u32 = 8;
 /// A store is quiet if it writes fewer frames than this within so many looks, which are a minute.
 const QUIET_FRAMES: u64 = 600;
 pub(crate) const QUIET_LOOKS: u32 = 120;
@@ -49,6 +51,7 @@ pub(crate) struct Monitor {
     frame: Option<FrameMark>,
     /// The last look has found something amiss.
     is_settling: bool,
+    looks_at_wrong_time: u32,
     looks: u32,
     /// The position when `looks` was 0.
     counted_from: Position,
@@ -92,6 +95,7 @@ impl Monitor {
             later_lock: None,
             frame: None,
             is_settling: false,
+            looks_at_wrong_time: 0,
             looks: 0,
             counted_from: shared.published().position,
         })
@@ -173,7 +177,21 @@ impl Monitor {
         let revision = shared.published().revision;
         self.files().record_end(revision)?;
         self.flush_if_due(shared);
-        log_corrected_time(shared)
+        self.correct_time(shared)
+    }
+
+    /// A single node also does this with its next write.
+    fn correct_time(&mut self, shared: &Shared) -> Result<(), Error> {
+        let time = shared.published().time;
+        let wall_ms = shared.clock.latest_wall_ms();
+        self.looks_at_wrong_time = if time.awaits_correction(wall_ms) { self.looks_at_wrong_time + 1 } else { 0 };
+
+        if self.looks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_LOOKS } else { 0 } {
+            self.looks_at_wrong_time = 0;
+            // If the queue is full, a later look tries again.
+            drop(shared.queue.push(Queued::unanswered(time.set_back(wall_ms).unwrap_or_else(Command::time_tick))?));
+        }
+        Ok(())
     }
 
     fn record_last_end(&mut self, shared: &Shared) {
@@ -305,17 +323,6 @@ impl Monitor {
             shared.request_flush();
         }
     }
-}
-
-/// An idle store would otherwise keep its wrong times.
-fn log_corrected_time(shared: &Shared) -> Result<(), Error> {
-    let time = shared.published().time;
-    let (_, has_queued) = shared.queue.end_and_backlog();
-    if !has_queued && time.awaits_correction(shared.clock.latest_wall_ms()) {
-        // If the queue has filled, its commands log the time.
-        drop(shared.queue.push(Queued::unanswered(Command::time_tick())?));
-    }
-    Ok(())
 }
 
 fn written_again(path: &Path) -> String {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
+use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
 use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Alarm, AlarmKind, Keyspace};
@@ -105,8 +105,7 @@ impl Membership {
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }
-                // Only releases that pass over a frame out of order report their health.
-                let are_all_recent = table.peers.values().all(|peer| matches!(peer, PeerHealth::Reported(_)));
+                let are_all_recent = table.peers.keys().all(|id| self.peers.takes_several_frames(*id));
                 self.handle.allow_several_frames(are_all_recent);
                 rules.tick(self.started.elapsed(), election, table)
             });

@@ -24,7 +24,6 @@ use crate::protocol::{
     ClusterSight, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
 use crate::transport::listener::PeerHandler;
-use crate::transport::peers::CLOCKS_APART_MS;
 
 /// States that are being sent. Each pins pages of the database file.
 static SENDING: Semaphore = Semaphore::const_new(2);
@@ -138,12 +137,7 @@ impl Membership {
     async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
         let from = greeting.from;
         let mut view = self.view.clone();
-        self.peers.clock.learn(from, greeting.wall_ms);
-        let apart_ms = self.peers.clock.own_wall_ms().abs_diff(greeting.wall_ms);
-        if apart_ms > CLOCKS_APART_MS {
-            let member = self.peers.label(from);
-            warn!(%member, apart_ms, "the clock of a member differs, or its connection was slow");
-        }
+        self.peers.clock.learn_roughly(from, greeting.wall_ms);
         let is_news = {
             let mut known = self.peers.known();
             let known = known.entry(from).or_default();

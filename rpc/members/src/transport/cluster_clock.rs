@@ -27,7 +27,12 @@ struct ClockReading {
     wall_ms: u64,
     /// The monotonic time here at which it arrived. The delay on the way makes a reading late, never early.
     at: Duration,
+    /// False if that delay is long or unknown.
+    is_prompt: bool,
 }
+
+/// An older reading cannot set the time of history back.
+const FRESH: Duration = Duration::from_secs(3);
 
 impl ClusterClock {
     pub(crate) fn new(own: Arc<dyn Clock>) -> ClusterClock {
@@ -41,7 +46,16 @@ impl ClusterClock {
 
     /// Notes what the clock of another member's machine showed a moment ago.
     pub(crate) fn learn(&self, member: MemberId, wall_ms: u64) {
-        self.readings.lock().insert(member, ClockReading { wall_ms, at: self.own.monotonic() });
+        self.readings.lock().insert(member, ClockReading { wall_ms, at: self.own.monotonic(), is_prompt: true });
+        self.is_unconfirmed.store(false, Ordering::Relaxed);
+    }
+
+    /// The same for a reading that may be seconds late. It serves only until there is a better one.
+    pub(crate) fn learn_roughly(&self, member: MemberId, wall_ms: u64) {
+        let mut readings = self.readings.lock();
+        if readings.get(&member).is_none_or(|known| !known.is_prompt) {
+            readings.insert(member, ClockReading { wall_ms, at: self.own.monotonic(), is_prompt: false });
+        }
         self.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
@@ -58,23 +72,24 @@ impl ClusterClock {
     /// How far the clock of this machine is ahead of the median.
     pub(super) fn own_offset_ms(&self) -> i64 {
         let own_ms = self.own.wall_ms();
-        own_ms.wrapping_sub(self.median_with(own_ms)).cast_signed()
+        let clocks = self.clocks_with(own_ms, |reading, now_ms| if reading.is_prompt { now_ms } else { own_ms });
+        own_ms.wrapping_sub(lower_median(clocks)).cast_signed()
     }
 
-    fn median_with(&self, own_ms: u64) -> u64 {
-        let mut clocks = self.clocks_with(own_ms);
-        let middle = (clocks.len() - 1) / 2;
-        *clocks.select_nth_unstable(middle).1
-    }
-
-    fn clocks_with(&self, own_ms: u64) -> Vec<u64> {
+    /// `judge` gets each reading with the time that it gives now, and returns the time to count.
+    fn clocks_with(&self, own_ms: u64, judge: impl Fn(&ClockReading, u64) -> u64) -> Vec<u64> {
         let now = self.own.monotonic();
         let carried = |reading: &ClockReading| {
             let since_ms = u64::try_from(now.saturating_sub(reading.at).as_millis()).unwrap_or(u64::MAX);
-            reading.wall_ms.saturating_add(since_ms)
+            judge(reading, reading.wall_ms.saturating_add(since_ms))
         };
         self.readings.lock().values().map(carried).chain([own_ms]).collect()
     }
+}
+
+fn lower_median(mut clocks: Vec<u64>) -> u64 {
+    let middle = (clocks.len() - 1) / 2;
+    *clocks.select_nth_unstable(middle).1
 }
 
 impl Clock for ClusterClock {
@@ -83,7 +98,11 @@ impl Clock for ClusterClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        if self.is_unconfirmed.load(Ordering::Relaxed) { 0 } else { self.median_with(self.own.wall_ms()) }
+        if self.is_unconfirmed.load(Ordering::Relaxed) {
+            0
+        } else {
+            lower_median(self.clocks_with(self.own.wall_ms(), |_, now_ms| now_ms))
+        }
     }
 
     fn latest_wall_ms(&self) -> u64 {
@@ -91,7 +110,10 @@ impl Clock for ClusterClock {
             return u64::MAX;
         }
 
-        let mut clocks = self.clocks_with(self.own.wall_ms());
+        let now = self.own.monotonic();
+        let is_sure = |reading: &ClockReading| reading.is_prompt && now < reading.at + FRESH;
+        let mut clocks =
+            self.clocks_with(self.own.wall_ms(), |reading, now_ms| if is_sure(reading) { now_ms } else { u64::MAX });
         let middle = clocks.len() / 2;
         *clocks.select_nth_unstable(middle).1
     }
@@ -150,6 +172,14 @@ mod tests {
         assert_eq!(clock_of(0, &[NOON_MS]).1.latest_wall_ms(), NOON_MS);
         assert_eq!(clock_of(0, &[NOON_MS, NOON_MS]).1.latest_wall_ms(), NOON_MS);
         assert_eq!(clock_of(0, &[0, NOON_MS]).1.latest_wall_ms(), 0);
+    }
+
+    #[test]
+    fn a_late_reading_raises_no_warning_and_sets_no_time_back() {
+        let (_, clock) = clock_of(NOON_MS, &[NOON_MS]);
+        (1..4).for_each(|id| clock.learn_roughly(MemberId(id), NOON_MS - 9000));
+        assert_eq!(clock.own_offset_ms(), 0);
+        assert!(clock.latest_wall_ms() >= NOON_MS);
     }
 
     #[test]

@@ -24,16 +24,17 @@ pub(crate) struct ClockReadings {
 }
 
 impl Committer {
-    /// Returns the time for a frame's header. If the clock was set back, the frame gets the command that says so.
+    /// Returns the time for a frame's header. If a single node's clock was set back, the frame gets the command that
+    /// says so. A member leaves that to its monitor.
     pub(super) fn date(&mut self, frame: &mut OwnFrame) -> Result<u64, Error> {
         let monotonic = self.shared.clock.monotonic();
-        let latest_ms = self.shared.clock.latest_wall_ms();
         let wall_ms = self.shared.clock.wall_ms();
-        if !self.shared.sequencer.is_shared() {
-            self.spare_leases(ClockReadings { monotonic, wall_ms, paused: self.shared.pauses.total(monotonic) })?;
+        if self.shared.sequencer.is_shared() {
+            return Ok(wall_ms);
         }
 
-        if let Some(set_back) = self.state.time().set_back(latest_ms) {
+        self.spare_leases(ClockReadings { monotonic, wall_ms, paused: self.shared.pauses.total(monotonic) })?;
+        if let Some(set_back) = self.state.time().set_back(wall_ms) {
             frame.commands.insert(0, Queued::unanswered(set_back)?);
         }
         Ok(wall_ms)

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::fmt;
 use std::sync::Arc;
 
 use cluster::PeerMessage;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -25,6 +27,18 @@ pub(super) const WAITING_MAX: usize = 4096;
 const TOGETHER_MAX: usize = 16;
 /// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
 const EAGER_BYTES_MAX: usize = 16 << 10;
+
+/// The lanes to a member, and the task that runs them.
+type Link = (Arc<Lanes>, JoinHandle<()>);
+
+#[derive(Default)]
+pub(super) struct OpenLinks(Mutex<BTreeMap<MemberId, Link>>);
+
+impl fmt::Debug for OpenLinks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.lock().keys()).finish()
+    }
+}
 
 /// Both lanes to a member. They end together.
 pub(super) struct Lanes {
@@ -64,27 +78,28 @@ impl LaneEntrance {
 }
 
 impl Peers {
-    /// The function by which raft sends. It opens a link to a member that has none.
+    /// The function by which raft sends.
     pub(crate) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
         let runtime = Handle::current();
-        let mut links = BTreeMap::<_, (Lanes, JoinHandle<()>)>::new();
         move |to, messages| {
-            links.retain(|_, (_, task)| !task.is_finished());
-            let collected = self.return_path(to);
-            let link = match &collected {
-                Some(lanes) => lanes,
-                None => &links.entry(to).or_insert_with(|| self.open_link(to, &runtime)).0,
-            };
+            let link = self.return_path(to).map_or_else(|| self.link_to(to, &runtime), Arc::new);
             let (entries, signals) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
             let has_sent_entries = link.entries.send(entries);
             link.signals.send(signals) && has_sent_entries
         }
     }
 
-    fn open_link(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> (Lanes, JoinHandle<()>) {
+    /// Opens a link if there is none. The probes keep one open to each member, so that an election needs no handshake.
+    pub(super) fn link_to(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> Arc<Lanes> {
+        let mut links = self.links.0.lock();
+        links.retain(|_, (_, task)| !task.is_finished());
+        Arc::clone(&links.entry(to).or_insert_with(|| self.open_link(to, runtime)).0)
+    }
+
+    fn open_link(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> Link {
         let (signals, signals_exit) = open_lane(Lane::Signals, runtime);
         let (entries, entries_exit) = open_lane(Lane::Entries, runtime);
-        (Lanes { signals, entries }, runtime.spawn(Arc::clone(self).run_link(to, signals_exit, entries_exit)))
+        (Arc::new(Lanes { signals, entries }), runtime.spawn(Arc::clone(self).run_link(to, signals_exit, entries_exit)))
     }
 
     async fn run_link(self: Arc<Self>, to: MemberId, signals: LaneExit, entries: LaneExit) {

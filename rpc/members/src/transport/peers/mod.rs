@@ -17,7 +17,6 @@ use storage::MemberId;
 use tokio::sync::{Notify, mpsc};
 use tonic::transport::Channel;
 
-pub(crate) use self::probes::CLOCKS_APART_MS;
 use self::probes::Probed;
 use super::cluster_clock::ClusterClock;
 use super::dial;
@@ -37,6 +36,7 @@ pub(crate) struct Peers {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Arc<ClusterClock>,
     known: Mutex<BTreeMap<MemberId, KnownPeer>>,
+    links: link::OpenLinks,
 }
 
 /// The facts about a member that are not in the table.
@@ -56,6 +56,10 @@ pub(crate) struct KnownPeer {
     probed: Option<Instant>,
     /// The answer to the last probe.
     answer: Probed,
+    /// The last probe that it answered showed a release that reports no health.
+    is_old_release: bool,
+    /// The last prompt answer showed another time than that of this machine.
+    has_other_time: bool,
     /// Ends the pause between two probes.
     wake: Arc<Notify>,
     /// The last incarnations that have called in its name, each with the time of its first call.
@@ -85,7 +89,16 @@ impl Peers {
         metrics: Arc<Metrics>,
         clock: Arc<ClusterClock>,
     ) -> Peers {
-        Peers { settings, own, store, handle: OnceLock::new(), metrics, clock, known: Mutex::default() }
+        Peers {
+            settings,
+            own,
+            store,
+            handle: OnceLock::new(),
+            metrics,
+            clock,
+            known: Mutex::default(),
+            links: link::OpenLinks::default(),
+        }
     }
 
     /// A member for a line of the log: its id, its name if that is known, and its peer URLs.

@@ -21,7 +21,7 @@ use crate::protocol::{Lane, PeerAnswer, PeerQuestion, ProbeReport};
 use crate::transport::dial_error::DialError;
 
 /// Clocks that differ more are worth a warning.
-pub(crate) const CLOCKS_APART_MS: u64 = 1000;
+const CLOCKS_APART_MS: u64 = 1000;
 
 /// The answer to a probe. Earlier releases tell less.
 #[derive(Debug, Default)]
@@ -102,11 +102,15 @@ impl Peers {
         }
     }
 
-    async fn keep_probing(&self, id: MemberId, collects: watch::Sender<bool>) -> Infallible {
+    async fn keep_probing(self: &Arc<Self>, id: MemberId, collects: watch::Sender<bool>) -> Infallible {
         let wake = Arc::clone(&self.known().entry(id).or_default().wake);
         let mut complains_since = None::<Instant>;
         loop {
             let report = self.probe(id).await;
+            if report.is_some() {
+                self.link_to(id, &tokio::runtime::Handle::current());
+            }
+
             let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
             complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
             // The first complaints may be about the time before this member's start.
@@ -159,7 +163,7 @@ impl Peers {
         };
 
         self.metrics.peers.probed(self.own.from, id, failure.is_none().then_some(probed.round_trip));
-        probed.report.iter().for_each(|report| self.clock.learn(id, report.wall_ms));
+        probed.report.iter().for_each(|report| self.read_clock(id, report.wall_ms, begun.elapsed()));
         if failure.is_some() {
             self.try_next_url(id, turn);
         }
@@ -169,10 +173,34 @@ impl Peers {
         // The connection may lead to whoever has got the member's old address.
         known.questions.take_if(|_| failure.is_some());
         known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
+        if failure.is_none() {
+            known.is_old_release = probed.health.is_none();
+        }
         known.probe_failure = failure;
         known.probed = Some(begun);
         known.answer = probed;
         known.answer.report.clone()
+    }
+
+    /// A late answer says little about a clock.
+    fn read_clock(&self, id: MemberId, wall_ms: u64, round_trip: Duration) {
+        if round_trip > Duration::from_millis(CLOCKS_APART_MS / 2) {
+            return self.clock.learn_roughly(id, wall_ms);
+        }
+
+        self.clock.learn(id, wall_ms);
+        let apart_ms = self.clock.own_wall_ms().abs_diff(wall_ms);
+        let had_other_time = self.known().entry(id).or_default().has_other_time;
+        let has_other_time = is_apart(apart_ms, had_other_time);
+        self.known().entry(id).or_default().has_other_time = has_other_time;
+        if has_other_time && !had_other_time {
+            warn!(member = %self.label(id), apart_ms, "the clock of a member differs");
+        }
+    }
+
+    /// False before the first probe, and for a release that may end at a frame out of order, also while it is down.
+    pub(crate) fn takes_several_frames(&self, id: MemberId) -> bool {
+        self.known().get(&id).is_some_and(|known| known.probed.is_some() && !known.is_old_release)
     }
 
     /// Asks the newest question that the member's release knows.
@@ -218,11 +246,15 @@ impl Peers {
     fn check_own_clock(&self, was_off: bool) -> bool {
         let ahead_ms = self.clock.own_offset_ms();
         self.metrics.peers.set_clock_offset(ahead_ms);
-        // A clock near the limit must not warn again and again.
-        let is_off = ahead_ms.unsigned_abs() > if was_off { CLOCKS_APART_MS / 2 } else { CLOCKS_APART_MS };
+        let is_off = is_apart(ahead_ms.unsigned_abs(), was_off);
         if is_off && !was_off {
             warn!(ahead_ms, "the clock of this machine differs from the other members'; history follows theirs");
         }
         is_off
     }
+}
+
+/// A clock near the limit must not warn again and again.
+fn is_apart(apart_ms: u64, was_apart: bool) -> bool {
+    apart_ms > if was_apart { CLOCKS_APART_MS / 2 } else { CLOCKS_APART_MS }
 }
