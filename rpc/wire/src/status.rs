@@ -241,7 +241,16 @@ pub fn is_reply_too_large(status: &Status) -> bool {
 /// True if a write that failed so may still have been applied.
 pub fn leaves_outcome_open(status: &Status) -> bool {
     let open_codes = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled, Code::Internal];
-    std::error::Error::source(status).is_some() || open_codes.contains(&status.code()) && !is_not_ready(status)
+    // A proxy may answer with any text after it has passed the call on, so the known refusals are listed.
+    let refusals = [leaderless(), refused_change(ChangeRefusal::Unhealthy)];
+    let is_refusal =
+        is_not_ready(status) || is_stalled(status) || refusals.iter().any(|it| it.message() == status.message());
+    std::error::Error::source(status).is_some() || open_codes.contains(&status.code()) && !is_refusal
+}
+
+/// True if a server has refused a call because it, or its disk, is stalled.
+pub fn is_stalled(status: &Status) -> bool {
+    status.code() == Code::Unavailable && status.message().starts_with(stalled(&"").message())
 }
 
 /// The failure of a connection to a server.

@@ -183,7 +183,7 @@ impl ChosenEndpoint {
         } else if status::is_not_ready(refusal) {
             "wait until `sternpost health` passes, or name another member in --endpoints; if it lasts, the server's log \
              has the cause"
-        } else if !self.has_leader && refusal.message().starts_with(status::stalled(&"").message()) {
+        } else if !self.has_leader && status::is_stalled(refusal) {
             // A stalled member answers the probe as if it had no leader.
             "name another member in --endpoints"
         } else if !self.has_leader {
@@ -260,6 +260,8 @@ mod tests {
         let (_, chosen) = choose(vec![starting, serving.clone()]).await.expect("both answer");
         assert_eq!(chosen.name, serving.name);
         assert!(!status::leaves_outcome_open(&status::not_ready("waits for a quorum")));
+        assert!(!status::leaves_outcome_open(&status::stalled(&"it does not keep up")));
+        assert!(status::leaves_outcome_open(&status::of(&storage::Error::OutcomeUnknown)));
     }
 
     #[tokio::test]

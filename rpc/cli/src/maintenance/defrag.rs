@@ -5,7 +5,9 @@ use std::time::Instant;
 use clap::Args;
 use objects::escaped_line;
 use rpc_state::units::size;
-use rpc_wire::pb::etcdserverpb::{DefragmentRequest, DefragmentResponse};
+use rpc_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse};
+use rpc_wire::status;
+use storage::DiskWait;
 use tonic::Status;
 
 use super::{WORK_TIMEOUT, history_advice, is_notable, space};
@@ -70,10 +72,10 @@ async fn of_members(client: &Client) -> Result<u64, CommandError> {
 
         let name = member.client_ur_ls.first().map_or_else(|| format!("{:x}", member.id), escaped_line);
         let outcome = if member.id == asked {
-            defragment(client, &name).await
+            defragment_member(client, &name).await
         } else {
             match client.reach(member).await {
-                Ok((other, _)) => defragment(&other, &name).await,
+                Ok((other, _)) => defragment_member(&other, &name).await,
                 Err(error) => Err(error),
             }
         };
@@ -87,6 +89,25 @@ fn report(name: &str, outcome: Result<(), CommandError>) -> u64 {
     let Err(error) = outcome else { return 0 };
     note(escaped_line(format!("failed to defragment member[{name}]: {error}")));
     1
+}
+
+/// Gives a member up whose disk stalls meanwhile, so that the others get their turn.
+async fn defragment_member(client: &Client, name: &str) -> Result<(), CommandError> {
+    let stall = async {
+        loop {
+            tokio::time::sleep(DiskWait::STALL).await;
+            let alarms =
+                client.ask::<_, AlarmResponse>("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default()).await;
+            if let Some(refusal) = alarms.err().filter(status::is_stalled) {
+                return refusal;
+            }
+        }
+    };
+
+    tokio::select! {
+        done = defragment(client, name) => done,
+        refusal = stall => Err(client.explain(refusal)),
+    }
 }
 
 async fn defragment(client: &Client, name: &str) -> Result<(), CommandError> {
@@ -120,8 +141,6 @@ fn failure(refusal: Status) -> CommandError {
 
 #[cfg(test)]
 mod tests {
-    use rpc_wire::status;
-
     use super::*;
 
     #[test]

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
+use cluster::guards::health::Stall;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
 use rpc_net::edge::Admission;
@@ -77,6 +78,11 @@ impl MemberGate {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
 
+    /// A member whose volume is full may still defragment.
+    fn would_hang(&self, request: &Request<Body>) -> bool {
+        request.uri().path() == "/etcdserverpb.Maintenance/Defragment" && self.1.stall() == Some(Stall::NoProgress)
+    }
+
     /// Catches up and learns the call's token, if the call needs that.
     fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
@@ -123,7 +129,7 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
-            Err(stalled) if needs_log(request.uri().path()) => {
+            Err(stalled) if needs_log(request.uri().path()) || self.would_hang(request) => {
                 let refusal = status::before_start(request, stalled);
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
                 None

@@ -116,7 +116,20 @@ impl Membership {
 
     async fn change_whenever(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         let pick = |answer| if let PeerAnswer::Changed(outcome) = answer { Some(outcome) } else { None };
-        self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(status::refused_change)
+        self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(|refusal| self.explain(refusal))
+    }
+
+    /// Names the members for whose sake a change is refused.
+    fn explain(&self, refusal: ChangeRefusal) -> Status {
+        let unwell: Vec<_> = self.with_health_table(|table| {
+            table.members.voters().filter(|id| !table.is_healthy(*id)).map(|id| self.peers.label(id)).collect()
+        });
+        if refusal != ChangeRefusal::Unhealthy || unwell.is_empty() {
+            return status::refused_change(refusal);
+        }
+
+        let cause = format!("nothing was changed; first repair or remove the member {}", unwell.join(" and "));
+        status::with_cause(status::refused_change(refusal), &cause)
     }
 
     /// As `Peers::ask`, for this member too.

@@ -103,8 +103,16 @@ impl HealthFacts<'_> {
         problems
     }
 
+    /// A member in trouble may have missed an election, so it takes the word of the others.
     fn has_leader(&self) -> bool {
-        self.members.iter().any(|member| member.is_leader)
+        let is_in_trouble =
+            |member: &Attendee| member.is_here && condition(member).is_some_and(|it| it.trouble.is_some());
+        self.members.iter().any(|member| member.is_leader || (is_in_trouble(member) && self.is_quorum_up()))
+    }
+
+    fn is_quorum_up(&self) -> bool {
+        let voters = self.members.iter().filter(|member| !member.is_learner);
+        voters.clone().filter(|voter| member_state(voter) == State::Up).count() > voters.count() / 2
     }
 
     fn of_leadership(&self) -> Option<HealthProblem> {
@@ -154,9 +162,10 @@ impl HealthFacts<'_> {
                 format!("{name} has not started"),
                 "It was added to the cluster. Start it, or remove it with `sternpost member remove`.",
             ),
-            Presence::Told(MemberCondition { trouble: Some(trouble), .. }) => {
-                HealthProblem::grave(format!("{name} refuses requests"), format!("It says: {trouble}."))
-            }
+            Presence::Told(MemberCondition { trouble: Some(trouble), .. }) => HealthProblem {
+                grave: member.is_here || !self.is_quorum_up(),
+                ..HealthProblem::mild(format!("{name} refuses requests"), format!("It says: {trouble}."))
+            },
             Presence::Told(told) if !told.has_leader && self.has_leader() => {
                 HealthProblem::mild(format!("{name} has no leader"), "Check its link to the leader.")
             }
@@ -274,6 +283,19 @@ mod tests {
         ] {
             assert_eq!(headlines(&facts(&cluster(told(sound()), presence))), expected);
         }
+    }
+
+    #[test]
+    fn only_the_stalled_member_is_blamed() {
+        let stalled = MemberCondition { trouble: Some("hung".to_owned()), has_leader: false, ..sound() };
+        let mut members = cluster(Presence::Told(sound()), Presence::Told(stalled));
+        assert!(facts(&members).problems().iter().all(|problem| !problem.grave));
+
+        for member in &mut members {
+            (member.is_leader, member.is_here) = (false, member.name == "c");
+        }
+        assert_eq!(headlines(&facts(&members)), "c refuses requests");
+        assert!(facts(&members).problems().iter().all(|problem| problem.grave));
     }
 
     #[test]
