@@ -8,6 +8,7 @@ mod holds;
 mod notes;
 mod pace;
 mod proposals;
+mod ready;
 mod room;
 mod syncs;
 mod votes;
@@ -16,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft::prelude::{Entry, Message, MessageType};
-use raft::{Config, RawNode, SnapshotStatus, StateRole};
+use raft::prelude::{Message, MessageType};
+use raft::{Config, RawNode, StateRole};
 use storage::log::Standing;
 use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
@@ -28,12 +29,11 @@ use self::holds::LogHolds;
 pub(crate) use self::holds::TransferStep;
 use self::pace::Pace;
 use self::proposals::Proposals;
-use self::syncs::{Unsynced, is_confirmation};
+use self::syncs::Unsynced;
 use self::votes::Canvass;
 use crate::message::PeerMessage;
 use crate::raft_lines;
 use crate::reads::PendingReads;
-use crate::records::{HardRecord, LogEntry};
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
 
@@ -379,126 +379,6 @@ impl RaftNode {
         Ok(())
     }
 
-    fn work_off(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
-        loop {
-            self.follow_disk(around)?;
-            self.reads.question().into_iter().for_each(|name| self.raw.read_index(name));
-            self.order_old_entries(around);
-            if !self.raw.has_ready() {
-                return Ok(());
-            }
-            // When one of two voters is removed, it ends as soon as it knows. The other must know first and for good:
-            // it could win no election to find out. So only the other leads, and it syncs everything before it sends.
-            let survivor = self.sole_survivor()?;
-            let syncs_beside = survivor.is_none() && self.only_extends_log();
-            if !syncs_beside && self.store.last_synced() < self.store.last_queued() {
-                self.store.sync_queued()?;
-                continue;
-            }
-            if survivor.is_some_and(|survivor| survivor != self.settings.id) {
-                let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
-                self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
-            }
-            // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
-            self.raw.raft.msgs.retain(|message| {
-                let place = (message.term, message.index);
-                !is_confirmation(message) || self.confirmed.replace(place) != Some(place)
-            });
-            let mut ready = self.raw.ready();
-            self.store.check_reads()?;
-            self.report_replaced_entries(ready.entries());
-            let mut unreached = Vec::new();
-            let raft = &self.raw.raft;
-            let stored = self.store.hard();
-            let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
-            // A leader sends while it syncs, unless its term is not durable: an only voter elects itself at once.
-            if hard.term == stored.term && survivor.is_none() {
-                unreached = self.send(ready.take_messages(), around);
-            }
-            ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
-            let committed = ready.take_committed_entries();
-            // The survivor also syncs before it releases: a state transfer would tell the other voter of its removal.
-            let syncs_commit = survivor.is_some() && hard.commit > stored.commit;
-            if !syncs_commit {
-                self.release(&committed, around);
-            }
-            let entries = ready.take_entries().into_iter().map(LogEntry::from);
-            let mut messages = ready.take_messages();
-            messages.append(&mut ready.take_persisted_messages());
-            if syncs_beside {
-                self.store.queue(entries);
-                self.hold_confirmations(&mut messages);
-            } else if ready.must_sync() || syncs_commit {
-                self.store.append(entries.collect(), hard)?;
-            }
-            if syncs_commit {
-                self.release(&committed, around);
-            }
-            unreached.append(&mut self.send(messages, around));
-            self.await_sync(ready.number());
-            self.raw.advance_append_async(ready);
-            committed.into_iter().try_for_each(|entry| self.apply(&entry.into()))?;
-            self.raw.advance_apply();
-            self.report_unreached(unreached);
-            let leader = Some(MemberId(self.raw.raft.leader_id)).filter(|id| id.0 != raft::INVALID_ID);
-            let standing = Standing { term: self.raw.raft.term, leader };
-            if std::mem::replace(&mut self.view.standing, standing) != standing {
-                self.reads.ask_again();
-            }
-            around.changed(&self.view);
-        }
-    }
-
-    fn report_unreached(&mut self, unreached: Vec<u64>) {
-        if !unreached.is_empty() && !self.leads() {
-            self.proposals.forget(self.settings.id);
-        }
-        for id in unreached {
-            self.raw.report_snapshot(id, SnapshotStatus::Failure);
-            self.raw.report_unreachable(id);
-        }
-    }
-
-    /// The voter that stays, if an entry that is not applied yet removes the other of two.
-    fn sole_survivor(&self) -> Result<Option<MemberId>, Departure> {
-        let log = &self.raw.raft.raft_log;
-        if self.view.table.voters().count() == 2 {
-            for entry in log.entries(log.applied + 1, None, raft::GetEntriesContext::empty(false))? {
-                if let Some(next) = LogEntry::from(entry).table()?.filter(|next| next.voters().count() == 1) {
-                    return Ok(next.voters().next());
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Lets the committer have entries that are committed and synced here.
-    fn release(&self, committed: &[Entry], around: &mut impl Surroundings) {
-        if let Some(last) = committed.last() {
-            self.store.set_committed(last.index);
-            around.changed(&self.view);
-        }
-    }
-
-    fn apply(&mut self, entry: &LogEntry) -> Result<(), Departure> {
-        if let Some(table) = entry.table()? {
-            // With the commit on the disk, no start goes back to the voters before.
-            self.store.append(Vec::new(), self.store.hard())?;
-            check_table(&table, self.settings.id)?;
-            self.view.table.steps_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step).map(drop))?;
-            self.view.table = Arc::new(table);
-        } else if entry.content.is_empty() {
-            // A new leader answers reads from here on.
-            self.reads.ask_again();
-        }
-        if let Some(reply) = self.changes.remove(&(entry.index, entry.term)) {
-            drop(reply.send(Ok(MemberTable::clone(&self.view.table))));
-        }
-        // Another leader has replaced the others.
-        self.changes.retain(|(index, term), _| *index > entry.index && *term >= entry.term);
-        Ok(())
-    }
-
     fn hand_over(&mut self, to: Option<MemberId>) {
         if let Some(to) = to.or(self.best_successor()).filter(|_| self.leads()) {
             self.raw.transfer_leader(to.0);
@@ -520,22 +400,6 @@ impl RaftNode {
 
     fn matched(&self, id: MemberId) -> u64 {
         self.raw.raft.prs().get(id.0).map_or(0, |progress| progress.matched)
-    }
-
-    /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
-    fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
-        let mut unreached = Vec::new();
-        messages.iter_mut().for_each(|message| self.add_notes(message));
-        while let Some(to) = messages.first().map(|message| message.to) {
-            let has_notice =
-                messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
-            let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
-            let together = together.collect();
-            if self.is_stalled_follower() || !around.send(MemberId(to), together) || has_notice {
-                unreached.push(to);
-            }
-        }
-        unreached
     }
 }
 

@@ -1,0 +1,233 @@
+//! Carries out raft's `Ready`: persist, send, apply.
+//!
+//! Two things go ahead of the disk: a leader's messages, and the release of entries that are committed and synced already.
+
+use std::sync::Arc;
+
+use raft::prelude::{Entry, Message, MessageType};
+use raft::{Ready, SnapshotStatus};
+use storage::log::Standing;
+use storage::{Error, MemberId};
+
+use super::syncs::is_confirmation;
+use super::{Departure, RaftNode, Surroundings, check_table};
+use crate::message::PeerMessage;
+use crate::records::{HardRecord, LogEntry};
+use crate::table::MemberTable;
+
+/// How a `Ready` reaches the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SyncMode {
+    /// It only extends the log, so the log's writer syncs it; see `syncs.rs`.
+    Beside,
+    /// This thread syncs it.
+    Here,
+    /// One of two voters is being removed, and ends as soon as it knows. The survivor must know first and for good: it
+    /// could win no election to find out. So only the survivor leads, and nothing goes ahead of the disk.
+    Strict { survivor: MemberId },
+}
+
+impl RaftNode {
+    pub(super) fn work_off(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
+        while let Some((mut ready, mode)) = self.next_ready(around)? {
+            let mut unreached = self.go_ahead(&mut ready, mode, around);
+            let messages = self.persist(&mut ready, mode, around)?;
+            unreached.append(&mut self.send(messages, around));
+            self.apply(ready)?;
+
+            self.report_unreached(unreached);
+            self.show_standing(around);
+        }
+        Ok(())
+    }
+
+    fn next_ready(&mut self, around: &mut impl Surroundings) -> Result<Option<(Ready, SyncMode)>, Departure> {
+        loop {
+            self.follow_disk(around)?;
+            self.reads.question().into_iter().for_each(|name| self.raw.read_index(name));
+            self.order_old_entries(around);
+            if !self.raw.has_ready() {
+                return Ok(None);
+            }
+
+            let mode = match self.sole_survivor()? {
+                Some(survivor) => SyncMode::Strict { survivor },
+                None if self.only_extends_log() => SyncMode::Beside,
+                None => SyncMode::Here,
+            };
+            if mode != SyncMode::Beside && self.store.last_synced() < self.store.last_queued() {
+                self.store.sync_queued()?;
+                continue;
+            }
+
+            self.drop_needless_messages(mode);
+            let ready = self.raw.ready();
+            self.store.check_reads()?;
+            self.report_replaced_entries(ready.entries());
+            return Ok(Some((ready, mode)));
+        }
+    }
+
+    fn drop_needless_messages(&mut self, mode: SyncMode) {
+        if matches!(mode, SyncMode::Strict { survivor } if survivor != self.settings.id) {
+            let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
+            self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
+        }
+
+        // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
+        self.raw.raft.msgs.retain(|message| {
+            let place = (message.term, message.index);
+            !is_confirmation(message) || self.confirmed.replace(place) != Some(place)
+        });
+    }
+
+    /// Does what needs no fsync. Returns the members that were not reached.
+    fn go_ahead(&mut self, ready: &mut Ready, mode: SyncMode, around: &mut impl Surroundings) -> Vec<u64> {
+        let is_strict = matches!(mode, SyncMode::Strict { .. });
+        // An only voter elects itself at once, so its term may not be durable.
+        let may_send = !is_strict && self.raw.raft.term == self.store.hard().term;
+        let unreached = if may_send { self.send(ready.take_messages(), around) } else { Vec::new() };
+
+        ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
+        if !is_strict {
+            self.release(ready.committed_entries(), around);
+        }
+        unreached
+    }
+
+    /// Syncs or queues the `Ready`. Returns the messages that may leave now.
+    fn persist(
+        &mut self,
+        ready: &mut Ready,
+        mode: SyncMode,
+        around: &mut impl Surroundings,
+    ) -> Result<Vec<Message>, Error> {
+        let entries = ready.take_entries().into_iter().map(LogEntry::from);
+        let mut messages = ready.take_messages();
+        messages.append(&mut ready.take_persisted_messages());
+        if mode == SyncMode::Beside {
+            self.store.queue(entries);
+            self.hold_confirmations(&mut messages);
+            return Ok(messages);
+        }
+
+        let raft = &self.raw.raft;
+        let stored = self.store.hard();
+        let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
+        let is_strict = matches!(mode, SyncMode::Strict { .. });
+        if ready.must_sync() || (is_strict && hard.commit > stored.commit) {
+            self.store.append(entries.collect(), hard)?;
+        }
+
+        // Before this, a snapshot transfer could tell the other voter of its removal.
+        if is_strict {
+            self.release(ready.committed_entries(), around);
+        }
+        Ok(messages)
+    }
+
+    /// No vote and no confirmation leaves before its fsync. Those of an earlier term bind nobody any more.
+    fn assert_durable(&self, message: &Message) {
+        let vote = match message.msg_type {
+            MessageType::MsgRequestVote => Some(self.settings.id.0),
+            MessageType::MsgRequestVoteResponse if !message.reject => Some(message.to),
+            _ if is_confirmation(message) => None,
+            _ => return,
+        };
+
+        let stored = self.store.hard();
+        assert!(message.term <= stored.term, "a term is synced before a message relies on it");
+        if message.term == stored.term {
+            match vote {
+                Some(vote) => assert_eq!(vote, stored.vote, "a vote is synced before it leaves"),
+                None => assert!(message.index <= self.store.last_synced(), "an entry is synced before it is confirmed"),
+            }
+        }
+    }
+
+    fn apply(&mut self, mut ready: Ready) -> Result<(), Departure> {
+        let committed = ready.take_committed_entries();
+        self.await_sync(ready.number());
+        self.raw.advance_append_async(ready);
+
+        committed.into_iter().try_for_each(|entry| self.apply_entry(&entry.into()))?;
+        self.raw.advance_apply();
+        Ok(())
+    }
+
+    fn show_standing(&mut self, around: &mut impl Surroundings) {
+        let leader = Some(MemberId(self.raw.raft.leader_id)).filter(|id| id.0 != raft::INVALID_ID);
+        let standing = Standing { term: self.raw.raft.term, leader };
+        if std::mem::replace(&mut self.view.standing, standing) != standing {
+            self.reads.ask_again();
+        }
+        around.changed(&self.view);
+    }
+
+    pub(super) fn report_unreached(&mut self, unreached: Vec<u64>) {
+        if !unreached.is_empty() && !self.leads() {
+            self.proposals.forget(self.settings.id);
+        }
+        for id in unreached {
+            self.raw.report_snapshot(id, SnapshotStatus::Failure);
+            self.raw.report_unreachable(id);
+        }
+    }
+
+    /// The voter that stays, if an entry that is not applied yet removes the other of two.
+    fn sole_survivor(&self) -> Result<Option<MemberId>, Departure> {
+        let log = &self.raw.raft.raft_log;
+        if self.view.table.voters().count() == 2 {
+            for entry in log.entries(log.applied + 1, None, raft::GetEntriesContext::empty(false))? {
+                if let Some(next) = LogEntry::from(entry).table()?.filter(|next| next.voters().count() == 1) {
+                    return Ok(next.voters().next());
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Lets the committer have entries that are committed and synced here.
+    fn release(&self, committed: &[Entry], around: &mut impl Surroundings) {
+        if let Some(last) = committed.last() {
+            self.store.set_committed(last.index);
+            around.changed(&self.view);
+        }
+    }
+
+    fn apply_entry(&mut self, entry: &LogEntry) -> Result<(), Departure> {
+        if let Some(table) = entry.table()? {
+            // With the commit on the disk, no start goes back to the voters before.
+            self.store.append(Vec::new(), self.store.hard())?;
+            check_table(&table, self.settings.id)?;
+            self.view.table.steps_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step).map(drop))?;
+            self.view.table = Arc::new(table);
+        } else if entry.content.is_empty() {
+            // A new leader answers reads from here on.
+            self.reads.ask_again();
+        }
+        if let Some(reply) = self.changes.remove(&(entry.index, entry.term)) {
+            drop(reply.send(Ok(MemberTable::clone(&self.view.table))));
+        }
+        // Another leader has replaced the others.
+        self.changes.retain(|(index, term), _| *index > entry.index && *term >= entry.term);
+        Ok(())
+    }
+
+    /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
+    pub(super) fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
+        let mut unreached = Vec::new();
+        messages.iter().for_each(|message| self.assert_durable(message));
+        messages.iter_mut().for_each(|message| self.add_notes(message));
+        while let Some(to) = messages.first().map(|message| message.to) {
+            let has_notice =
+                messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
+            let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
+            let together = together.collect();
+            if self.is_stalled_follower() || !around.send(MemberId(to), together) || has_notice {
+                unreached.push(to);
+            }
+        }
+        unreached
+    }
+}
