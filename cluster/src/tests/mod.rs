@@ -6,5 +6,6 @@ mod bench;
 mod formats;
 mod grown_log;
 mod network;
+mod pauses;
 mod rules;
 pub(crate) mod simulation;

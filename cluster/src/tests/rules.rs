@@ -426,3 +426,28 @@ fn followers_whose_disks_pause_together_keep_their_leader() {
     });
     assert_eq!(leaders, [Some(A), Some(A)]);
 }
+
+#[test]
+fn a_power_cut_at_any_step_of_an_erasure_is_noticed_and_loses_nothing() {
+    use storage::fs::sim::{CrashStyle, Fault, FaultKind};
+
+    for step in 1.. {
+        let mut bench = Bench::new();
+        bench.write_flushed(A, 3);
+        let flushed = bench.store(B).committed();
+        bench.propose(A, "kept");
+        bench.disks[&B].inject(Fault::new(FaultKind::Freeze, step));
+        let erased = bench.store(B).erase(flushed);
+        if !bench.disks[&B].is_frozen() {
+            assert!(step > 4, "the erasure has not reached the disk");
+            return;
+        }
+
+        bench.propose(A, "later");
+        assert!(bench.departures.contains_key(&B), "step {step}: {erased:?}");
+        bench.disks.insert(B, bench.disks[&B].crash(CrashStyle::Sectors, step));
+        bench.start(B);
+        bench.pass(2 * ELECTION_TICKS);
+        assert!(bench.frames(B).ends_with(&["kept".to_owned(), "later".to_owned()]), "step {step}");
+    }
+}

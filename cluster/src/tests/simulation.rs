@@ -397,9 +397,3 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
     println!("{seeds} clusters: {seen:?}");
     assert!(seen.len() == 10 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
 }
-
-/// The power fails during an erasure. The member awaits a second voter, so it writes nothing: only its committer notices.
-#[test]
-fn a_member_that_cannot_read_its_log_starts_again() {
-    live(1_089_007_127_920_747_311, &mut BTreeMap::new());
-}

@@ -140,6 +140,8 @@ struct Bench {
     committed: VecDeque<Bytes>,
     /// The keys and revisions of the puts that have taken effect, in order.
     written: Vec<(Bytes, Revision)>,
+    /// The names and outcomes of the range deletions and transactions, in order.
+    outcomes: Vec<(String, crate::apply::Outcome)>,
     awaited: Awaited,
     timeout: Option<Duration>,
     frozen: Option<Arc<Part>>,
@@ -168,6 +170,7 @@ impl Bench {
             outbox: Vec::new(),
             committed: VecDeque::new(),
             written: Vec::new(),
+            outcomes: Vec::new(),
             awaited: Awaited::Commands,
             timeout: None,
             frozen: None,
@@ -289,6 +292,8 @@ impl Bench {
         for (command, outcome) in commands.iter().zip(&effects.outcomes) {
             if let (Command::Put(put), Ok(Reply::Put(reply))) = (command, outcome) {
                 self.written.push((put.key.bytes().clone(), reply.revision));
+            } else if matches!(command, Command::DeleteRange(_) | Command::Txn(..)) {
+                self.outcomes.push((name(command).replace(['!', '?'], ""), outcome.clone()));
             }
         }
 

@@ -1,11 +1,12 @@
 //! Frames in flight on a log that loses, repeats and reorders them, across elections, fences, full volumes and restarts.
+//! Leases, their expiries, range deletions and flushes run beside the puts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oneshot::error::TryRecvError;
 
 use super::*;
-use crate::api::request::{Compare, CompareResult, CompareTarget, KeyRange};
+use crate::api::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 use crate::engine::commit::planner::window::FRAMES_MAX;
 use crate::fs::sim::Prng;
 use crate::log::frame::Frame;
@@ -45,6 +46,8 @@ struct World {
     open_from: usize,
     /// The compare-and-swaps of one key, each with the version that it expects.
     swaps: Vec<(i64, oneshot::Receiver<Settled>)>,
+    /// The grants, the puts with a lease and the range deletions, by name.
+    others: Vec<(String, oneshot::Receiver<Settled>)>,
     /// The last frame that this leader has appended for each member, if it drops copies.
     filter: Option<BTreeMap<MemberId, Bytes>>,
     seen: BTreeMap<&'static str, u64>,
@@ -56,8 +59,9 @@ impl World {
         let members: Vec<_> = (1..=members as u64).map(Bench::member).collect();
         members.iter().for_each(|member| drop(member.store.trace.take()));
         let (starts, delivered) = (vec![1; members.len()], vec![0; members.len()]);
-        let (flying, log, term, writes, open_from, swaps, filter, seen) = Default::default();
-        let mut world = World { members, starts, flying, log, delivered, term, writes, open_from, swaps, filter, seen };
+        let (flying, log, term, writes, open_from, swaps, others, filter, seen) = Default::default();
+        let mut world =
+            World { members, starts, flying, log, delivered, term, writes, open_from, swaps, others, filter, seen };
 
         world.elect();
         world.write(0);
@@ -96,6 +100,38 @@ impl World {
         self.swaps.push((version, bench.send(Command::Txn(txn, None))));
     }
 
+    fn send_other(&mut self, member: usize, command: Command) {
+        self.others.push((name(&command).replace('?', ""), self.members[member].send(command)));
+    }
+
+    /// Nobody renews the lease.
+    fn lease_keys(&mut self, member: usize, keys: u64) {
+        let lease = LeaseId(self.others.len() as i64 + 1);
+        self.send_other(member, Command::LeaseGrant(lease, 1));
+
+        let put = |nth| Op::Put(put_of(&format!("l{:03}/{nth}", lease.0), 0).with_lease(lease));
+        let txn = Txn { compares: Vec::new(), success: (0..keys).map(put).collect(), failure: Vec::new() };
+        self.send_other(member, Command::Txn(txn, None));
+    }
+
+    /// Deletes the keys of the last leases.
+    fn delete_range(&mut self, member: usize) {
+        let start = format!("l{:03}.{}", self.others.len().saturating_sub(3), self.others.len());
+        let range = KeyRange::from_wire(Key::new(start).unwrap(), "m".into());
+        self.send_other(member, Command::DeleteRange(DeleteRange { range, prev_kv: false }));
+    }
+
+    /// Begins a flush, or fills the memory beside the one that runs.
+    fn flush(&mut self, member: usize) {
+        let bench = &mut self.members[member];
+        if bench.frozen.is_some() {
+            bench.store.look.memory = Memory::Full;
+            self.count("waits for a flush");
+        } else {
+            bench.planner.ask_for_flush(Some(bench.store.state.applied.position));
+        }
+    }
+
     /// The leader appends a proposal.
     fn append(&mut self, bytes: Bytes) {
         let member = Frame::decode(&bytes).unwrap().header.member;
@@ -129,6 +165,11 @@ impl World {
             let (_, commands) = decode(&StoredFrame { position: Position(0), bytes: bytes.clone() }).unwrap();
             if commands.is_empty() {
                 self.count("fences");
+            }
+            for (prefix, event) in [("expire", "expiries"), ("stage", "expiries in stages"), ("-", "range deletions")] {
+                if commands.iter().any(|command| name(command).starts_with(prefix)) {
+                    self.count(event);
+                }
             }
             commands.iter().for_each(|command| self.check_not_late(command));
             self.flying.push(bytes);
@@ -194,6 +235,13 @@ impl World {
         let bench = &mut self.members[member];
         (bench.planner, bench.awaited) = (next, Awaited::Commands);
         bench.queue.clear();
+
+        // The new process has applied nothing, and follows the log from its start.
+        let fresh = Bench::single().store;
+        (bench.store.state, bench.store.sources, bench.store.lease_clock) =
+            (fresh.state, fresh.sources, fresh.lease_clock);
+        (bench.written, bench.outcomes) = Default::default();
+        bench.committed = self.log[..self.delivered[member]].iter().cloned().collect();
         self.collect_replies();
     }
 
@@ -216,15 +264,39 @@ impl World {
         self.open_from == self.writes.len()
     }
 
+    fn check_others(&mut self) {
+        let outcomes = &self.members[0].outcomes;
+        for member in &self.members {
+            assert_eq!(member.outcomes, *outcomes);
+            assert!(member.store.state.leases.is_empty(), "a lease does not expire");
+        }
+
+        for (name, mut reply) in self.others.drain(..) {
+            let applied: Vec<_> = outcomes.iter().filter(|(of, _)| *of == name).map(|(_, outcome)| outcome).collect();
+            assert!(applied.len() <= 1, "{name} is applied twice");
+            assert!(self.members[0].store.sources.get_live(name.as_bytes(), RevisionPair::MAX).unwrap().is_none());
+
+            match reply.try_recv().map(|settled| settled.outcome) {
+                Err(TryRecvError::Empty) => panic!("{name} has no answer"),
+                Err(TryRecvError::Closed) | Ok(Ok(Reply::LeaseGrant(_))) => {}
+                Ok(Err(Error::LeaseExists(_))) => panic!("a grant is applied twice"),
+                Ok(Err(_)) => assert!(applied.iter().all(|outcome| outcome.is_err()), "{name} was refused"),
+                Ok(told) => assert_eq!(applied, [&told], "{name} was acknowledged"),
+            }
+        }
+    }
+
     /// Ends all trouble, and checks the log against all that callers were told.
     fn heal_and_check(&mut self) {
         (0..self.members.len()).for_each(|member| self.set_volume_full(member, false));
-        for _ in 0..4 {
+        for _ in 0..8 {
             self.settle();
             self.pass_ms(1000);
         }
         self.settle();
         assert!(self.is_answered(), "{:?} has no answer", self.writes[self.open_from]);
+
+        self.check_others();
 
         let mut won = BTreeSet::new();
         for (version, reply) in &mut self.swaps {
@@ -350,6 +422,10 @@ fn live(seed: u64) -> BTreeMap<&'static str, u64> {
         (world.members[0].store.room, world.members[0].store.without_room) = (3000, Admission::Full(None));
     }
 
+    if random.chance(40) {
+        world.members.iter_mut().for_each(|member| member.store.deletion_budget = DeletionBudget::Bytes(2000));
+    }
+
     for _ in 0..100 {
         let member = usize::from(random.chance(25));
         world.pass_ms(if random.chance(2) { 1000 } else { 1 + random.below(8) });
@@ -377,6 +453,9 @@ fn live(seed: u64) -> BTreeMap<&'static str, u64> {
                 world.count("restarts");
             }
             85 => world.meet_rival(member, random.below(4)),
+            86..92 => world.lease_keys(member, 1 + random.below(12)),
+            92..95 => world.delete_range(member),
+            95..99 => world.flush(member),
             _ => {}
         }
 
@@ -407,5 +486,5 @@ fn frames_in_flight_take_effect_once_and_in_order_whatever_the_network_does() {
     }
 
     println!("of {lives} lives: {seen:?}");
-    assert!(seen.len() == 5 && seen.values().all(|count| *count >= lives / 10), "{seen:?}");
+    assert!(seen.len() == 9 && seen.values().all(|count| *count >= lives / 10), "{seen:?}");
 }
