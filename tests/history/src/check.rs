@@ -76,6 +76,23 @@ impl Report {
 
 /// Checks a history. Errors: the first rule that is broken, with what broke it.
 pub fn check(history: &History, options: &Options) -> Result<Report, Violation> {
+    check_with(history, options, Renewals::Linearizable)
+}
+
+/// The same for several members. As in etcd, the answer to a renewal has the revision of its member, which may lag, and
+/// a renewal may succeed until that member has applied the end of the lease.
+pub fn check_members(history: &History, options: &Options) -> Result<Report, Violation> {
+    check_with(history, options, Renewals::OfOwnMember)
+}
+
+/// Which state the answer to a renewal reflects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Renewals {
+    Linearizable,
+    OfOwnMember,
+}
+
+fn check_with(history: &History, options: &Options, renewals: Renewals) -> Result<Report, Violation> {
     recording(history)?;
     let journal = Journal::new(&history.journal)?;
     let last = journal.last();
@@ -104,13 +121,13 @@ pub fn check(history: &History, options: &Options) -> Result<Report, Violation> 
     report.unknown_not_found = owners.not_found() as u64;
     let unknown = history.operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count() as u64;
     report.unknown_happened = unknown - report.unknown_not_found;
-    time::check(history, &seen, &calls, last)?;
+    time::check(history, &seen, &calls, last, renewals)?;
     if options.session_monotone {
         time::sessions(history)?;
     }
     let marks = Marks::new(history);
     compaction::check(history, &marks)?;
-    leases.check(history)?;
+    leases.check(history, renewals)?;
     let context =
         watch::Context { history, journal: &journal, prevs: &replay.prevs, marks: &marks, options, seen: &seen };
     for (index, watch) in history.watches.iter().enumerate() {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::check::Renewals;
 use crate::state::State;
 use crate::time::Seen;
 use crate::types::*;
@@ -110,14 +111,14 @@ impl Leases {
     }
 
     /// Checks answers that say that a lease is there, and answers that say that it is not.
-    pub(crate) fn check(&self, history: &History) -> Result<(), Violation> {
+    pub(crate) fn check(&self, history: &History, renewals: Renewals) -> Result<(), Violation> {
         for operation in &history.operations {
             match (&operation.request, &operation.outcome) {
                 (Request::Grant(..), Outcome::Refused(Refusal::LeaseExists)) => {
                     broken!(LeaseLife, "each lease is granted once: {operation:?}")
                 }
                 (Request::KeepAlive(id), Outcome::Ok(_, Body::Lease(ttl))) => match self.0.get(id) {
-                    Some(lease) if *ttl > 0 => lease.lives(operation, *ttl)?,
+                    Some(lease) if *ttl > 0 => lease.lives(operation, *ttl, renewals)?,
                     None if *ttl > 0 => broken!(LeaseLife, "it was never granted: {operation:?}"),
                     lease => Lease::gone(lease, operation)?,
                 },
@@ -137,12 +138,13 @@ impl Leases {
 
 impl Lease {
     /// An answer says that the lease is there.
-    fn lives(&self, operation: &Operation, ttl: i64) -> Result<(), Violation> {
+    fn lives(&self, operation: &Operation, ttl: i64, renewals: Renewals) -> Result<(), Violation> {
         if ttl != self.ttl {
             broken!(LeaseLife, "its TTL is {}: {operation:?}", self.ttl);
         }
         if let Some((revision, Some(known))) = self.ended
             && known.order < operation.call.order
+            && (renewals == Renewals::Linearizable || matches!(operation.outcome, Outcome::Ok(at, _) if at > revision))
         {
             broken!(LeaseLife, "it ended at revision {revision}, by {known:?}: {operation:?}");
         }

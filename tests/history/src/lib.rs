@@ -41,7 +41,7 @@ mod violation;
 mod watch;
 mod workload;
 
-pub use check::{Options, Report, check};
+pub use check::{Options, Report, check, check_members};
 pub use types::*;
 pub use violation::{Rule, Violation};
 pub use workload::{Client, Scene};

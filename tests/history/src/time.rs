@@ -1,5 +1,6 @@
 //! Real time: who was told of a revision first, and what had begun only after that.
 
+use crate::check::Renewals;
 use crate::types::*;
 use crate::violation::{Violation, broken};
 
@@ -61,7 +62,13 @@ impl Seen {
 }
 
 /// Checks that every revision can have a moment: `owners` are the calls of the owner of each revision.
-pub(crate) fn check(history: &History, seen: &Seen, owners: &[(i64, usize)], last: i64) -> Result<(), Violation> {
+pub(crate) fn check(
+    history: &History,
+    seen: &Seen,
+    owners: &[(i64, usize)],
+    last: i64,
+    renewals: Renewals,
+) -> Result<(), Violation> {
     // What must have begun before a revision became visible: its owner, and reads that did not see it yet.
     let mut begun: Vec<(u64, Option<usize>)> = vec![(0, None); last as usize + 2];
     let mut raise = |revision: i64, index: usize| {
@@ -74,7 +81,11 @@ pub(crate) fn check(history: &History, seen: &Seen, owners: &[(i64, usize)], las
         raise(*revision, *index);
     }
     for (index, operation) in history.operations.iter().enumerate() {
-        let stale_allowed = matches!(&operation.request, Request::Range(range) if range.serializable);
+        let stale_allowed = match &operation.request {
+            Request::Range(range) => range.serializable,
+            Request::KeepAlive(_) => renewals == Renewals::OfOwnMember,
+            _ => false,
+        };
         match &operation.outcome {
             Outcome::Ok(revision, _) if !stale_allowed => raise(revision + 1, index),
             Outcome::Refused(Refusal::Future) => match &operation.request {

@@ -34,6 +34,7 @@ pub async fn run(seed: u64, operations: u64, ends: u64, arguments: &[&str]) -> h
 /// Clients and watches at work.
 pub struct Recording {
     seed: u64,
+    servers: usize,
     tape: Arc<Tape>,
     journal: JoinHandle<()>,
     others: JoinSet<()>,
@@ -47,6 +48,7 @@ impl Recording {
 
     /// The same for servers that somebody else runs. Each client pauses between its requests.
     pub fn begin_at(urls: Vec<String>, seed: u64, pause: Duration) -> Recording {
+        let servers = urls.len();
         let tape = Arc::new(Tape::new(urls, pause));
         let mut others = JoinSet::new();
         let journal = tokio::spawn({
@@ -61,7 +63,7 @@ impl Recording {
             let tape = tape.clone();
             others.spawn(async move { tape.viewer(number, seed).await });
         }
-        Recording { seed, tape, journal, others }
+        Recording { seed, servers, tape, journal, others }
     }
 
     /// Waits for so many further answers.
@@ -82,7 +84,7 @@ impl Recording {
 
     /// Stops the clients; panics if their answers are not one history.
     pub async fn check(self) -> history::Report {
-        let Recording { seed, tape, journal, others } = self;
+        let Recording { seed, servers, tape, journal, others } = self;
         tape.stop.store(true, Ordering::SeqCst);
         others.join_all().await;
         // Leases may still end: the journal is read to where the last read saw it, and what comes later is left out.
@@ -92,7 +94,8 @@ impl Recording {
         let mut record = tape.take();
         record.end_at(current);
         let options = history::Options { session_monotone: true, prev_kv_always: false };
-        let report = history::check(&record, &options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        let check = if servers > 1 { history::check_members } else { history::check };
+        let report = check(&record, &options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         println!("seed={seed}: {report:?}");
         report
     }
