@@ -88,7 +88,9 @@ impl Piece {
 
     /// The revisions around a time for which the store has found its clock wrong.
     pub(crate) fn undated_at(&self, time_ms: u64) -> Option<(Revision, Revision)> {
-        self.marks.windows(3).find_map(|marks| match *marks {
+        // The piece may end within the stretch.
+        let marks = [&self.marks[..], &[(self.end.time_ms, self.end.revision)]].concat();
+        marks.windows(3).find_map(|marks| match *marks {
             [first, second, end]
                 if storage::upkeep::begins_undated(first, second) && (first.0..end.0).contains(&time_ms) =>
             {

@@ -47,10 +47,12 @@ impl RaftStore {
         }
         match self.write(frame, self.hard(), Reserve::Used) {
             // The frame has its room, so the new file was cut too.
-            Err(Error::NoSpace) => {
-                assert!(self.records().log.is_cut(), "a log without its first frame must take no other");
-                Ok(())
-            }
+            Err(Error::NoSpace) if self.records().log.is_cut() => Ok(()),
+            // A log without its first frame must take no other.
+            Err(Error::NoSpace) => Err(Error::Io {
+                doing: "beginning a new WAL".to_owned(),
+                reason: "the system refuses the write".to_owned(),
+            }),
             written => written,
         }
     }

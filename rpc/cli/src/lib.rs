@@ -224,7 +224,7 @@ mod tests {
     fn what_cannot_be_understood_ends_with_a_usage_text() {
         for (line, part) in [
             ("history", "--prefix"),
-            ("undo", "--to"),
+            ("undo", "--deleted"),
             ("undo a --to soon", "yesterday"),
             ("diff a --prefix b --from 1", "cannot be used with"),
             ("forget -n shop", "KEY"),

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | is set back by up to a minute | those with a time in the future |
 //! | is set back by more | those since it jumped ahead, which has left a gap of that length; all, if there is no gap |
-//! | then jumps ahead by about as much | those since the set-back too, because that was the mistake |
+//! | then jumps ahead by 50 to 200 % of that | those since the set-back too, because that was the mistake |
 //!
 //! Times are no part of a fingerprint, so members of release 0.6.0 may ignore a set-back.
 
@@ -64,14 +64,21 @@ impl StoreTime {
         (wall_ms.saturating_add(SKEW_MS) < self.now_ms).then_some(command)
     }
 
-    /// True if the clock has jumped to where it would be without the last set-back.
+    /// True if the clock has jumped towards where it would be without the last set-back.
     fn is_return(self, wall_ms: u64) -> bool {
-        let step_ms = self.set_back_from_ms.saturating_sub(self.set_back_to_ms);
         let jump_ms = wall_ms.saturating_sub(self.now_ms);
-        step_ms > DRIFT_MS
-            && self.now_ms < self.set_back_from_ms
-            && jump_ms >= step_ms - SKEW_MS
-            && jump_ms / 2 <= step_ms
+        self.open_step_ms().is_some_and(|step_ms| jump_ms >= step_ms / 2 && jump_ms / 2 <= step_ms)
+    }
+
+    /// True if an idle store should log the time, so that its idleness does not pass for such a jump.
+    pub(crate) fn needs_tick(self, wall_ms: u64) -> bool {
+        self.open_step_ms().is_some_and(|step_ms| wall_ms.saturating_sub(self.now_ms) >= step_ms / 4)
+    }
+
+    /// The length of the last set-back, until the time has made up for it.
+    fn open_step_ms(self) -> Option<u64> {
+        let step_ms = self.set_back_from_ms.saturating_sub(self.set_back_to_ms);
+        (step_ms > DRIFT_MS && self.now_ms < self.set_back_from_ms).then_some(step_ms)
     }
 }
 
@@ -103,10 +110,15 @@ impl State {
 
         let last_sound_ms = if is_asked && time.set_back(wall_ms).is_some() {
             self.set_leases_back(sources, wall_ms);
-            self.store_set_back(sources, time.now_ms, wall_ms);
+            // A machine without a battery clock may boot several times before it learns the time.
+            match time.open_step_ms() {
+                Some(_) => self.store_set_back(sources, time.set_back_from_ms, wall_ms.min(time.set_back_to_ms)),
+                None => self.store_set_back(sources, time.now_ms, wall_ms),
+            }
             last_sound_mark(sources, time.now_ms, wall_ms)?
         } else if time.is_return(wall_ms) {
-            self.store_set_back(sources, 0, 0);
+            // The rest of the way may follow in another jump.
+            self.store_set_back(sources, time.set_back_from_ms, wall_ms);
             sources.mark_at(time.set_back_to_ms.saturating_sub(1))?.map_or(0, |(at_ms, _)| at_ms)
         } else {
             self.applied.time_ms = time.now_ms.max(wall_ms);

@@ -99,7 +99,10 @@ impl ChangeHold {
     pub fn marks(&self, from: Revision, upto: Revision) -> Result<Vec<(u64, Revision)>, Error> {
         let sources = self.keyspace.inner.shared.view().sources;
         let mut behind = sources.last_mark_upto(from)?.and_then(|time_ms| time_ms.checked_sub(1));
-        if let Some((begin_ms, _)) = sources.undated_from(behind.unwrap_or(0))? {
+        // The revisions of an undated stretch may have left before they lost their times.
+        let previous_ms = sources.last_mark_upto(Revision(from.0 - 1))?.unwrap_or(0);
+        let earlier = sources.undated_from(previous_ms.saturating_sub(1))?;
+        if let Some((begin_ms, _)) = earlier.or(sources.undated_from(behind.unwrap_or(0))?) {
             behind = begin_ms.checked_sub(1);
         }
 

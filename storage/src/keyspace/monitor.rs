@@ -25,7 +25,7 @@ use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
-use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles};
+use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
@@ -136,7 +136,7 @@ impl Monitor {
     }
 
     fn look(&mut self, shared: &Shared) {
-        self.files().review_loss(|| self.are_other_files_in_place());
+        self.files().review_loss(|| self.are_needed_files_in_place(), || self.values.have_retired_names());
         if shared.failure().is_none()
             && let Err(error) = self.look_after_files(shared)
         {
@@ -160,7 +160,13 @@ impl Monitor {
         }
         self.frame = newest;
 
-        if !is_log_whole || self.files().refusal().is_some() {
+        // A frame would take the last space in the segment, which deletions need.
+        let refusal = self.files().refusal();
+        if is_log_whole && !shared.sequencer.is_shared() && refusal.as_ref().is_some_and(WalRefusal::is_of_new_segment)
+        {
+            self.files().ask_for_retry();
+            shared.queue.poke();
+        } else if !is_log_whole || refusal.is_some() {
             self.files().suspect();
             shared.queue.poke();
         }
@@ -184,7 +190,8 @@ impl Monitor {
     fn correct_time(&mut self, shared: &Shared) -> Result<(), Error> {
         let time = shared.published().time;
         let wall_ms = shared.clock.latest_wall_ms();
-        self.looks_at_wrong_time = if time.awaits_correction(wall_ms) { self.looks_at_wrong_time + 1 } else { 0 };
+        let is_due = time.awaits_correction(wall_ms) || time.needs_tick(shared.clock.wall_ms());
+        self.looks_at_wrong_time = if is_due { self.looks_at_wrong_time + 1 } else { 0 };
 
         if self.looks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_LOOKS } else { 0 } {
             self.looks_at_wrong_time = 0;
@@ -232,8 +239,12 @@ impl Monitor {
     }
 
     fn are_other_files_in_place(&self) -> bool {
+        self.lock_file.is_in_place() && self.are_needed_files_in_place()
+    }
+
+    /// Those that a start needs, beside the database file and the segments.
+    fn are_needed_files_in_place(&self) -> bool {
         self.is_identity_in_place()
-            && self.lock_file.is_in_place()
             && self.files().end_file().as_ref().is_none_or(EndFile::is_in_place)
             && self.values.are_retired_in_place()
     }

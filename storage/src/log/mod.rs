@@ -148,6 +148,12 @@ pub trait Log: Send {
         let _ = (below, digest);
         Err(Error::Io { doing: "erasing the log".into(), reason: "this kind of log cannot be erased".into() })
     }
+    /// Tries to get the file that the system has refused, if that is due. `digest` is as for `append`.
+    #[doc(hidden)]
+    fn retry_refused(&mut self, digest: Digest) -> Result<(), Error> {
+        let _ = digest;
+        Ok(())
+    }
     /// The log's size on disk.
     fn size_bytes(&self) -> u64;
     /// The other members, if the log is shared.

@@ -57,6 +57,7 @@ impl Ledger {
             let value = rng.bytes(9000);
             store.wait(store.keyspace.put(Put::new(&key, &value).unwrap())).unwrap();
             self.put(&key, value, 0);
+            store.tick();
         }
     }
 

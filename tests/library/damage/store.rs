@@ -92,6 +92,13 @@ impl Store {
         })
     }
 
+    /// A member trims its log only at a tick.
+    pub(super) fn tick(&self) {
+        if let Some(raft) = &self.raft {
+            self.runtime.block_on(raft.tick());
+        }
+    }
+
     /// Returns the disk as a restart finds it.
     pub(super) fn kill(self) -> SimFs {
         self.disk.freeze();

@@ -45,7 +45,7 @@ async fn a_put_under_the_corrupt_alarm_leads_to_that_alarm() {
     server
         .client_command("put a 1")
         .run()
-        .check_refusal(&(advised(&server, "health") + " shows whether the alarm CORRUPT"));
+        .check_refusal(&(advised(&server, "status") + " shows whether the alarm CORRUPT"));
     server.client_command("health").run().check(1, "ALARM CORRUPT");
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
         if reply.is_backed_up {
             print(inquiry.client.advise(IN_BACKUP))?;
         }
-        let below = inquiry.note_on_keys_below().await?;
+        let below = inquiry.question.note_on_keys_below(inquiry.client).await?;
         if let Some(below) = &below
             && !reply.had_versions
             && !inquiry.selection.is_known(inquiry.client).await?

@@ -92,12 +92,37 @@ impl<'a> Question<'a> {
             }
 
             let done = async {
-                let selection = self.keys.select(&client, &self.server.registry.etcd_prefix).await?;
+                let selection = self.select(&client).await?;
                 work(Inquiry { question: self, client: &mut client, selection, hole_end }).await
             };
             let outcome = done.await;
             outcome.map_err(|error| client.explain(error))
         })
+    }
+
+    /// For a user who has named one key, and may have meant a prefix.
+    async fn note_on_keys_below(&self, client: &Client) -> Result<Option<String>, CommandError> {
+        let Some(word) = self.keys.key else { return Ok(None) };
+        let mut below = KeySelection::prefix(KubeRegistry::new(&self.server.registry.etcd_prefix), word);
+        below.keys.key = [word.as_bytes(), &[0]].concat().into();
+
+        match below.is_known(client).await {
+            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
+            is_known => {
+                Ok(is_known?.then(|| "other keys that begin so have history: add --prefix for them".to_owned()))
+            }
+        }
+    }
+
+    async fn select(&self, client: &Client) -> Result<KeySelection, CommandError> {
+        let selection = self.keys.select(client, &self.server.registry.etcd_prefix).await;
+        if let Err(error) = &selection
+            && !matches!(error, CommandError::Call(PastError::Refused(_)))
+            && let Some(below) = self.note_on_keys_below(client).await?
+        {
+            return Err(format!("{error}; {below}").into());
+        }
+        selection
     }
 
     fn need(&self) -> PastNeed {
@@ -192,22 +217,6 @@ impl Inquiry<'_> {
         fields.iter().flat_map(lines).try_for_each(|line| print(format_args!("          {line}")))
     }
 
-    /// For a user who has named one key, and may have meant a prefix.
-    async fn note_on_keys_below(&self) -> Result<Option<String>, CommandError> {
-        let keys = &self.selection.keys;
-        let Some(word) = self.question.keys.key.filter(|word| keys.key == word.as_bytes()) else { return Ok(None) };
-        let registry = KubeRegistry::new(&self.question.server.registry.etcd_prefix);
-        let mut below = KeySelection::prefix(registry, word);
-        below.keys.key = [word.as_bytes(), &[0]].concat().into();
-
-        match below.is_known(self.client).await {
-            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
-            is_known => {
-                Ok(is_known?.then(|| "other keys that begin so have history: add --prefix for them".to_owned()))
-            }
-        }
-    }
-
     /// Fails unless one of the keys has a history.
     async fn check_known(&self, resolved: &pb::ResolveResponse) -> Result<(), CommandError> {
         if self.selection.is_known(self.client).await? {
@@ -218,7 +227,7 @@ impl Inquiry<'_> {
             self.selection.label(),
             when::moment(resolved.floor.unwrap_or_default())
         );
-        let below = Vec::from_iter(self.note_on_keys_below().await?);
+        let below = Vec::from_iter(self.question.note_on_keys_below(self.client).await?);
         Err([vec![line], below, self.selection.gap_notes(&resolved.gaps, 0)].concat().join("; ").into())
     }
 }

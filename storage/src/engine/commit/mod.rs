@@ -111,6 +111,7 @@ impl Committer {
         self.report_room();
         self.drop_late();
         self.erase_log();
+        self.log.retry_refused(self.state.applied.digest)?;
         // Trim before taking commands, so that a failure leaves them unstarted. A flush may need the space, too.
         let has_work = self.trim()? || self.has_unread_frames();
 

@@ -113,7 +113,9 @@ impl LocalLog {
     /// Deletes the spare files that were made for a load which is over.
     pub(super) fn remove_outgrown_spares(&mut self) -> Result<(), Error> {
         while let Some(place) = self.spares.iter().position(|spare| self.is_outgrown(spare.len)) {
-            self.spares.swap_remove(place).remove(&*self.fs)?;
+            if !self.spares.swap_remove(place).remove_or_keep(&*self.fs, &mut self.spares)? {
+                break;
+            }
             self.files.set_grown_len(self.grown_len());
         }
         Ok(())

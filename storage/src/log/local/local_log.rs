@@ -402,7 +402,7 @@ impl Log for LocalLog {
         self.spares.sort_by_key(|spare| spare.len);
         if let Some(spare) = self.spares.pop_if(|longest| longest.len > self.segment_bytes || !can_shorten) {
             self.files.set_grown_len(self.grown_len());
-            return spare.remove(&*self.fs).or_else(|error| self.fail(error)).map(|()| true);
+            return spare.remove_or_keep(&*self.fs, &mut self.spares).or_else(|error| self.fail(error));
         }
         if !can_shorten {
             return Ok(false);
@@ -420,7 +420,9 @@ impl Log for LocalLog {
             self.check_directory()?;
             // A reused file has old frames behind its new ones, so the log goes on in a file that was never used.
             while let Some(spare) = self.spares.pop() {
-                spare.remove(&*self.fs).or_else(|error| self.fail(error))?;
+                if !spare.remove_or_keep(&*self.fs, &mut self.spares).or_else(|error| self.fail(error))? {
+                    return Err(Error::NoSpace);
+                }
             }
             match self.begin_segment(self.segment_bytes, digest) {
                 Err(NoSegment::Failed(error)) => return self.fail(error),
@@ -429,6 +431,18 @@ impl Log for LocalLog {
             }
         }
         Ok(!self.has_erased_segments())
+    }
+
+    fn retry_refused(&mut self, digest: Digest) -> Result<(), Error> {
+        if !self.files.take_retry() || self.files.refusal().is_none() || self.is_cut() {
+            return Ok(());
+        }
+
+        self.usable()?;
+        match self.begin_segment(self.segment_bytes, digest) {
+            Err(NoSegment::Failed(error)) => self.fail(error),
+            Ok(()) | Err(NoSegment::Refused(_)) => Ok(()),
+        }
     }
 
     fn size_bytes(&self) -> u64 {
@@ -491,8 +505,7 @@ impl LocalLog {
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         // A refusal must end also while only small frames come.
-        let retries =
-            self.files.is_suspect() && self.files.refusal().is_some_and(|it| it.step == RefusedStep::NewSegment);
+        let retries = self.files.is_suspect() && self.files.refusal().is_some_and(|it| it.is_of_new_segment());
         self.repair_if_suspect()?;
         self.remove_outgrown_spares().or_else(|error| self.fail(error)).map_err(AppendError::Final)?;
 

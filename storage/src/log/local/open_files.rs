@@ -40,6 +40,7 @@ pub(crate) struct OpenFiles {
     /// With the file that has shown it.
     loss: Mutex<Option<(DirectoryLoss, PathBuf)>>,
     refusal: Mutex<Option<WalRefusal>>,
+    is_retry_due: AtomicBool,
     is_suspect: AtomicBool,
     is_cut: AtomicBool,
     grown_len: AtomicU64,
@@ -135,8 +136,12 @@ impl OpenFiles {
         lock(&self.loss).as_ref().map(|(loss, _)| *loss)
     }
 
-    /// Looks for a lost directory again. `are_others_in_place` tells of the files beside the database file and the log.
-    pub(crate) fn review_loss(&self, are_others_in_place: impl FnOnce() -> bool) {
+    /// Looks for a lost directory again. The closures tell of the files beside the database file and the log.
+    pub(crate) fn review_loss(
+        &self,
+        are_others_in_place: impl FnOnce() -> bool,
+        have_others_names: impl FnOnce() -> bool,
+    ) {
         let Some(database) = self.database.get() else { return };
         let Some(file) = lock(&database.file).clone() else { return };
         if matches!(self.kind_of_loss(), None | Some(DirectoryLoss::Taken)) {
@@ -147,14 +152,20 @@ impl OpenFiles {
             && self.are_in_place()
             && !self.is_cut()
             && are_others_in_place();
-        let loss = if is_back { DirectoryLoss::Back } else { self.whereabouts(&*file) };
+        let loss = if is_back {
+            DirectoryLoss::Back
+        } else if have_others_names() {
+            self.whereabouts(&*file)
+        } else {
+            DirectoryLoss::Deleted
+        };
         *lock(&self.loss) = Some((loss, database.path.clone()));
     }
 
     fn whereabouts(&self, database: &dyn File) -> DirectoryLoss {
         let segments = lock(&self.log).segments.clone();
         let have_names = database.has_name() && segments.iter().all(|segment| segment.file.has_name());
-        if have_names { DirectoryLoss::Moved } else { DirectoryLoss::Deleted }
+        if have_names && !self.is_cut() { DirectoryLoss::Moved } else { DirectoryLoss::Deleted }
     }
 
     /// Looks for the data directory. Errors: `Io` once it is lost, and from then on.
@@ -250,6 +261,15 @@ impl OpenFiles {
     /// Set from a refused frame until the refused step succeeds.
     pub(crate) fn refusal(&self) -> Option<WalRefusal> {
         lock(&self.refusal).clone()
+    }
+
+    /// Has `Log::retry_refused` try once more.
+    pub(crate) fn ask_for_retry(&self) {
+        self.is_retry_due.store(true, SeqCst);
+    }
+
+    pub(super) fn take_retry(&self) -> bool {
+        self.is_retry_due.swap(false, SeqCst)
     }
 
     pub(super) fn note_refusal(&self, refusal: WalRefusal) {

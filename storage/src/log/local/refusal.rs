@@ -31,6 +31,10 @@ impl WalRefusal {
         WalRefusal { step, path: path.to_owned(), kind: error.kind(), error: error.to_string() }
     }
 
+    pub(crate) fn is_of_new_segment(&self) -> bool {
+        self.step == RefusedStep::NewSegment
+    }
+
     /// True if a flush may help, because it lets the log reuse or remove segments.
     pub(crate) fn lacks_space(&self) -> bool {
         self.kind == ErrorKind::StorageFull

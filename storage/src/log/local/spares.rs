@@ -97,6 +97,17 @@ fn next_use(header: &Header) -> Option<Use> {
 }
 
 impl Spare {
+    /// As `remove`. False if the system refuses that; the file then joins `spares`.
+    pub(super) fn remove_or_keep(self, fs: &dyn FileSystem, spares: &mut Vec<Spare>) -> Result<bool, Error> {
+        match unless_missing(fs.remove(&self.path)) {
+            Err(error) if is_refusal(&error) => {
+                spares.push(self);
+                Ok(false)
+            }
+            removed => removed.map(|()| true).map_err(|error| error_at("removing", &self.path, &error)),
+        }
+    }
+
     /// Deletes the file to free its blocks.
     pub(super) fn remove(self, fs: &dyn FileSystem) -> Result<(), Error> {
         unless_missing(fs.remove(&self.path)).map_err(|error| error_at("removing", &self.path, &error))

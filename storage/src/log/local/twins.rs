@@ -16,9 +16,10 @@ use crate::log::local::window::Window;
 /// True if a value file has the segment's number and all of its frames. Errors: `Corrupt` if it lacks some; `Io`.
 pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<bool, Error> {
     let Some(twin) = twin_of(fs, path)? else { return Ok(false) };
-    if let FoundFile::Segment(values) = open_segment(fs, &twin, first, log)?
-        && Window::of(&values)?.len < values.header.len
-    {
+    let FoundFile::Segment(values) = open_segment(fs, &twin, first, log)? else {
+        return Err(mixture(&twin, "it has no header"));
+    };
+    if Window::of(&values)?.len < values.header.len {
         return Err(mixture(&twin, "it is cut short"));
     }
 

@@ -124,8 +124,7 @@ impl ValueFiles {
         let path = self.retired_path(first);
         let pins = lock(&self.pins);
         let Some(pin) = pins.get(&first).cloned() else { return Ok(false) };
-        let has_twin = self.fs.metadata(&path)?.is_some() && segment.is_in_place();
-        if has_twin {
+        if self.fs.metadata(&path)?.is_some() {
             drop(pins);
             return self.retire_beside_twin(segment, &pin).map(|()| true);
         }
@@ -142,7 +141,10 @@ impl ValueFiles {
     /// The value file stays, and the segment goes.
     fn retire_beside_twin(&self, segment: &Segment, pin: &SegmentPin) -> io::Result<()> {
         let first = segment.header.first;
-        if !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.log).map_err(io::Error::other)? {
+        // The start has checked that too, so a segment that was damaged since loses nothing.
+        if segment.is_in_place()
+            && !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.log).map_err(io::Error::other)?
+        {
             return Err(ErrorKind::NotFound.into());
         }
 
@@ -150,7 +152,7 @@ impl ValueFiles {
         let file = self.fs.open(&path, OpenMode::Read)?;
         // The program that copied it may not have synced it.
         self.fs.open(&path, OpenMode::ReadWrite)?.sync()?;
-        self.fs.remove(&segment.path)?;
+        unless_missing(self.fs.remove(&segment.path))?;
         self.fs.sync_dir(&self.dir)?;
 
         pin.keep(&Arc::new(OpenSegment { segment: first, path, file }));
@@ -192,6 +194,11 @@ impl ValueFiles {
     fn displaced(&self) -> impl Iterator<Item = (Arc<SegmentPin>, Arc<OpenSegment>)> {
         let open = self.retired_pins().into_iter().filter_map(|(_, pin)| pin.kept().map(|open| (pin, open)));
         open.filter(|(_, open)| matches!(open.file.len_at(&open.path), Ok(None)))
+    }
+
+    /// False if an open value file was deleted.
+    pub(crate) fn have_retired_names(&self) -> bool {
+        self.displaced().all(|(_, open)| open.file.has_name())
     }
 
     pub(crate) fn are_retired_in_place(&self) -> bool {

@@ -76,6 +76,36 @@ fn after_a_correction_a_time_gives_the_right_revision_or_those_around_it() {
 }
 
 #[test]
+fn a_clock_that_boots_in_the_past_twice_and_returns_in_two_jumps_makes_nothing_old() {
+    let rng = &mut kit::Rng::new(kit::seed());
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    for step_ms in [0, -50 * YEAR, -HOUR, 49 * YEAR, YEAR + HOUR] {
+        machine.clock.step(step_ms);
+        write(&machine, &keyspace, rng, 2);
+    }
+    assert_eq!(keyspace.history().revision_at(EPOCH_MS - 24 * 60 * MINUTE), Ok(None));
+}
+
+#[test]
+fn idle_hours_after_a_correction_are_no_jump() {
+    let rng = &mut kit::Rng::new(kit::seed());
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    machine.clock.step(8 * HOUR);
+    write(&machine, &keyspace, rng, 1);
+    machine.clock.step(-8 * HOUR);
+    let (time_ms, revision) = write(&machine, &keyspace, rng, 1)[0];
+
+    for _ in 0..20 {
+        machine.clock.advance(30 * MINUTE);
+        keyspace.look_after_files();
+        keyspace.inner.shared.queue.wait_until_idle();
+    }
+    assert_eq!(keyspace.history().revision_at(time_ms), Ok(Some(revision)));
+}
+
+#[test]
 fn kept_history_expires_a_retention_after_the_correction_and_not_before() {
     for step_ms in [YEAR, -YEAR] {
         let rng = &mut kit::Rng::new(kit::seed());
