@@ -302,6 +302,8 @@ impl RaftNode {
         match message.msg_type {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
             MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => {}
+            // A candidate answers nobody until its vote is synced, which could cost the leader its quorum.
+            MessageType::MsgTimeoutNow if self.has_write_older_than(1) => {}
             MessageType::MsgPropose => self.take_proposal(message),
             MessageType::MsgReadIndex => {
                 message.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
@@ -380,6 +382,11 @@ impl RaftNode {
     }
 
     fn hand_over(&mut self, to: Option<MemberId>) {
+        // A leader whose disk hangs cannot vote, so the others must be a quorum.
+        if self.has_write_older_than(1) && !self.view.table.majority(|id| id != self.settings.id && self.is_alive(id)) {
+            return;
+        }
+
         if let Some(to) = to.or(self.best_successor()).filter(|_| self.leads()) {
             self.raw.transfer_leader(to.0);
         }

@@ -54,9 +54,15 @@ impl RaftNode {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }
 
+    /// True if the log's writer has been at one write for more than so many election timeouts.
+    pub(super) fn has_write_older_than(&self, elections: usize) -> bool {
+        self.ticks - self.unsynced.ordered_at > elections * self.settings.election_ticks && self.store.has_order()
+    }
+
     pub(super) fn is_stalled_follower(&self) -> bool {
-        let is_old = self.ticks - self.unsynced.ordered_at > STALL_ELECTIONS * self.settings.election_ticks;
-        is_old && !self.leads() && self.store.has_order() && self.raw.raft.raft_log.committed > self.store.last_synced()
+        self.has_write_older_than(STALL_ELECTIONS)
+            && !self.leads()
+            && self.raw.raft.raft_log.committed > self.store.last_synced()
     }
 
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.

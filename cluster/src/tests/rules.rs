@@ -451,3 +451,14 @@ fn a_power_cut_at_any_step_of_an_erasure_is_noticed_and_loses_nothing() {
         assert!(bench.frames(B).ends_with(&["kept".to_owned(), "later".to_owned()]), "step {step}");
     }
 }
+
+#[test]
+fn a_shared_pause_that_meets_the_leader_first_begins_no_election() {
+    let mut bench = Bench::new();
+    bench.slow_disks = vec![A];
+    bench.propose(A, "committed");
+    bench.slow_disks = vec![A, B, C];
+    bench.propose(A, "waiting");
+    bench.pass(12 * ELECTION_TICKS);
+    assert_eq!([A, B, C].map(|id| bench.leader_of(id)), [Some(A); 3]);
+}

@@ -138,7 +138,8 @@ impl Shared {
             self.pauses.beat(now);
         }
 
-        let is_stalled = self.oldest_disk_wait().is_some_and(|wait| wait.is_stall());
+        let stall = self.oldest_disk_wait().filter(DiskWait::is_stall);
+        let is_stalled = stall.is_some();
         self.write_timeouts.is_disk_stalled.store(is_stalled, Ordering::SeqCst);
         // A wake ends the caller's turn at its keys, so there is none unless a write can time out.
         if is_stalled || self.write_timeouts.serves_clients.load(Ordering::Relaxed) {
@@ -150,8 +151,10 @@ impl Shared {
 
         // Otherwise they would fill the queue.
         self.queue.drop_commands(|queued| queued.is_withdrawn(now));
-        if self.sequencer.is_shared() {
-            // A renewal still needs the disk with checkpoints, or if its client must log in first.
+        if self.sequencer.is_shared()
+            && stall.is_some_and(|wait| wait.path.starts_with(self.base().value_files().dir()))
+        {
+            // A renewal still needs the WAL with checkpoints, or if its client must log in first.
             self.lease_clock.extend_all(now);
         }
     }

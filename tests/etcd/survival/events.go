@@ -41,7 +41,7 @@ var events = []event{
 	{"the leader is cut off for 7 s", three, during(7*second, links(hung, leader))},
 	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
 	{"all disks pause for 15 s", both, during(15*second, disks(hung, leader, follower, other))},
-	{"all disks pause for 7 s", three, during(7*second, disks(hung, leader, follower, other))},
+	{"all disks pause for 9 s, the leader's first", three, during(9*second, disks(hung, leader), put(follower), disks(hung, follower, other))},
 	{"both followers' disks pause for 12 s", three, during(12*second, disks(hung, follower, other))},
 	{"the disks of leader and follower pause for 8 s", three, during(8*second, disks(hung, leader, follower))},
 	{"the leader's disk pauses for 10 s", three, during(10*second, disks(hung, leader))},
@@ -97,6 +97,16 @@ func links(length time.Duration, role int) action {
 	}
 }
 
+func put(role int) action {
+	return func(c *cluster) error {
+		ctx, cancel := context.WithTimeout(c.ctx, second/2)
+		defer cancel()
+		// A leader may send nothing while its disk hangs.
+		_, _ = c.members[role].admin.Put(ctx, watchedKey, "")
+		return nil
+	}
+}
+
 func paused(role int) action {
 	return func(c *cluster) error { return syscall.Kill(c.members[role].Pid(), syscall.SIGSTOP) }
 }
@@ -122,11 +132,11 @@ func moveLeader(c *cluster) error {
 
 func maintain(c *cluster) error {
 	admin := c.members[leader].admin
-	put, err := admin.Put(c.ctx, watchedKey, "")
+	written, err := admin.Put(c.ctx, watchedKey, "")
 	if err != nil {
 		return err
 	}
-	_, err = admin.Compact(c.ctx, put.Header.Revision, clientv3.WithCompactPhysical())
+	_, err = admin.Compact(c.ctx, written.Header.Revision, clientv3.WithCompactPhysical())
 	for _, m := range c.members {
 		_, failure := m.admin.Defragment(c.ctx, m.Endpoint)
 		err = errors.Join(err, failure)

@@ -20,6 +20,9 @@ use crate::go_text;
 const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd blocks them.
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
 
+/// One long fsync of a large file is no reason to give a member up.
+const STALLED_LOOKS_MAX: u32 = 3;
+
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(crate) struct DefragArgs {
@@ -94,11 +97,16 @@ fn report(name: &str, outcome: Result<(), CommandError>) -> u64 {
 /// Gives a member up whose disk stalls meanwhile, so that the others get their turn.
 async fn defragment_member(client: &Client, name: &str) -> Result<(), CommandError> {
     let stall = async {
+        let mut stalled_looks = 0;
         loop {
             tokio::time::sleep(DiskWait::STALL).await;
             let alarms =
                 client.ask::<_, AlarmResponse>("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default()).await;
-            if let Some(refusal) = alarms.err().filter(status::is_stalled) {
+            let refusal = alarms.err().filter(status::is_stalled);
+            stalled_looks = if refusal.is_some() { stalled_looks + 1 } else { 0 };
+            if let Some(refusal) = refusal
+                && stalled_looks == STALLED_LOOKS_MAX
+            {
                 return refusal;
             }
         }
@@ -106,7 +114,7 @@ async fn defragment_member(client: &Client, name: &str) -> Result<(), CommandErr
 
     tokio::select! {
         done = defragment(client, name) => done,
-        refusal = stall => Err(client.explain(refusal)),
+        refusal = stall => Err(format!("{}; it may still finish by itself", client.explain(refusal)).into()),
     }
 }
 

@@ -44,8 +44,7 @@ fn needs_log(path: &str) -> bool {
         ("etcdserverpb.KV", method) => !method.starts_with("Range"),
         ("etcdserverpb.Cluster", method) => method != "MemberList",
         ("etcdserverpb.Maintenance", method) => method == "Alarm",
-        ("etcdserverpb.Lease", method) => method != "LeaseKeepAlive",
-        ("etcdserverpb.Auth" | "v3lockpb.Lock" | "v3electionpb.Election", _) => true,
+        ("etcdserverpb.Lease" | "etcdserverpb.Auth" | "v3lockpb.Lock" | "v3electionpb.Election", _) => true,
         _ => false,
     }
 }
@@ -129,6 +128,8 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
+            // It could not catch up with the rights.
+            Err(_) if request.uri().path() == KEEP_ALIVE => None,
             Err(stalled) if needs_log(request.uri().path()) || self.would_hang(request) => {
                 let refusal = status::before_start(request, stalled);
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));

@@ -2,17 +2,22 @@
 
 use std::pin::pin;
 
+use cluster::guards::health::PeerHealth;
 use cluster::guards::renewal::RenewerSearch;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use rpc_wire::status;
 use storage::access::Caller;
 use storage::{LeaseId, MemberId};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
+
+/// A check of rights reads the lease's keys. On a hung disk, the retries must not take all blocking threads.
+static CHECKS: Semaphore = Semaphore::const_new(4);
 
 impl Membership {
     /// Asks until a member renews, and answers the TTL; 0 if there is no such lease.
@@ -25,13 +30,18 @@ impl Membership {
         id: LeaseId,
         judged_here: impl Future<Output = Result<i64, Status>>,
     ) -> Result<i64, Status> {
-        // This member may have acknowledged a revocation that the leader has yet to apply.
-        let question = match self.keyspace.lease_time_to_live(id, false) {
-            Ok(None) => PeerQuestion::RenewWithRevision(caller, id),
-            _ => PeerQuestion::RenewFor(caller, id),
+        let heartbeat = self.peers.settings.heartbeat;
+        // This member may have acknowledged the revocation of the lease or of a right, which the leader has yet to apply.
+        let is_refused_here = matches!(self.keyspace.lease_time_to_live(id, false), Ok(None))
+            || matches!(timeout(heartbeat, self.check_renewal(&caller, id)).await, Ok(None));
+        let question_for = |member| {
+            if is_refused_here && self.may_be_ahead_of(member) {
+                PeerQuestion::RenewWithRevision(caller.clone(), id)
+            } else {
+                PeerQuestion::RenewFor(caller.clone(), id)
+            }
         };
 
-        let heartbeat = self.peers.settings.heartbeat;
         let first = self.last_renewer.lock().or(self.standing().leader).unwrap_or(self.id());
         let mut search = RenewerSearch::new(first, self.view().table.voters(), heartbeat);
         let mut answers = FuturesUnordered::new();
@@ -41,7 +51,7 @@ impl Membership {
 
         loop {
             for member in search.take_due(begun.elapsed()) {
-                answers.push(self.ask_to_renew(member, question.clone()));
+                answers.push(self.ask_to_renew(member, question_for(member)));
             }
 
             tokio::select! {
@@ -61,6 +71,13 @@ impl Membership {
                 }
                 () = sleep(heartbeat) => {}
             }
+        }
+    }
+
+    fn may_be_ahead_of(&self, member: MemberId) -> bool {
+        match self.peers.health_of(member) {
+            PeerHealth::Reported(health) => health.applied < self.keyspace.status().applied,
+            PeerHealth::Unknown | PeerHealth::Absent => member != self.id(),
         }
     }
 
@@ -106,7 +123,11 @@ impl Membership {
         }
         let keyspace = self.keyspace.clone();
         let caller = caller.clone();
-        let check = move || keyspace.on_behalf_of(caller).check_keep_alive(id);
+        let permit = CHECKS.acquire().await.ok()?;
+        let check = move || {
+            let _permit = permit;
+            keyspace.on_behalf_of(caller).check_keep_alive(id)
+        };
         tokio::task::spawn_blocking(check).await.ok()?.ok()?.ok()
     }
 }

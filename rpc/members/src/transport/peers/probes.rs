@@ -198,7 +198,7 @@ impl Peers {
         }
     }
 
-    /// False before the first probe, and for a release that may end at a frame out of order, also while it is down.
+    /// False before the first probe, and if the last answer came from a release that may end at a frame out of order.
     pub(crate) fn takes_several_frames(&self, id: MemberId) -> bool {
         self.known().get(&id).is_some_and(|known| known.probed.is_some() && !known.is_old_release)
     }

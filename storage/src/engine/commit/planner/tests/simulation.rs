@@ -289,7 +289,11 @@ impl World {
     /// Ends all trouble, and checks the log against all that callers were told.
     fn heal_and_check(&mut self) {
         (0..self.members.len()).for_each(|member| self.set_volume_full(member, false));
-        for _ in 0..8 {
+        // An expiry in stages takes many rounds.
+        for round in 0..200 {
+            if round >= 4 && self.members.iter().all(|member| member.store.state.leases.is_empty()) {
+                break;
+            }
             self.settle();
             self.pass_ms(1000);
         }
