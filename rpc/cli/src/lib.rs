@@ -226,7 +226,7 @@ mod tests {
             ("history", "--prefix"),
             ("undo", "--deleted"),
             ("undo a --to soon", "yesterday"),
-            ("diff a --prefix b --from 1", "cannot be used with"),
+            ("diff -n a --prefix b --from 1", "cannot be used with"),
             ("forget -n shop", "KEY"),
             ("--endpoints a user add ann", "`etcdctl user`"),
             ("endpoint status", "`sternpost status`"),

@@ -134,6 +134,10 @@ impl ServerView for Server {
         raised.chain(self.node.volume_shortage().map(|_| AlarmKind::NoSpace)).collect()
     }
 
+    fn stall(&self) -> Option<String> {
+        self.node.stall()
+    }
+
     fn read(&self, serializable: bool) -> Result<(), String> {
         // A failed liveness probe would end the last copy, if the data directory is gone.
         if let Some(stall) = self.node.stall().filter(|_| !serializable) {

@@ -262,14 +262,16 @@ async fn a_prefix_may_come_before_its_flag_and_a_missing_flag_is_named() {
     for command in ["history", "undo", "forget"] {
         let refusal = server.run(&format!("{command} secret/")).unwrap_err();
         assert!(refusal.contains("add --prefix") && !refusal.contains("no file has"), "{refusal}");
-        assert!(server.run(&format!("{command} --prefix")).unwrap_err().contains("give one prefix"));
+        for keys in ["--prefix", "a --prefix b"] {
+            server.client_command(&format!("{command} {keys}")).run().check(2, "give one prefix");
+        }
     }
-    assert!(server.run("undo secret/ --prefix").unwrap_err().contains("--deleted --since"));
+    server.client_command("undo secret/ --prefix").run().check(2, "--deleted --since");
     for line in ["history", "diff --from 2", "undo --to 2 --changed --yes", "top --once", "forget"] {
         assert!(server.run(&format!("{line} secret/ --prefix")).unwrap().contains("secret"), "{line}");
     }
 
     for (typed, meant) in [("delete", "`sternpost del`"), ("stauts", "`sternpost status`")] {
-        assert!(server.run(typed).unwrap_err().contains(meant), "{typed}");
+        sternpost(typed).run().check(2, meant);
     }
 }

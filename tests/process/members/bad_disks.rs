@@ -74,7 +74,7 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
     check_refusal(client.put("refused", "", None).await, "does not keep up");
     check_refusal(client.get("b", None).await, "does not keep up");
     for (nth, line) in [(0, "put a 1"), (1, "defrag --cluster"), (1, "member add d --peer-urls http://127.0.0.1:1")] {
-        let refusal = fleet.servers[nth].run(line).unwrap_err();
+        let refusal = String::from_utf8(fleet.servers[nth].client_command(line).output().unwrap().stderr).unwrap();
         assert!(["does not keep up", "first repair"].iter().any(|part| refusal.contains(part)), "{refusal}");
         assert!(!refusal.contains("may or may not"), "{refusal}");
     }

@@ -88,8 +88,9 @@ async fn a_leader_with_a_full_volume_steps_aside_and_comes_back() {
     for number in 0..60 {
         fleet.put(1, &format!("large{number}"), &value).await;
     }
-    check_refusal(watch.message().await, "volume of this member is full");
-    await_unready(&fleet.servers[0], "volume of this member is full").await;
+    // Either the flush or the WAL meets the full volume first.
+    check_refusal(watch.message().await, "; free space o");
+    await_unready(&fleet.servers[0], "; free space o").await;
     fleet.leader_among(&[1, 2]).await;
     volume.remove_filler();
     fleet.check_equal(&[1, 0, 2]).await;

@@ -70,7 +70,11 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
     eprintln!("restoring {}", spelt(choice.at));
     let catalog = source.catalog()?;
-    check_dating(&catalog, line, choice.at)?;
+    if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, line, choice.at), choice.at) {
+        // An outline lacks the pieces between two fulls, which tell when the clock jumped.
+        let complete = source.bucket.complete(catalog.clone(), time_ms).map_err(|error| error.to_string())?;
+        check_dating(&complete, line, choice.at)?;
+    }
     let mut progress = ProgressLines::default();
     let restored = restore.run(&catalog, &choice, &mut |step| progress.show(step));
     drop(progress);

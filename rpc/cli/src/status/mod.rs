@@ -63,7 +63,9 @@ impl StoreReport {
 
         let leaderless = status::leaderless();
         for error in status.errors.iter().filter(|error| alarm_in(error).is_none() && *error != leaderless.message()) {
-            if !overview.problems.iter().any(|known| known.advice.contains(error)) {
+            // The age of a stall may differ between the two answers.
+            let cause = error.split(" after ").next().unwrap_or(error);
+            if !overview.problems.iter().any(|known| known.advice.contains(cause)) {
                 overview.problems.push(grave("the endpoint refuses requests", format!("It says: {error}.")));
             }
         }

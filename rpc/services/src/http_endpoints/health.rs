@@ -43,7 +43,7 @@ fn wrong(subject: &dyn ServerView, query: &Query) -> Option<String> {
     }
     let serializable = query.values("serializable").next() == Some("true");
     if !serializable && !subject.has_leader() {
-        return Some("RAFT NO LEADER".to_owned());
+        return Some(format!("RAFT NO LEADER{}", subject.stall().map(|why| format!("; {why}")).unwrap_or_default()));
     }
     subject.read(serializable).err().map(|error| range_error(&error))
 }

@@ -24,6 +24,10 @@ use storage::AlarmKind;
 pub trait ServerView: Debug + Send + Sync + 'static {
     /// The alarms that are raised.
     fn alarms(&self) -> Vec<AlarmKind>;
+    /// Why the server is out of service, if it is.
+    fn stall(&self) -> Option<String> {
+        None
+    }
     /// Reads a key, after all acknowledged writes unless `serializable`. The error is etcd's text. May block on the disk.
     fn read(&self, serializable: bool) -> Result<(), String>;
     /// False while a member knows no leader.

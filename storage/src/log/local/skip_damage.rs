@@ -90,8 +90,18 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     segments.extend(needed);
     stop = stop.or_else(|| twins::check(fs, &segments).err());
     let mut plan = walk.plan(segments, cut, unfinished);
+    plan.recovery.damage.push(match damage {
+        Error::Corrupt { place, .. }
+            if superseded.iter().any(|path| place.starts_with(&path.display().to_string())) =>
+        {
+            Error::corrupt(
+                place,
+                "it is an older copy of a value file; a start removes it, so try that before any restore",
+            )
+        }
+        damage => damage,
+    });
     plan.remove.extend(superseded);
-    plan.recovery.damage.push(damage);
     Ok(Behind { plan, begin, stop })
 }
 

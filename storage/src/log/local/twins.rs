@@ -67,4 +67,4 @@ fn mixture(file: &Path, finding: &str) -> Error {
 }
 
 pub(crate) const MIXED_COPIES: &str =
-    "the directory seems to mix two copies: copy it again into an empty directory, or with `rsync --delete`";
+    "the directory seems to mix two copies: copy it again into an empty directory, or with `rsync --checksum --delete`";
