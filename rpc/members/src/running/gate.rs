@@ -82,6 +82,23 @@ impl MemberGate {
         request.uri().path() == "/etcdserverpb.Maintenance/Defragment" && self.1.stall() == Some(Stall::NoProgress)
     }
 
+    /// A stall ends watches and moves the leader. A client that resumed during that election would give its watches up.
+    fn awaits_election(&self, request: &Request<Body>) -> bool {
+        request.uri().path() == WATCH
+            && MemberGate::needs_leader(request.headers())
+            && self.1.standing().leader.is_none()
+    }
+
+    fn after_election(&self, next: Option<BoxFuture<'static, ()>>) -> BoxFuture<'static, ()> {
+        let member = Arc::clone(&self.1);
+        Box::pin(async move {
+            drop(timeout(member.peers.settings.election, member.until(|view| view.standing.leader.is_some())).await);
+            if let Some(next) = next {
+                next.await;
+            }
+        })
+    }
+
     /// Catches up and learns the call's token, if the call needs that.
     fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
@@ -135,6 +152,7 @@ impl Admission for MemberGate {
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
                 None
             }
+            _ if self.awaits_election(request) => Some(self.after_election(self.refresh_rights(request))),
             _ => self.refresh_rights(request),
         }
     }
