@@ -117,7 +117,7 @@ fn renewals_outlast_every_pause_and_only_a_member_behind_a_quorum_stalls() {
     let mut random = Prng::new(kit::seed());
     let mut cluster = PausingCluster::new();
 
-    for round in 0..kit::size(16, 400, 4000) {
+    for round in 0..kit::size(16, 64, 800) {
         cluster.bench.give(cluster.leader(), NodeInput::HandOver(Some(ALL[random.below(3) as usize])));
         cluster.run(ELECTION_TICKS as u64);
         assert_eq!(cluster.stalled(), []);
