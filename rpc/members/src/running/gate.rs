@@ -164,7 +164,9 @@ impl Admission for MemberGate {
 
         let member = &self.1;
         let path = request.uri().path();
-        if let Some(stall) = member.stall().filter(|_| path == WATCH) {
+        if path == WATCH
+            && let Some(stall) = member.stall()
+        {
             return Err(member.stall_refusal(stall));
         }
 
