@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rpc_state::metrics::FullStore;
+use rpc_state::metrics::{FullCause, FullStore};
 use rpc_wire::status::{self, CAUSE_BYTES_MAX};
 use storage::{AlarmKind, Error};
 use tokio::time::timeout;
@@ -33,7 +33,10 @@ impl Context {
 
         let space = &self.config.state.metrics.space;
         let status = self.keyspace.status();
-        let is_current = space.full_store().is_some_and(|known| known.compacted == status.compacted);
+        // Compacted revisions may be gone by now, and "try again shortly" would then be wrong.
+        let is_current = space
+            .full_store()
+            .is_some_and(|known| known.compacted == status.compacted && known.cause != FullCause::Compacted);
         if !is_current && timeout(COUNT_TIMEOUT, space.ask_for_cause()).await.is_err() {
             return UNKNOWN.to_owned();
         }

@@ -1,5 +1,7 @@
 //! A full store frees itself from old revisions only under an apiserver or a retention, and otherwise names the next step.
 
+use std::time::{Duration, Instant};
+
 use etcd_client::{
     AlarmAction, AlarmType, Client, Compare, CompareOp, DeleteOptions, Error, GetOptions, Txn, TxnOp, WatchOptions,
 };
@@ -108,9 +110,10 @@ async fn live_data_is_not_compacted_for_and_the_log_and_top_name_its_prefix() {
     assert_eq!(Metrics::of(&server.url()).await.value(COMPACTIONS), 0.0);
 }
 
-/// Puts until a refusal names a cause with `part`. The count may take longer than the first refusals wait.
+/// Puts until a refusal names a cause with `part`. The count and the sweep may outlast any number of refusals.
 async fn await_cause(client: &mut Client, part: &str) -> String {
-    for nth in 0..30 {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    for nth in (0..).take_while(|_| Instant::now() < deadline) {
         let Err(Error::GRpcStatus(status)) = client.put("/more", Rng::new(nth).bytes(VALUE_BYTES), None).await else {
             continue;
         };
