@@ -109,6 +109,11 @@ fn open_locked(
     };
     let log_bytes_read = log.bytes_read();
     let damage = log.recovery().damage.clone();
+    if !damage.is_empty() {
+        let snapshot = base.snapshot()?;
+        log.check_reach(|segment| snapshot.last_value_in(segment))?;
+    }
+
     let meters = Meters::default();
     let log = log.timed(environment.clock.clone(), meters.log.clone()).keeping(base.value_files());
     let log = log.reusing_for(options.recent_bytes).growing(options, Limits::new(options, LogKind::Local).log);

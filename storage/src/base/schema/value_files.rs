@@ -19,7 +19,7 @@ use super::tables::{META, TableId};
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::options::SEGMENT_BYTES;
-use crate::api::types::{Position, Revision};
+use crate::api::types::{Position, Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout::Row;
 use crate::base::{Base, Snapshot};
@@ -204,6 +204,21 @@ impl Base {
 impl Snapshot {
     pub(crate) fn used_files(&self) -> &UsedValueFiles {
         &self.used_files
+    }
+
+    /// The offset of the last value in a segment that a readable row points to.
+    pub(crate) fn last_value_in(&self, segment: Position) -> Option<u64> {
+        let file = self.used_files.0.get(&segment)?;
+        let behind = layout::piece_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
+        let mut last = None;
+
+        // A corrupt row stops no start. A read of it, or the scrub, reports it.
+        drop(self.rows_behind(TableId::History, &behind, |key, row| {
+            let value = layout::pointer(key, row).filter(|value| value.place.segment == segment);
+            last = last.max(value.map(|value| value.place.offset));
+            Ok(layout::read_place(key)?.0.main <= file.newest)
+        }));
+        last
     }
 
     /// Checks that no file would be removed before its last pointer. Errors: `Corrupt`, `Io`.

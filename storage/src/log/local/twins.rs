@@ -1,7 +1,8 @@
 //! Decides between `N.seg` and `N.val`, which only a mixture of two copies of a directory has.
 //!
 //! A segment becomes a value file after its last frame, so the value file is right, and the segment is an older copy of
-//! it. That is checked frame by frame, because the copy of the value file may have been interrupted.
+//! it. That is checked frame by frame, because the copy of the value file may have been interrupted. Without its value
+//! file, such a segment ends before values that base points to.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,9 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::FileSystem;
 use crate::log::local::recover::{FoundFile, open_segment};
+use crate::log::local::sectors;
 use crate::log::local::segment::{FRAMES_AT, Segment, error_at};
+use crate::log::local::tail::{Tail, judge};
 use crate::log::local::value_files::RETIRED;
 use crate::log::local::window::Window;
 
@@ -40,6 +43,39 @@ pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Err
         Some(twin) => Err(mixture(&twin, "the segments that followed it are missing")),
         None => Ok(()),
     }
+}
+
+/// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value in a
+/// segment that base points to. Errors: `Corrupt`, `Io`.
+pub(super) fn check_reach(segments: &[Segment], last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
+    let Some((_, older)) = segments.split_last() else { return Ok(()) };
+    for segment in older {
+        if let Some(value) = last_value(segment.header.first)
+            && end_of_writing(segment)?.is_some_and(|end| end <= sectors::stretch_of_data(value, 0).0)
+        {
+            let reason = format!(
+                "it ends before values that the database file points to; unless the disk has lost them, {MIXED_COPIES}"
+            );
+            return Err(Error::corrupt(segment.path.display().to_string(), reason));
+        }
+    }
+    Ok(())
+}
+
+/// The offset behind the last frame, if the segment looks like one that is still being written. `None` for a damaged one.
+fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
+    let mut window = Window::of(segment)?;
+    let mut position = segment.header.first;
+    let mut offset = FRAMES_AT;
+
+    while let Ok(frame) = window.frame(offset)? {
+        position = position.next();
+        offset = frame.next;
+    }
+
+    let tail = judge(&mut window, offset, segment.header.log, position)?;
+    let is_damaged = window.len < segment.header.len || matches!(tail, Tail::Damaged { .. });
+    Ok((!is_damaged).then_some(offset))
 }
 
 fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error> {
