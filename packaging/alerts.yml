@@ -134,3 +134,21 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} has a hole; `sternpost backup list` shows it."
           description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
+      - alert: SternpostManyDeniedCalls
+        # Clients learn by a refusal that their token has expired, so a few of those are normal.
+        expr: |
+          rate(sternpost_denied_calls_total{reason!="token"}[5m]) > 0.1
+          or rate(sternpost_denied_calls_total{reason="token"}[5m]) > 5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps denying calls ({{ $labels.reason }}); its log names users and addresses."
+          description: "See docs/operate/troubleshooting.md#alerts in Sternpost's manual."
+      - alert: SternpostAuditLinesDropped
+        expr: increase(sternpost_audit_lines_dropped_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} drops lines; its disk is full or slow."
+          description: "See docs/operate/troubleshooting.md#alerts in Sternpost's manual."

@@ -264,6 +264,15 @@ def backing_up():
     expect("the backup gets holes", page, ["SternpostBackupHole"], {"sternpost_backup_holes_total": 1})
 
 
+def denying():
+    with Server() as server:
+        page = server.page()
+    login, token = (f'sternpost_denied_calls_total{{reason="{reason}"}}' for reason in ("login", "token"))
+    expect("a few typos and expired tokens", page, [], {login: 2, token: 60})
+    expect("a client with an old password", page, ["SternpostManyDeniedCalls"], {login: 60})
+    expect("a full audit log", page, ["SternpostAuditLinesDropped"], {"sternpost_audit_lines_dropped_total": 1})
+
+
 def expiring():
     with Server("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0") as server:
         page = server.page()
@@ -287,6 +296,7 @@ corrupt()
 slow_disk()
 members()
 backing_up()
+denying()
 expiring()
 expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])
 print(

@@ -93,15 +93,22 @@ impl AccessGate {
         let access = self.keyspace.access();
         if rule == GateRule::EachMessage {
             let credentials = Credentials::sent_with(request);
+            if access.is_enabled()
+                && let Ok(caller) = credentials.caller(&self.tokens, &access)
+            {
+                request.extensions_mut().insert(caller);
+            }
             request.extensions_mut().insert(credentials);
         } else if rule != GateRule::Open && access.is_enabled() {
             let caller = Credentials::sent_with(request).caller(&self.tokens, &access)?;
-            match rule {
-                GateRule::Anybody if caller == Caller::Nobody => {}
-                GateRule::Root => access.check_root(&caller)?,
-                _ => access.check_named(&caller)?,
-            }
+            let verdict = match rule {
+                GateRule::Anybody if caller == Caller::Nobody => Ok(()),
+                GateRule::Root => access.check_root(&caller),
+                _ => access.check_named(&caller),
+            };
+            // Also after a refusal, for the log.
             request.extensions_mut().insert(caller);
+            return verdict;
         }
         Ok(())
     }

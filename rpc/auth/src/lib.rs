@@ -4,6 +4,7 @@
 
 mod gate;
 mod jwt;
+mod login_turns;
 mod passwords;
 mod root_password;
 mod tokens;

@@ -1,28 +1,23 @@
 //! Hashes and checks passwords with bcrypt, on threads of their own.
 
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use ring::rand::{SystemRandom, generate};
-use rpc_net::system;
 use rpc_net::threads::on_own_thread;
 use rpc_wire::status;
 use storage::access::{Access, PasswordHash};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
+use super::login_turns::LoginTurns;
 use super::tokens::Tokens;
 
 /// bcrypt reads no more of a password.
 pub(super) const PASSWORD_BYTES_MAX: usize = 72;
-/// Logins that may wait; one more is refused.
-const WAITING_MAX: usize = 2048;
-/// Threads that serve go first. At the lowest priority, a busy server would let nobody log in.
-const NICENESS: i32 = 5;
 
-static WAITING: Semaphore = Semaphore::const_new(WAITING_MAX);
-/// Strangers can ask for logins, so logins get half of the cores at most.
-static CHECKING: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+static TURNS: LazyLock<LoginTurns> = LazyLock::new(|| LoginTurns::new(checks_at_once()));
+static CHECKING: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(checks_at_once()));
 /// New passwords do not wait behind logins.
 static HASHING: Semaphore = Semaphore::const_new(1);
 
@@ -53,8 +48,9 @@ impl Passwords {
         tokens: Arc<Tokens>,
         name: String,
         password: String,
+        host: Option<IpAddr>,
     ) -> Result<String, Status> {
-        self.check(access, name, password, move |name, access| tokens.issue(name, access)).await
+        self.check(access, name, password, host, move |name, access| tokens.issue(name, access)).await
     }
 
     /// Runs `admit` if the password is right. A wrong name costs the same work as a wrong password.
@@ -63,15 +59,17 @@ impl Passwords {
         access: Arc<Access>,
         name: String,
         password: String,
+        host: Option<IpAddr>,
         admit: impl FnOnce(&str, &Access) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let _waiting =
-            WAITING.try_acquire().map_err(|_| status::of(&storage::Error::TooManyRequests { queued: WAITING_MAX }))?;
+        let turn = TURNS.wait(&name, host);
         // A waiting login keeps little of a large request.
         let name = Some(name).filter(|name| access.user(name).is_ok()).unwrap_or_default();
         let mut password = password.into_bytes();
         password.truncate(PASSWORD_BYTES_MAX);
         password.shrink_to_fit();
+
+        let _turn = turn.await?;
         aside(&CHECKING, move || {
             let matches =
                 |hash: &Option<PasswordHash>| bcrypt::verify(&password, str::from_utf8(&hash.as_ref()?.0).ok()?).ok();
@@ -88,13 +86,14 @@ impl Passwords {
     }
 }
 
+/// Strangers can ask for logins, so logins get half of the cores at most.
+fn checks_at_once() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
+}
+
 async fn aside<T: Send + 'static>(
     places: &'static Semaphore,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    let politely = move || {
-        system::lower_thread_priority(NICENESS);
-        work()
-    };
-    on_own_thread(places, politely).await.map_err(|_| status::no_memory())?
+    on_own_thread(places, work).await.map_err(|_| status::no_memory())?
 }

@@ -8,18 +8,18 @@ use clap::{Args, Subcommand};
 use rpc_state::units::duration;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 
 use crate::arguments::PlainOutput;
 use crate::client::{self, CONNECT_TIMEOUT, Client, Connection};
-use crate::console::{print, print_stored};
+use crate::console::{note, print, print_stored};
 use crate::error::CommandError;
 
 /// A lease is renewed this often within its TTL, so that one renewal may fail.
 const RENEWALS_PER_TTL: u32 = 3;
 
-const KEEP_ALIVE_HELP: &str = "It renews the lease three times per TTL, also across reconnections.
+const KEEP_ALIVE_HELP: &str = "It renews the lease three times per TTL, also across reconnections. It ends once a TTL has passed without a renewal.
 As in etcdctl, the exit code is 0 when the lease has expired or is revoked; with --once it is then 1.";
 
 #[derive(Args)]
@@ -174,25 +174,42 @@ async fn renew_once(client: &Client, id: HexLeaseId) -> Result<(), CommandError>
 }
 
 async fn keep_alive(client: &mut Client, id: HexLeaseId) -> Result<(), CommandError> {
-    // A silent member must not use up the lease's time.
-    let mut answer_timeout = CONNECT_TIMEOUT;
-    loop {
-        let renewal = match client::within(answer_timeout, renew(client, id)).await {
-            Ok(renewal) => renewal,
-            Err(refusal) => {
-                client.recover(refusal).await?;
-                continue;
-            }
-        };
-        client.note_answer(renewal.header.as_ref())?;
-        if renewal.ttl <= 0 {
-            return print(format_args!("lease {id} expired or revoked."));
-        }
+    let (mut sent, mut renewal) = renew_through_outage(client, id, CONNECT_TIMEOUT).await?;
+    // From here on, the TTL limits an outage.
+    client.outage_max = Duration::MAX;
 
+    while renewal.ttl > 0 {
         print_renewal(&renewal)?;
-        let interval = Duration::from_secs(renewal.ttl.unsigned_abs()) / RENEWALS_PER_TTL;
-        answer_timeout = interval.clamp(Duration::from_secs(1), CONNECT_TIMEOUT);
-        sleep(interval).await;
+        let ttl = Duration::from_secs(renewal.ttl.unsigned_abs());
+        let interval = ttl / RENEWALS_PER_TTL;
+        sleep_until(sent + interval).await;
+
+        // A silent member must not use up the lease's time.
+        let answer_timeout = interval.clamp(Duration::from_secs(1), CONNECT_TIMEOUT);
+        let Ok(renewed) = timeout_at(sent + ttl, renew_through_outage(client, id, answer_timeout)).await else {
+            note(format_args!("no renewal was answered within the TTL of {} seconds", renewal.ttl));
+            break;
+        };
+        (sent, renewal) = renewed?;
+    }
+    print(format_args!("lease {id} expired or revoked."))
+}
+
+/// The first renewal that is answered, and when it was sent.
+async fn renew_through_outage(
+    client: &mut Client,
+    id: HexLeaseId,
+    answer_timeout: Duration,
+) -> Result<(Instant, pb::LeaseKeepAliveResponse), CommandError> {
+    loop {
+        let sent = Instant::now();
+        match client::within(answer_timeout, renew(client, id)).await {
+            Ok(renewal) => {
+                client.note_answer(renewal.header.as_ref())?;
+                return Ok((sent, renewal));
+            }
+            Err(refusal) => client.recover(refusal).await?,
+        }
     }
 }
 

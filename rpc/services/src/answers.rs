@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
+use rpc_net::audit::AuditNotes;
 use rpc_net::memory::MemoryAccount;
 use rpc_net::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
 use rpc_wire::{raw_reply, status};
@@ -71,6 +72,7 @@ impl Context {
     pub(super) async fn carried_out<T, M>(
         self: &Arc<Self>,
         request: Pending<Judged<Committed<T>>>,
+        notes: &AuditNotes,
         room: Room,
         message: fn(&Context, T) -> M,
     ) -> Result<Response<M>, Status>
@@ -79,6 +81,7 @@ impl Context {
         M: Message + Default + 'static,
     {
         let committed = self.judged(request).await?;
+        notes.add(|facts| facts.revision = committed.revision());
         self.answer_to(committed, room, message).await
     }
 

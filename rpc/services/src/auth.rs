@@ -7,6 +7,8 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use prost::Message;
 use rpc_auth::caller;
+use rpc_net::audit::AuditNotes;
+use rpc_net::edge::ClientAddress;
 use rpc_wire::convert::Envelope;
 use rpc_wire::pb::etcdserverpb::auth_server::Auth;
 use rpc_wire::pb::{authpb, etcdserverpb as pb};
@@ -23,22 +25,31 @@ pub struct AuthService {
     context: Arc<Context>,
 }
 
+/// The sender of a change.
+struct Author {
+    caller: Caller,
+    notes: AuditNotes,
+}
+
 impl AuthService {
     /// The service over a keyspace.
     pub fn new(context: Arc<Context>) -> AuthService {
         AuthService { context }
     }
 
-    fn sized<M: Message>(&self, request: Request<M>) -> Result<(Caller, M), Status> {
+    fn sized<M: Message>(&self, request: Request<M>) -> Result<(Author, M), Status> {
         self.context.check_size(Envelope::Auth, request.get_ref())?;
-        Ok((caller(&request), request.into_inner()))
+        Ok((Author { caller: caller(&request), notes: AuditNotes::of(&request) }, request.into_inner()))
     }
 
-    async fn change(&self, caller: Caller, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
+    async fn change(&self, author: Author, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
+        let Author { caller, notes } = author;
+        notes.add(|facts| facts.detail("change", change.to_string()));
         let revision = self
             .context
             .judged(self.context.keyspace.on_behalf_of(caller.clone()).change_access(change.clone()))
             .await?;
+        notes.add(|facts| facts.revision = Some(revision));
         info!(by = caller.name(), %change, "users and roles changed");
         Ok(self.context.header(revision))
     }
@@ -69,31 +80,36 @@ impl Auth for AuthService {
             // Clients with a user in their configuration go on without one after this answer.
             return Err(status::auth_not_enabled());
         }
+
+        let notes = AuditNotes::of(&request);
+        let host = request.extensions().get().map(|ClientAddress(address)| address.ip());
         let pb::AuthenticateRequest { name, password } = request.into_inner();
-        let token = config.passwords.log_in(access, Arc::clone(&config.tokens), name, password).await?;
+        notes.add(|facts| facts.claimed_user = access.user(&name).is_ok().then(|| name.as_str().into()));
+
+        let token = config.passwords.log_in(access, Arc::clone(&config.tokens), name, password, host).await?;
         config.node.share_token(&token).await;
         Ok(Response::new(pb::AuthenticateResponse { header: self.context.header_now(), token }))
     }
 
     async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Answered<pb::AuthEnableResponse> {
-        let caller = caller(&request);
-        let header = self.change(caller, AccessChange::Enable).await?;
+        let (author, _) = self.sized(request)?;
+        let header = self.change(author, AccessChange::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
     async fn auth_disable(&self, request: Request<pb::AuthDisableRequest>) -> Answered<pb::AuthDisableResponse> {
-        let caller = caller(&request);
-        let header = self.change(caller, AccessChange::Disable).await?;
+        let (author, _) = self.sized(request)?;
+        let header = self.change(author, AccessChange::Disable).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
     async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answered<pb::AuthUserAddResponse> {
-        let (caller, asked) = self.sized(request)?;
+        let (author, asked) = self.sized(request)?;
         let hash = match asked.options {
             Some(options) if options.no_password => None,
             _ => Some(self.context.config.passwords.hash(asked.password).await?),
         };
-        let header = self.change(caller, AccessChange::AddUser(asked.name, hash)).await?;
+        let header = self.change(author, AccessChange::AddUser(asked.name, hash)).await?;
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
@@ -123,8 +139,8 @@ impl Auth for AuthService {
     }
 
     async fn user_delete(&self, request: Request<pb::AuthUserDeleteRequest>) -> Answered<pb::AuthUserDeleteResponse> {
-        let (caller, asked) = self.sized(request)?;
-        let header = self.change(caller, AccessChange::DeleteUser(asked.name)).await?;
+        let (author, asked) = self.sized(request)?;
+        let header = self.change(author, AccessChange::DeleteUser(asked.name)).await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
@@ -132,13 +148,13 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answered<pb::AuthUserChangePasswordResponse> {
-        let (caller, asked) = self.sized(request)?;
+        let (author, asked) = self.sized(request)?;
         let hash = if asked.password.is_empty() {
             PasswordHash(BASE64_STANDARD.decode(asked.hashed_password).map_err(|_| status::unreadable_hash())?.into())
         } else {
             self.context.config.passwords.hash(asked.password).await?
         };
-        let header = self.change(caller, AccessChange::SetPassword(asked.name, hash)).await?;
+        let header = self.change(author, AccessChange::SetPassword(asked.name, hash)).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
@@ -146,8 +162,8 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Answered<pb::AuthUserGrantRoleResponse> {
-        let (caller, asked) = self.sized(request)?;
-        let header = self.change(caller, AccessChange::GrantRole(asked.user, asked.role)).await?;
+        let (author, asked) = self.sized(request)?;
+        let header = self.change(author, AccessChange::GrantRole(asked.user, asked.role)).await?;
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
@@ -155,14 +171,14 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Answered<pb::AuthUserRevokeRoleResponse> {
-        let (caller, asked) = self.sized(request)?;
-        let header = self.change(caller, AccessChange::RevokeRole(asked.name, asked.role)).await?;
+        let (author, asked) = self.sized(request)?;
+        let header = self.change(author, AccessChange::RevokeRole(asked.name, asked.role)).await?;
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
     async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Answered<pb::AuthRoleAddResponse> {
-        let (caller, asked) = self.sized(request)?;
-        let header = self.change(caller, AccessChange::AddRole(asked.name)).await?;
+        let (author, asked) = self.sized(request)?;
+        let header = self.change(author, AccessChange::AddRole(asked.name)).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
@@ -181,8 +197,8 @@ impl Auth for AuthService {
     }
 
     async fn role_delete(&self, request: Request<pb::AuthRoleDeleteRequest>) -> Answered<pb::AuthRoleDeleteResponse> {
-        let (caller, asked) = self.sized(request)?;
-        let header = self.change(caller, AccessChange::DeleteRole(asked.role)).await?;
+        let (author, asked) = self.sized(request)?;
+        let header = self.change(author, AccessChange::DeleteRole(asked.role)).await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
@@ -190,10 +206,10 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Answered<pb::AuthRoleGrantPermissionResponse> {
-        let (caller, asked) = self.sized(request)?;
+        let (author, asked) = self.sized(request)?;
         let given = asked.perm.ok_or_else(status::permission_not_given)?;
         let permission = Permission { kind: given.perm_type, key: given.key, range_end: given.range_end };
-        let header = self.change(caller, AccessChange::GrantPermission(asked.name, permission)).await?;
+        let header = self.change(author, AccessChange::GrantPermission(asked.name, permission)).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
@@ -201,9 +217,9 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Answered<pb::AuthRoleRevokePermissionResponse> {
-        let (caller, asked) = self.sized(request)?;
+        let (author, asked) = self.sized(request)?;
         let header =
-            self.change(caller, AccessChange::RevokePermission(asked.role, asked.key, asked.range_end)).await?;
+            self.change(author, AccessChange::RevokePermission(asked.role, asked.key, asked.range_end)).await?;
         Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn client_of<T>(call: &Request<T>) -> TrafficClient {
     let certificate = call.extensions().get::<ClientName>().map_or("", |name| &name.0);
     let caller = caller(call);
     let user = Some(caller.name()).filter(|name| !name.is_empty()).unwrap_or(certificate);
-    let address = call.extensions().get::<ClientAddress>().map(|address| address.0);
+    let address = call.extensions().get::<ClientAddress>().map(|address| address.0.ip());
     let agent = call.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
     TrafficClient::new(user, address, agent.unwrap_or_default())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::Stream;
 use rpc_auth::caller;
+use rpc_net::audit::{AuditLevel, AuditNotes};
 use rpc_net::memory::replies::{self, SMALL_REPLY_BYTES};
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
@@ -36,10 +37,6 @@ pub struct KvService {
 
 /// The most physical compactions that wait for the sweep at once. Further ones queue.
 const SWEEP_WAITS_MAX: usize = 2;
-
-/// The most keys that the conditions of a writing transaction may read, since all writers wait meanwhile. Each 4096
-/// bytes of a compared value count as one more key.
-const EFFORT_MAX: usize = 10_000;
 
 impl KvService {
     /// The service over a keyspace.
@@ -107,10 +104,12 @@ impl Kv for KvService {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         self.context.count(&request).range(request.get_ref());
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let serializable = request.get_ref().serializable;
         let request = request.into_inner();
         let request = convert::range(request).map_err(|error| status::of(&error))?;
         let range = request.range.clone();
+        notes.add(|facts| facts.range("read", &range));
         if !serializable {
             self.context.barrier().await?;
         }
@@ -134,10 +133,12 @@ impl Kv for KvService {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         self.context.count(&request).range(request.get_ref());
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let serializable = request.get_ref().serializable;
         let request = request.into_inner();
         let request = convert::range_stream(request)?;
         let range = request.range.clone();
+        notes.add(|facts| facts.range("read", &range));
         if !serializable {
             self.context.barrier().await?;
         }
@@ -152,13 +153,15 @@ impl Kv for KvService {
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         self.context.count(&request).put(request.get_ref());
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
         let size = Envelope::Put.size(&request);
         let put = convert::put(request).map_err(|error| status::of(&error))?;
+        notes.add(|facts| facts.put(&put));
         self.context.check_sized(size)?;
         let put = self.context.keyspace.on_behalf_of(caller).commit_put(put);
         let message = |context: &Context, reply: PutReply| convert::put_reply(context.header(reply.revision), reply);
-        self.context.timed(Timed::Put, self.context.carried_out(put, None, message)).await
+        self.context.timed(Timed::Put, self.context.carried_out(put, &notes, None, message)).await
     }
 
     async fn delete_range(
@@ -167,16 +170,18 @@ impl Kv for KvService {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         self.context.count(&request).delete(request.get_ref());
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
         let size = Envelope::DeleteRange.size(&request);
         let delete = convert::delete_range(request).map_err(|error| status::of(&error))?;
+        notes.add(|facts| facts.range("delete", &delete.range));
         self.context.check_sized(size)?;
         let message =
             |context: &Context, reply: DeleteRangeReply| convert::delete_reply(context.header(reply.revision), reply);
         let deleted = async {
             let (delete, room) = self.context.reserve_for_deleted(&caller, delete).await?;
             let delete = self.context.keyspace.on_behalf_of(caller).commit_delete_range(delete);
-            self.context.carried_out(delete, room, message).await
+            self.context.carried_out(delete, &notes, room, message).await
         };
         self.context.timed(Timed::DeleteRange, deleted).await
     }
@@ -186,11 +191,13 @@ impl Kv for KvService {
         let swap = CompareAndSwap::of(&request);
         let undo = UndoLine::of(&request);
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let size = super::history::txn_size(&request);
         let serializable = is_serializable(request.get_ref());
         let request = request.into_inner();
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
+            notes.add(|facts| facts.level = AuditLevel::Read);
             if !serializable {
                 self.context.barrier().await?;
             }
@@ -203,12 +210,19 @@ impl Kv for KvService {
             let pieces = self.context.while_permitted(caller, may_read, pieces);
             return Ok(raw_reply::reply(pb::TxnResponse::default(), pieces));
         }
+
+        let noted = notes.txn(&txn);
+        if let Some(undo) = &undo {
+            notes.add(|facts| undo.note(facts));
+        }
         self.context.check_sized(size)?;
         let message = |context: &Context, reply: TxnReply| convert::txn_reply(context.header(reply.revision), reply);
         let done = async {
             let (txn, room) = self.context.reserve_for_reply(&caller, txn).await?;
-            let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
+            let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, usize::MAX);
             let committed = self.context.judged(txn).await?;
+            noted.committed(&committed);
+            notes.add(|facts| facts.detail("succeeded", committed.succeeded()));
             if let Some(swap) = swap.filter(|_| !committed.succeeded()) {
                 swap.count_conflict(&self.context);
             }
@@ -226,10 +240,15 @@ impl Kv for KvService {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
+        notes.add(|facts| facts.detail("compact_revision", request.revision));
         self.context.check_size(Envelope::Compaction, &request)?;
         let compact = self.context.keyspace.on_behalf_of(caller).compact(request.revision);
         let compacted = self.context.timed(Timed::Compaction, self.context.in_time(compact)).await;
+        if let Ok(Ok(revision)) = compacted {
+            notes.add(|facts| facts.revision = Some(revision));
+        }
         if request.physical && matches!(compacted, Ok(Ok(_)) | Err(Error::Compacted { .. })) {
             // Also for a revision that was compacted before: its sweep may still be under way.
             self.wait_swept(Revision(request.revision)).await?;

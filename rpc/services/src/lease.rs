@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use rpc_auth::{Credentials, caller};
 use rpc_members::Node;
+use rpc_net::audit::AuditNotes;
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
@@ -47,12 +48,18 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
         self.context.check_size(Envelope::LeaseGrant, &request)?;
         let ttl_min = self.context.config.min_lease_ttl_seconds;
         let (id, ttl) = convert::lease_grant(&request, ttl_min);
         let grant = self.context.keyspace.on_behalf_of(caller).lease_grant(id, ttl);
         let reply = self.context.timed(Timed::LeaseGrant, self.context.judged(grant)).await?;
+        notes.add(|facts| {
+            facts.id("lease", reply.id.0);
+            facts.detail("ttl", reply.ttl);
+            facts.revision = Some(reply.revision);
+        });
         let header = self.context.header(reply.revision);
         Ok(Response::new(pb::LeaseGrantResponse { header, id: reply.id.0, ttl: reply.ttl, error: String::new() }))
     }
@@ -62,10 +69,13 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
+        notes.add(|facts| facts.id("lease", request.id));
         self.context.check_size(Envelope::LeaseRevoke, &request)?;
         let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
         let revision = self.context.timed(Timed::LeaseRevoke, self.context.judged(revoke)).await?;
+        notes.add(|facts| facts.revision = Some(revision));
         Ok(Response::new(pb::LeaseRevokeResponse { header: self.context.header(revision) }))
     }
 

@@ -16,6 +16,7 @@ pub mod http_endpoints;
 mod inline_reads;
 mod kv;
 mod lease;
+mod listed_urls;
 mod lock_and_election;
 mod maintenance;
 mod no_space;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
 use rpc_auth::caller;
+use rpc_net::audit::AuditNotes;
 use rpc_state::traffic::KeySpan;
 use rpc_wire::convert::{self, Envelope};
 use rpc_wire::pb::mvccpb::KeyValue;
@@ -40,7 +41,8 @@ impl RecipeService {
         F: Future<Output = Result<T, Status>>,
     {
         self.context.check_size(Envelope::Txn, request.get_ref()).map_err(status::of_recipe)?;
-        let contender = Contender { context: Arc::clone(&self.context), caller: caller(&request) };
+        let contender =
+            Contender { context: Arc::clone(&self.context), caller: caller(&request), notes: AuditNotes::of(&request) };
         recipe(contender, request.into_inner()).await.map(Response::new).map_err(status::of_recipe)
     }
 }

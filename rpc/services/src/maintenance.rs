@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use futures_util::Stream;
 use rpc_auth::caller;
+use rpc_net::audit::{AuditLevel, AuditNotes};
 use rpc_state::metrics::{Timed, data_limit};
 use rpc_upkeep::rewrite;
 use rpc_wire::convert::{self, Envelope};
@@ -132,8 +133,15 @@ impl Maintenance for MaintenanceService {
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let request = request.into_inner();
-        if request.action != AlarmAction::Get as i32 {
+        if request.action == AlarmAction::Get as i32 {
+            notes.add(|facts| facts.level = AuditLevel::Read);
+        } else {
+            notes.add(|facts| {
+                facts.detail("change", format!("{} {}", request.action().as_str_name(), request.alarm().as_str_name()));
+                facts.id("member", request.member_id);
+            });
             self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
         }
         // `etcdctl endpoint health` lists the alarms. In etcd that needs the log, so it fails on a stalled disk.
@@ -183,6 +191,7 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
+        AuditNotes::of(&request).add(|facts| facts.id("member", request.get_ref().target_id));
         self.context.config.node.move_leader(MemberId(request.get_ref().target_id)).await?;
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }

@@ -1,6 +1,7 @@
 //! The log line for each transaction of an undo.
 
 use rpc_auth::caller;
+use rpc_net::audit::{AuditLevel, CallFacts};
 use rpc_wire::UNDO_HEADER;
 use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
 use storage::access::Caller;
@@ -18,6 +19,11 @@ impl UndoLine {
     pub(super) fn of(request: &Request<TxnRequest>) -> Option<UndoLine> {
         let to = request.metadata().get(UNDO_HEADER)?.to_str().ok()?.parse().ok()?;
         Some(UndoLine { to, keys: request.get_ref().success.len(), caller: caller(request) })
+    }
+
+    pub(super) fn note(&self, facts: &mut CallFacts) {
+        facts.level = AuditLevel::Administration;
+        facts.detail("undo_to", self.to);
     }
 
     pub(super) fn log(&self, reply: &TxnResponse) {

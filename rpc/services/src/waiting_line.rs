@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rpc_net::audit::AuditNotes;
 use rpc_net::memory::MemoryAccount;
 use rpc_wire::status;
 use storage::access::Caller;
@@ -27,6 +28,7 @@ const WAITER_BYTES: usize = 4 << 10;
 pub(super) struct Contender {
     pub(super) context: Arc<Context>,
     pub(super) caller: Caller,
+    pub(super) notes: AuditNotes,
 }
 
 /// A contender's key.
@@ -66,6 +68,7 @@ impl Contender {
         value: Option<Bytes>,
     ) -> Result<(PlaceInLine, Revision, Revision), Status> {
         let line = line(&name);
+        self.notes.add(|facts| facts.range("put", &line));
         let lease = self.lease(lease).await?;
         self.context.check(&self.caller, |rights| rights.check_read(&line))?;
         let key = key_in(&name, &format!("{}{:x}", if lease.0 < 0 { "-" } else { "" }, lease.0.unsigned_abs()));
@@ -124,10 +127,12 @@ impl Contender {
     }
 
     pub(super) async fn run(&self, txn: Txn) -> Result<TxnReply, Status> {
+        let noted = self.notes.txn(&txn);
         let committed = self
             .context
             .judged(self.context.keyspace.on_behalf_of(self.caller.clone()).commit_txn(txn, usize::MAX))
             .await?;
+        noted.committed(&committed);
         self.context.short(move |_| committed.read(&storage::ToTheEnd)).await
     }
 

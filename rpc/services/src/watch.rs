@@ -6,10 +6,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rpc_auth::Credentials;
 use rpc_members::Node;
+use rpc_net::audit::{CallFacts, CallOrigin};
+use rpc_net::edge::origin_of;
 use rpc_wire::convert::Answer;
-use rpc_wire::message_stream;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::watch_server::Watch;
+use rpc_wire::{message_stream, status};
 use storage::access::{Access, Caller, Judged};
 use storage::{Error, LargeRevision, WatchId, WatchMessage, WatchSpec, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
@@ -49,7 +51,8 @@ impl Watch for WatchService {
             .counted_in(Arc::clone(&state.traffic.watches), client_of(&request));
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
-        let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
+        let origin = origin_of("/etcdserverpb.Watch/Watch", request.extensions());
+        let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials, origin });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
         Ok(message_stream::reply_in_parts(self.context.while_led(request, Node::end_of_stream, running).into_inner()))
@@ -61,6 +64,7 @@ struct ClientWatches {
     stream: WatchStream,
     context: Arc<Context>,
     credentials: Credentials,
+    origin: CallOrigin,
 }
 
 impl Source for ClientWatches {
@@ -107,8 +111,18 @@ impl Source for ClientWatches {
 
     fn admit(&self, spec: &WatchSpec) -> Judged<Caller> {
         let access = self.access();
-        let caller = self.credentials.caller(&self.context.config.tokens, &access)?;
-        access.rights(&caller)?.check_read(&spec.range)?;
-        Ok(caller)
+        let caller = self.credentials.caller(&self.context.config.tokens, &access);
+        let verdict = caller.and_then(|caller| access.rights(&caller)?.check_read(&spec.range).map(|()| caller));
+
+        if let Err(refusal) = verdict {
+            let mut facts = CallFacts::default();
+            facts.range("read", &spec.range);
+            self.context.config.state.metrics.calls.audit.add(
+                self.origin.clone(),
+                facts,
+                Some(status::refused(refusal)),
+            );
+        }
+        verdict
     }
 }

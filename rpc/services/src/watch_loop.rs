@@ -130,7 +130,7 @@ where
             {
                 return Ok(part);
             }
-            if let Some(answer) = self.answer() {
+            if let Some(answer) = self.answer()? {
                 return Ok(MessagePart::Whole(answer));
             }
             self.chunk = None;
@@ -138,16 +138,16 @@ where
                 return Err(status::stopped());
             }
             if let Some(large) = self.large.next() {
-                self.follow_access();
+                self.follow_access()?;
                 self.long_answer = self.session.long_answer(large).map(Box::new);
                 continue;
             }
 
-            self.refill();
+            self.refill()?;
             self.wait().await?;
             // The wait has just looked for commands, so what ended it is answered without another look.
             if self.taken.len() == 0 {
-                self.refill();
+                self.refill()?;
             }
         }
     }
@@ -165,26 +165,27 @@ where
     }
 
     /// The next response from the messages already taken.
-    fn answer(&mut self) -> Option<pb::WatchResponse> {
+    fn answer(&mut self) -> Result<Option<pb::WatchResponse>, Status> {
         while self.outbox.is_empty() {
-            let message = self.taken.next()?;
+            let Some(message) = self.taken.next() else { break };
             self.ended |= matches!(message, WatchMessage::Ended);
             let created = if let WatchMessage::Created { id, .. } = message { Some(id) } else { None };
             self.session.answer(message, &mut self.outbox);
-            self.judge(created);
+            created.map_or(Ok(()), |id| self.session.judge(id, &self.access))?;
         }
-        self.outbox.pop_front()
+        Ok(self.outbox.pop_front())
     }
 
     /// Takes the ready messages. If there are none, starts catching up the watches that are behind.
-    fn refill(&mut self) {
+    fn refill(&mut self) -> Result<(), Status> {
         self.taken = self.stream.take().into_iter();
         // After taking, so that no event that followed a revocation is sent.
-        self.follow_access();
+        self.follow_access()?;
         let is_busy = self.taken.len() > 0 || self.large.len() > 0 || self.catching_up.is_some();
         if !is_busy && self.stream.is_behind() {
             self.catching_up = Some(CatchUp::begin(Arc::clone(&self.stream)));
         }
+        Ok(())
     }
 
     /// Accepts commands, and waits until there may be something to answer.
@@ -206,10 +207,10 @@ where
                 }
                 outcome = finished(&mut self.catching_up), if catching_up => {
                     let (large, room) = outcome?;
-                    self.accept_chunk(large, room);
+                    self.accept_chunk(large, room)?;
                 }
                 () = ready(()), if taken => {}
-                () = &mut self.access_changed => self.follow_access(),
+                () = &mut self.access_changed => self.follow_access()?,
                 _ = self.progress.tick() => self.stream.tick(),
                 () = sleep(pause), if catching_up => {}
                 () = self.stream.changed(), if !catching_up => {}
@@ -220,15 +221,16 @@ where
         }
     }
 
-    fn accept_chunk(&mut self, large: Vec<LargeRevision>, room: Reservation) {
+    fn accept_chunk(&mut self, large: Vec<LargeRevision>, room: Reservation) -> Result<(), Status> {
         self.catching_up = None;
         self.chunk = Some(room);
         if !large.is_empty() {
             // The earlier messages of those watches go first, such as `Created`.
             self.taken = self.taken.by_ref().chain(self.stream.take()).collect::<Vec<_>>().into_iter();
-            self.follow_access();
+            self.follow_access()?;
         }
         self.large = large.into_iter();
+        Ok(())
     }
 
     /// Handles one request, or the end of them. Errors: there is no memory for a watch.
@@ -258,23 +260,15 @@ where
         Ok(())
     }
 
-    /// Judges all open watches again if users or roles changed.
-    fn follow_access(&mut self) {
+    /// Judges all open watches again if users or roles changed. Errors: one is no longer permitted.
+    fn follow_access(&mut self) -> Result<(), Status> {
         let access = self.stream.access();
         if !Arc::ptr_eq(&access, &self.access) {
             self.access_changed = self.stream.access_changed(Arc::clone(&access));
             self.access = access;
-            self.judge(self.session.ids());
+            self.session.judge_all(&self.access)?;
         }
-    }
-
-    fn judge(&mut self, ids: impl IntoIterator<Item = WatchId>) {
-        for id in ids {
-            if let Some(last) = self.session.judge(id, &self.access) {
-                self.outbox.push_back(last);
-                self.stream.cancel(id);
-            }
-        }
+        Ok(())
     }
 }
 

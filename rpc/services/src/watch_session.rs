@@ -10,7 +10,7 @@ use rpc_wire::convert::Answer;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;
 use storage::access::{Access, AccessError, Caller, Judged};
-use storage::{KeyRange, LargeRevision, RangeEnd, Revision, WatchId, WatchMessage, WatchSpec};
+use storage::{KeyRange, LargeRevision, RangeEnd, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
 use crate::watch_pieces::LongAnswer;
@@ -39,7 +39,7 @@ struct Asked {
     bytes: usize,
     /// The caller and the keys, to judge them again.
     admitted: Option<(Caller, KeyRange)>,
-    /// Why the watch is refused, or was ended. An ended watch gets no further answer.
+    /// Why the watch is refused.
     refusal: Option<AccessError>,
     /// Set while the watch may deliver events.
     counted: Option<CountedWatch>,
@@ -70,35 +70,24 @@ impl Session {
         Ok(())
     }
 
-    /// The ids of the open watches.
-    pub(super) fn ids(&self) -> Vec<WatchId> {
-        self.open.keys().copied().collect()
+    /// Judges an open watch again. The error ends the stream.
+    pub(super) fn judge(&self, id: WatchId, access: &Access) -> Result<(), Status> {
+        let Some((caller, range)) = self.open.get(&id).and_then(|asked| asked.admitted.as_ref()) else { return Ok(()) };
+        access.rights(caller).and_then(|rights| rights.check_read(range)).map_err(status::watch_revoked)
     }
 
-    /// Judges an open watch again. Returns its last answer if it is not permitted any more.
-    pub(super) fn judge(&mut self, id: WatchId, access: &Access) -> Option<pb::WatchResponse> {
-        let asked = self.open.get_mut(&id).filter(|asked| asked.refusal.is_none())?;
-        let (caller, range) = asked.admitted.as_ref()?;
-        asked.refusal = access.rights(caller).and_then(|rights| rights.check_read(range)).err();
-        // No revision: a client must not take the watch to be complete up to one.
-        Some(pb::WatchResponse {
-            cancel_reason: status::refused_watch(asked.refusal?),
-            ..self.answer.canceled(id, Revision(0))
-        })
+    pub(super) fn judge_all(&self, access: &Access) -> Result<(), Status> {
+        self.open.keys().try_for_each(|id| self.judge(*id, access))
     }
 
     /// The answer for a large revision; `None` if its watch no longer waits for it.
     pub(super) fn long_answer(&self, large: LargeRevision) -> Option<LongAnswer> {
-        let asked = self.open.get(&large.id()).filter(|asked| asked.refusal.is_none() && large.is_awaited())?;
+        let asked = self.open.get(&large.id()).filter(|_| large.is_awaited())?;
         Some(if asked.fragment {
             LongAnswer::in_fragments(large, self.answer)
         } else {
             LongAnswer::whole(large, self.answer)
         })
-    }
-
-    fn was_ended(&self, id: WatchId) -> bool {
-        self.open.get(&id).is_some_and(|asked| asked.refusal.is_some())
     }
 
     /// Resolves when the budget reclaims this stream's memory, because its account is the largest.
@@ -109,13 +98,6 @@ impl Session {
     /// Appends the responses for a message, in order. `Ended` produces none.
     pub(super) fn answer(&mut self, message: WatchMessage, answers: &mut VecDeque<pb::WatchResponse>) {
         let answer = match message {
-            WatchMessage::Progress { id: Some(id), .. } | WatchMessage::Compacted { id, .. } if self.was_ended(id) => {
-                return;
-            }
-            WatchMessage::Canceled { id, .. } if self.was_ended(id) => {
-                let asked = self.open.remove(&id);
-                return self.give_back(asked);
-            }
             WatchMessage::Created { id, revision } => {
                 self.open.insert(id, self.opening.pop_front().unwrap_or_default());
                 self.answer.created(id, revision)
@@ -130,12 +112,8 @@ impl Session {
                 answer
             }
             WatchMessage::Events { id, revision, events } => {
-                let asked = self.open.get(&id);
-                if asked.is_some_and(|asked| asked.refusal.is_some()) {
-                    return;
-                }
                 let whole = self.answer.events(id, revision, &events);
-                if asked.is_some_and(|asked| asked.fragment) {
+                if self.open.get(&id).is_some_and(|asked| asked.fragment) {
                     return answers.extend(self.answer.split(whole));
                 }
                 whole
@@ -148,7 +126,7 @@ impl Session {
             }
             // The id stays taken until the client cancels the watch, so keep its entry.
             WatchMessage::Compacted { id, floor } => {
-                self.open.entry(id).and_modify(|asked| asked.counted = None);
+                self.open.entry(id).and_modify(|asked| (asked.admitted, asked.counted) = (None, None));
                 self.answer.compacted(id, floor)
             }
             WatchMessage::Ended => return,

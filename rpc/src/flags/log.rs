@@ -1,7 +1,8 @@
-//! The log flags: level, format, outputs.
+//! The log flags: level, format, outputs, and the audit log.
 
 use std::path::PathBuf;
 
+use rpc_net::audit::AuditSettings;
 use tracing::level_filters::LevelFilter;
 
 use super::obstacles::Obstacles;
@@ -66,4 +67,17 @@ pub(super) fn build(level: &str, format: &str, outputs: &str, obstacles: &mut Ob
         }
     }
     settings
+}
+
+/// The settings of the audit log, if it is on.
+pub(super) fn audit(path: &str, skipped_users: &str, obstacles: &mut Obstacles) -> Option<AuditSettings> {
+    if path.is_empty() {
+        if !skipped_users.is_empty() {
+            obstacles.refuse("--audit-log-skip-users needs --audit-log FILE".to_owned());
+        }
+        return None;
+    }
+
+    let names = skipped_users.split(',').map(str::trim).filter(|name| !name.is_empty());
+    Some(AuditSettings { path: path.into(), skipped_users: names.map(str::to_owned).collect() })
 }

@@ -8,6 +8,7 @@ use compaction::Policy;
 use rpc_auth::{Passwords, RootPassword, TokenSettings};
 use rpc_members::{MemberSettings, NodeFlags};
 use rpc_migrate::AdoptionFlags;
+use rpc_net::audit::AuditSettings;
 use rpc_net::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
 use rpc_net::meters::CallTiming;
 use rpc_state::backup::BackupSettings;
@@ -90,6 +91,8 @@ pub(crate) struct Settings {
     pub(crate) scrub_interval: Option<Duration>,
     /// How and where to log.
     pub(crate) logging: LogSettings,
+    /// `None` without an audit log.
+    pub(crate) audit: Option<AuditSettings>,
     /// How the durations of calls are reported.
     pub(crate) timing: CallTiming,
     /// The flags that differ from their defaults, for the log.
@@ -157,6 +160,7 @@ pub(super) fn build(
         shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
         logging: log::build(level, format, text(matches, "log-outputs"), obstacles),
+        audit: log::audit(text(matches, "audit-log"), text(matches, "audit-log-skip-users"), obstacles),
         timing: CallTiming {
             slow_after: positive(duration(matches, "warning-apply-duration"), CallTiming::STANDARD.slow_after),
             histograms: text(matches, "metrics") == "extensive",

@@ -167,6 +167,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Least severe level that is logged"),
     flag(LOGGING, "log-format", Kind::Choice(&["console", "json"]), "FORMAT", "console", "Format of a log line"),
     flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Log destinations, comma-separated: default (stderr), stderr, stdout, or the path of a file"),
+    flag(LOGGING, "audit-log", Kind::Text, "FILE", "", "Append a JSON line to this file for each write, denied call and administrative call [default: none]"),
+    flag(LOGGING, "audit-log-skip-users", Kind::Text, "NAMES", "", "Users or common names whose writes of keys and leases the audit log leaves out, comma-separated [default: none]"),
     flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "Log requests that are slower than this; 0 means the default"),
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",

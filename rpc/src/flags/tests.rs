@@ -132,6 +132,8 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--log-format=json", "format: Json"),
     ("--log-outputs=stdout", "to_stderr: false, to_stdout: true"),
     ("--log-outputs=default,stdout", "to_stderr: true, to_stdout: true"),
+    ("--audit-log=/a", "path: \"/a\""),
+    ("--audit-log-skip-users=a,b --audit-log=/a", "skipped_users: [\"a\", \"b\"]"),
     ("--history-retention=2h", "retention: 7200s, bytes_max: None"),
     ("--history-retention=0", "history: None"),
     ("--history-max-bytes=9 --history-skip=", "bytes_max: Some(9), skip: []"),
@@ -211,6 +213,7 @@ fn values_that_do_not_fit_together_are_refused() {
     check_refused("--heartbeat-interval=0", &[], "above 0");
     check_refused("--max-concurrent-streams=4294967296", &[], "too large");
     check_refused("--advertise-client-urls=localhost", &[], "is not a URL");
+    check_refused("--audit-log-skip-users=a", &[], "needs --audit-log");
     check_refused("--log-outputs=tcp://logs:514", &[], "tcp://logs:514");
 }
 

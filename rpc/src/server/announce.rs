@@ -94,6 +94,11 @@ pub(super) fn listening(endpoint: &Endpoint) {
     }
 }
 
+/// Test harnesses wait for this line of etcd.
+pub(super) fn ready() {
+    info!("ready to serve client requests");
+}
+
 /// A file's permissions in octal, if they include any of `bits`.
 fn mode_with(path: &Path, bits: u32) -> Option<String> {
     let mode = path.metadata().ok()?.permissions().mode();

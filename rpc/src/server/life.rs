@@ -19,7 +19,7 @@ use super::last_copy::{self, KeyspaceEnd, unless_directory_is_lost};
 use super::lobby::Lobby;
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
-use super::{announce, opening, ready, refuse, restart, root_user};
+use super::{announce, logging, opening, ready, refuse, restart, root_user};
 use crate::flags::Settings;
 
 /// A member that has just stepped out for a corrupt row does so again only after this time: it may have got no snapshot.
@@ -53,6 +53,8 @@ impl BoundServer {
         settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
         settings.learn_directory(is_member(&settings));
         let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
+        state.metrics.calls.audit.open(settings.audit.as_ref())?;
+        logging::flush_at_exit(&state.metrics.calls.audit);
         tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
         let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);
         Ok(BoundServer { settings, listeners, tls, state, signals, announced: Once::new() })
@@ -175,6 +177,7 @@ impl BoundServer {
         let (entrance, early) = lobby.admit_all();
         let serving = wired.serve(settings, state, entrance, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
+        announce::ready();
         announce::debug_build();
         announce::first_steps(settings, listeners.iter().map(Listener::endpoint));
         if let Err(error) = ready::tell("READY=1") {

@@ -4,10 +4,11 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use rpc_net::audit::Audit;
 use rustix::fs::OFlags;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -22,6 +23,7 @@ use crate::flags::{LogFormat, LogSettings};
 static STDERR: OnceLock<LineQueue> = OnceLock::new();
 /// The outputs of the log but stderr.
 static OTHERS: OnceLock<Vec<LineQueue>> = OnceLock::new();
+static AUDIT: OnceLock<Arc<Audit>> = OnceLock::new();
 static LEAVES_STDERR_OUT: AtomicBool = AtomicBool::new(false);
 
 fn stderr() -> &'static LineQueue {
@@ -45,10 +47,18 @@ pub(crate) fn say_and_log(text: &str) {
     }
 }
 
+/// Lets `finish` wait for the audit log too.
+pub(super) fn flush_at_exit(audit: &Arc<Audit>) {
+    AUDIT.get_or_init(|| Arc::clone(audit));
+}
+
 /// Writes the queued lines before the exit. Does not wait for a blocked output.
 pub(crate) fn finish() {
     let end = Instant::now() + DRAIN_TIMEOUT;
     STDERR.get().into_iter().chain(others()).for_each(|lines| lines.finish(end));
+    if let Some(audit) = AUDIT.get() {
+        audit.flush(end);
+    }
 }
 
 /// Starts logging for the whole process; the first call counts. Errors: a file cannot be opened.

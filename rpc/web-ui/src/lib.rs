@@ -29,7 +29,7 @@ use http::{Method, Request, StatusCode};
 use rpc_auth::Credentials;
 use rpc_history_client::{PastClient, PastError};
 use rpc_members::Node;
-use rpc_net::edge::{ClientName, Grpc, authority, host_name};
+use rpc_net::edge::{ClientAddress, ClientName, Grpc, authority, host_name};
 use rpc_net::memory::MemoryAccount;
 use rpc_state::state::ServerState;
 use rpc_wire::status;
@@ -163,13 +163,14 @@ fn code_of(error: &PastError) -> StatusCode {
 /// A client within this process, with the token and the certificate of the browser.
 fn client(grpc: Grpc, browser: &Request<Body>) -> PastClient {
     let name = browser.extensions().get::<ClientName>().cloned();
+    let address = browser.extensions().get().map(|ClientAddress(address)| *address);
     let mut client = PastClient::new(tower::service_fn(move |call: Request<tonic::body::Body>| {
         let grpc = grpc.clone();
         let mut call = call.map(Body::new);
         if let Some(name) = &name {
             call.extensions_mut().insert(name.clone());
         }
-        async move { Ok::<_, Infallible>(grpc.answer(call, None).await.map(tonic::body::Body::new)) }
+        async move { Ok::<_, Infallible>(grpc.answer(call, address).await.map(tonic::body::Body::new)) }
     }));
     client.token = browser.headers().get(AUTHORIZATION).and_then(|token| token.to_str().ok()?.parse().ok());
     client

@@ -302,7 +302,49 @@ pub fn refused_watch(error: AccessError) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
-/// The same for a lock or an election.
+/// Ends a stream with a watch that is no longer permitted. Its client logs in again and resumes, or learns the reason
+/// then. etcd's Go client would close a cancelled watch without an error.
+pub fn watch_revoked(error: AccessError) -> Status {
+    Status::unavailable(format!("a watch of this stream is no longer permitted: {}", refused(error).message()))
+}
+
+/// Why a caller was turned away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Denial {
+    /// No token, and no certificate with a name.
+    Anonymous,
+    /// A wrong name or password.
+    Login,
+    /// An unknown, expired or outdated token.
+    Token,
+    Permission,
+}
+
+/// `None` for an error that is not about the caller.
+pub fn denial_in(status: &Status) -> Option<Denial> {
+    // Locks and elections keep only the text of an error.
+    let denials = [
+        (refused(AccessError::UserEmpty), Denial::Anonymous),
+        (login_failed(), Denial::Login),
+        (refused(AccessError::LoginVoid), Denial::Token),
+        (refused(AccessError::OldRevision), Denial::Token),
+        (refused(AccessError::Denied), Denial::Permission),
+    ];
+    denials.into_iter().find(|(known, _)| known.message() == status.message()).map(|(_, denial)| denial)
+}
+
+/// The same for a refusal by the gate. There, the user who is not found is the caller.
+pub fn denial_at_gate(status: &Status) -> Option<Denial> {
+    let is_no_user = status.message() == refused(AccessError::UserNotFound).message();
+    denial_in(status).or(is_no_user.then_some(Denial::Permission))
+}
+
+/// A client has cancelled its call, or lost its connection.
+pub fn abandoned() -> Status {
+    Status::cancelled("the call ended before its answer")
+}
+
+/// A refusal by users and roles, for a lock or an election.
 pub fn refused_recipe(error: AccessError) -> Status {
     of_recipe(refused(error))
 }
@@ -418,6 +460,11 @@ pub fn refused_change(refusal: ChangeRefusal) -> Status {
         ChangeRefusal::Unhealthy => (Code::Unavailable, "unhealthy cluster"),
     };
     Status::new(code, format!("etcdserver: {text}"))
+}
+
+/// The same for a change that was asked for at the peer port.
+pub fn refused_seat(why: &str) -> Status {
+    Status::failed_precondition(why)
 }
 
 /// The client asked for a member with a leader.

@@ -6,6 +6,7 @@ use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
+use crate::api::types::Revision;
 use crate::apply::command::Command;
 use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Reply, overlap};
@@ -27,6 +28,17 @@ impl<T> Committed<T> {
     pub(super) fn new(settled: Result<Settled, Error>, pick: fn(Reply) -> Option<T>) -> Result<Committed<T>, Error> {
         let Settled { outcome, unread } = settled?;
         Ok(Committed { reply: outcome?, unread, pick })
+    }
+
+    /// The revision that the write has made; the current one if nothing changed.
+    #[doc(hidden)]
+    pub fn revision(&self) -> Option<Revision> {
+        match &self.reply {
+            Reply::Put(PutReply { revision, .. })
+            | Reply::DeleteRange(DeleteRangeReply { revision, .. })
+            | Reply::Txn(TxnReply { revision, .. }) => Some(*revision),
+            Reply::LeaseGrant(_) | Reply::Done(..) | Reply::Refused(_) => None,
+        }
     }
 
     /// True if the answer lacks nothing.
@@ -53,6 +65,12 @@ impl Committed<TxnReply> {
     /// True if the conditions held. Reads nothing.
     pub fn succeeded(&self) -> bool {
         matches!(&self.reply, Reply::Txn(reply) if reply.succeeded)
+    }
+
+    /// The reply without its reads, which tells the branches that were taken.
+    #[doc(hidden)]
+    pub fn outline(&self) -> Option<&TxnReply> {
+        if let Reply::Txn(reply) = &self.reply { Some(reply) } else { None }
     }
 }
 

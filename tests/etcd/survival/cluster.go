@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -29,11 +30,16 @@ type member struct {
 }
 
 type cluster struct {
-	ctx      context.Context
-	password bool
-	dir      string
+	ctx    context.Context
+	access access
+	dir    string
 	// The leader is the first.
 	members []*member
+
+	// These are set with TLS.
+	authority servers.Identity
+	notAfter  time.Time
+	tls       *tls.Config
 }
 
 func (m *member) start(ctx context.Context) error {
@@ -79,6 +85,11 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 		return err
 	}
 
+	scheme, tlsFlags, err := c.certify(size)
+	if err != nil {
+		return err
+	}
+
 	var relays []net.Listener
 	var founders []string
 	for i := range size {
@@ -88,7 +99,7 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 			return err
 		}
 		relays = append(relays, listener)
-		founders = append(founders, fmt.Sprintf("m%d=http://%s", i, listener.Addr()))
+		founders = append(founders, fmt.Sprintf("m%d=%s%s", i, scheme, listener.Addr()))
 		c.members = append(c.members, &member{disk: d})
 	}
 
@@ -97,12 +108,12 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 		client, clientErr := servers.FreePort()
 		peer, peerErr := servers.FreePort()
 		dir := filepath.Join(c.dir, name)
-		flags := []string{"--bcrypt-cost=4"}
+		flags := append([]string{"--bcrypt-cost=4"}, tlsFlags...)
 		if size > 1 {
-			flags = append(flags, "--name", name, "--listen-peer-urls", "http://"+peer,
+			flags = append(flags, "--name", name, "--listen-peer-urls", scheme+peer,
 				"--initial-advertise-peer-urls", advertised, "--initial-cluster", strings.Join(founders, ","))
 		}
-		m.Server, err = servers.Prepare(kind, binary, dir, "http://"+client, nil, flags...)
+		m.Server, err = servers.Prepare(kind, binary, dir, scheme+client, c.tls, flags...)
 		if err := errors.Join(err, clientErr, peerErr, os.Mkdir(dir, 0o700)); err != nil {
 			return err
 		}
@@ -124,7 +135,7 @@ func (c *cluster) addUsers() error {
 		_, rightErr := client.RoleGrantPermission(c.ctx, name, "/", "0", clientv3.PermissionType(clientv3.PermReadWrite))
 		err = errors.Join(err, userErr, roleErr, grantErr, rightErr)
 	}
-	if c.password && err == nil {
+	if c.access == guarded && err == nil {
 		_, err = client.AuthEnable(c.ctx)
 	}
 	return err
@@ -132,8 +143,8 @@ func (c *cluster) addUsers() error {
 
 // connect makes a client that lives as long as the cluster.
 func (c *cluster) connect(user string, autoSync time.Duration, members ...*member) (*clientv3.Client, error) {
-	config := clientv3.Config{Context: c.ctx, Logger: zap.NewNop(), DialTimeout: 10 * second, AutoSyncInterval: autoSync}
-	if user != "" && c.password {
+	config := clientv3.Config{Context: c.ctx, Logger: zap.NewNop(), DialTimeout: 10 * second, AutoSyncInterval: autoSync, TLS: c.tls}
+	if user != "" && c.access.hasPassword() {
 		config.Username, config.Password = user, secret
 	}
 	for _, m := range members {

@@ -14,7 +14,7 @@ type action func(*cluster) error
 
 type event struct {
 	name   string
-	sizes  []int
+	setups []setup
 	happen action
 }
 
@@ -31,8 +31,9 @@ const (
 )
 
 var (
-	three = []int{3}
-	both  = []int{1, 3}
+	three    = []setup{{3, open}, {3, guarded}}
+	both     = append([]setup{{1, open}, {1, guarded}}, three...)
+	withAuth = []setup{{1, guarded}, {3, guarded}}
 )
 
 // Those that lose clients on both servers come first, because they take longest.
@@ -40,6 +41,7 @@ var events = []event{
 	{"the leader's process pauses for 7 s", both, during(7*second, paused(leader))},
 	{"the leader is cut off for 7 s", three, during(7*second, links(hung, leader))},
 	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
+	{"all certificates expire, and the leader moves", []setup{{3, expiring}}, during(second, awaitExpiry, moveLeader)},
 	{"all disks pause for 15 s", both, during(15*second, disks(hung, leader, follower, other))},
 	{"all disks pause for 9 s, the leader's first", three, during(9*second, disks(hung, leader), put(follower), disks(hung, follower, other))},
 	{"both followers' disks pause for 12 s", three, during(12*second, disks(hung, follower, other))},
@@ -57,6 +59,13 @@ var events = []event{
 	{"a follower restarts", three, restart(follower)},
 	{"the leader moves", three, moveLeader},
 	{"a compaction and a defragmentation run", both, maintain},
+	{"authentication is enabled", []setup{{1, prepared}, {3, prepared}}, during(2*second, enableAuth)},
+	{"authentication is disabled", withAuth, during(2*second, disableAuth)},
+	{"authentication is disabled and enabled", withAuth, during(2*second, disableAuth, enableAuth)},
+	{"the same password is set again", withAuth, during(2*second, setPassword)},
+	{"the user gets another role in place of its own", withAuth, during(2*second, swapRole)},
+	{"all certificates are renewed", []setup{{1, certified}, {3, certified}}, during(2*second, renewCertificates)},
+	{"all certificates are renewed, and the leader restarts", []setup{{3, certified}}, during(second, renewCertificates, restart(leader))},
 }
 
 // during takes the steps, and heals all faults after that time.

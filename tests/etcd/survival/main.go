@@ -17,15 +17,19 @@ import (
 	"sternpost/tests/etcd/servers"
 )
 
+type setup struct {
+	members int
+	access  access
+}
+
 // trial is one event on one set-up.
 type trial struct {
 	event
-	members  int
-	password bool
+	setup
 }
 
 func (t trial) String() string {
-	return fmt.Sprintf("%s (members: %d, password: %t)", t.name, t.members, t.password)
+	return fmt.Sprintf("%s (members: %d, %s)", t.name, t.members, t.access)
 }
 
 // outcome has each kind of client, and why it was lost; nil if it has survived.
@@ -65,11 +69,9 @@ func main() {
 func trials(only *regexp.Regexp) []trial {
 	var all []trial
 	for _, e := range events {
-		for _, members := range e.sizes {
-			for _, password := range []bool{false, true} {
-				if t := (trial{e, members, password}); only.MatchString(t.String()) {
-					all = append(all, t)
-				}
+		for _, s := range e.setups {
+			if t := (trial{e, s}); only.MatchString(t.String()) {
+				all = append(all, t)
 			}
 		}
 	}
@@ -109,7 +111,7 @@ func (t trial) judge(rounds int, verbose bool) (int, []string) {
 
 func (t trial) run(kind servers.Kind) (outcome, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	c := &cluster{ctx: ctx, password: t.password}
+	c := &cluster{ctx: ctx, access: t.access}
 	defer c.close()
 	defer cancel()
 

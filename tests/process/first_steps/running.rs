@@ -113,7 +113,7 @@ async fn a_lease_is_granted_inspected_and_revoked() {
     check(&server, &format!("lease keep-alive --once {id}"), &format!("lease {id} keepalived with TTL(7200)\n"));
 
     check(&server, &format!("lease revoke {id}"), &format!("lease {id} revoked\n"));
-    check(&server, "get a", "");
+    check(&server, "get a -w simple", "");
     check(&server, &format!("lease keep-alive {id}"), &format!("lease {id} expired or revoked.\n"));
     server
         .client_command(&format!("lease keep-alive --once {id}"))
@@ -124,11 +124,11 @@ async fn a_lease_is_granted_inspected_and_revoked() {
 #[tokio::test]
 async fn a_lease_is_renewed_across_a_crash() {
     let mut server = Server::start(&[]).await;
-    let id = granted(&server, "9");
+    let id = granted(&server, "18");
     let mut command = server.client_command(&format!("lease keep-alive {id}"));
     let mut renewing = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut lines = BufReader::new(renewing.stdout.take().unwrap()).lines();
-    let renewal = format!("lease {id} keepalived with TTL(9)");
+    let renewal = format!("lease {id} keepalived with TTL(18)");
     assert_eq!(lines.next().unwrap().unwrap(), renewal);
 
     server.kill();
@@ -137,6 +137,21 @@ async fn a_lease_is_renewed_across_a_crash() {
     renewing.kill().unwrap();
     renewing.wait().unwrap();
     assert_eq!(after_crash.unwrap().unwrap(), renewal);
+}
+
+#[tokio::test]
+async fn keep_alive_ends_when_a_ttl_has_passed_without_a_renewal() {
+    let mut server = Server::start(&[]).await;
+    let id = granted(&server, "6");
+    let mut command = server.client_command(&format!("lease keep-alive {id}"));
+    let mut renewing = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(renewing.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().contains("keepalived"));
+
+    server.kill();
+    let ended = renewing.wait_with_output().unwrap();
+    assert!(ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("within the TTL"), "{ended:?}");
+    assert_eq!(lines.map(Result::unwrap).last().unwrap(), format!("lease {id} expired or revoked."));
 }
 
 #[tokio::test]

@@ -295,7 +295,10 @@ async fn two_corrupt_database_files_stay_until_a_snapshot_comes_from_a_member_wi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resize_needs_the_names_the_token_and_with_authentication_root() {
-    let fleet = Fleet::found("http", &[QUICK, &["--rejoin", "--initial-cluster-token=production"]].concat()).await;
+    let audit_log = tempfile::NamedTempFile::new().unwrap();
+    let audit_flag = format!("--audit-log={}", audit_log.path().display());
+    let fleet =
+        Fleet::found("http", &[QUICK, &["--rejoin", &audit_flag, "--initial-cluster-token=production"]].concat()).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
@@ -320,4 +323,9 @@ async fn resize_needs_the_names_the_token_and_with_authentication_root() {
     resize(all.clone()).check(0, "has the members m0, m1, m2");
 
     resize(format!("{first} --user root --password secret --initial-cluster-token production")).check(0, "removed");
+    for (user, outcome) in [("root", "denied"), ("ann", "denied"), ("root", "ok")] {
+        let parts =
+            [&format!(r#""user":"{user}","address":"127."#), "remove member", &format!(r#""outcome":"{outcome}""#)];
+        kit::support::audit::await_line(audit_log.path(), &parts).await;
+    }
 }

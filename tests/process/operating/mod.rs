@@ -137,3 +137,35 @@ async fn headers_of_a_megabyte_are_accepted() {
     stream.read_to_string(&mut reply).await.unwrap();
     assert!(reply.starts_with("HTTP/1.0 200"), "{reply}");
 }
+
+#[tokio::test]
+async fn an_unspecified_address_is_listed_as_the_client_has_dialled_it() {
+    let mut server = Server::prepare(&[]);
+    let advertised = server.url().replace("127.0.0.1", "0.0.0.0");
+    server.give(&["--advertise-client-urls", &advertised]);
+    server.start_again().await;
+    server.await_line("ready to serve client requests").await;
+
+    let head = "POST /v3/cluster/member/list HTTP/1.0\r\nhost: published.example:32768";
+    let (_, list) = kit::support::page::ask_with(&server.url(), head, "{}").await;
+    assert!(list.contains(r#""clientURLs":["http://published.example:32768"]"#), "{list}");
+}
+
+#[tokio::test]
+async fn a_start_compacts_nothing_before_watches_can_return() {
+    let mut server = Server::start(&["--auto-compaction-mode=revision", "--auto-compaction-retention=1"]).await;
+    let mut client = connect(&server.url()).await;
+    for _ in 0..5 {
+        client.put("a", "", None).await.unwrap();
+    }
+    for _ in 0..2 {
+        server.terminate();
+        server.wait().await;
+        server.start_again().await;
+    }
+
+    let from_the_first = etcd_client::WatchOptions::new().with_start_revision(2);
+    let mut watch = connect(&server.url()).await.watch("a", Some(from_the_first)).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+    assert_eq!(watch.message().await.unwrap().unwrap().compact_revision(), 0);
+}

@@ -61,19 +61,20 @@ async fn fill(server: &Server) -> u64 {
                 let txn = TxnRequest { success, ..Default::default() };
                 match unary::<_, TxnResponse>(&channel, "/etcdserverpb.KV/Txn", txn).await {
                     Ok(_) => puts.fetch_add(BATCH, Ordering::SeqCst),
-                    Err(status) => return refused(&status),
+                    Err(status) => return status,
                 };
             }
+            unreachable!("a volume has an end")
         });
     }
     while let Some(done) = clients.join_next().await {
-        done.expect("a client ends in order");
+        check_refusal(&done.expect("a client ends in order"), server);
     }
     puts.load(Ordering::SeqCst)
 }
 
-fn refused(status: &Status) {
-    assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
+fn check_refusal(status: &Status, server: &Server) {
+    assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}:\n{}", server.log());
     assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
 }
 
@@ -112,7 +113,7 @@ async fn writes_come_back(server: &mut Server, channel: &Channel) -> Duration {
         assert!(server.exited().is_none(), "the server ended:\n{}", server.log());
         match unary::<_, PutResponse>(channel, "/etcdserverpb.KV/Put", put("/back".to_owned(), 10)).await {
             Ok(_) => return begun.elapsed(),
-            Err(status) => refused(&status),
+            Err(status) => check_refusal(&status, server),
         }
         assert!(begun.elapsed() < PATIENCE, "nothing may be written:\n{}", server.log());
         tokio::time::sleep(Duration::from_millis(5)).await;

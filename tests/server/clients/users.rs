@@ -24,7 +24,7 @@ pub(super) async fn guarded(flags: &[&str]) -> (Server, Client, Client) {
     (server, root, ann)
 }
 
-async fn log_in(server: &Server, name: &str, password: &str) -> Result<Client, etcd_client::Error> {
+pub(super) async fn log_in(server: &Server, name: &str, password: &str) -> Result<Client, etcd_client::Error> {
     Client::connect([server.url()], Some(ConnectOptions::new().with_user(name, password))).await
 }
 
@@ -32,6 +32,11 @@ async fn watch(client: &mut Client) -> WatchStream {
     let mut stream = client.watch("/ann/a", None).await.unwrap();
     assert!(stream.message().await.unwrap().is_some_and(|first| first.created() && !first.canceled()));
     stream
+}
+
+async fn check_revoked(stream: &mut WatchStream, reason: &str) {
+    let (code, text) = refused(stream.message().await);
+    assert!(code == Code::Unavailable && text.ends_with(reason), "{code}: {text}");
 }
 
 #[tokio::test]
@@ -43,11 +48,7 @@ async fn a_revoked_role_ends_reads_writes_and_watches_at_once() {
     assert_eq!(stream.message().await.unwrap().unwrap().events().len(), 1);
     root.user_revoke_role("ann", "ann").await.unwrap();
     root.put("/ann/a", "2", None).await.unwrap();
-    let last = stream.message().await.unwrap().unwrap();
-    assert!(
-        last.canceled() && last.events().is_empty() && last.cancel_reason().ends_with("permission denied"),
-        "{last:?}"
-    );
+    check_revoked(&mut stream, "permission denied").await;
     let denied = as_refused(Code::PermissionDenied, "permission denied");
     assert_eq!(refused(ann.get("/ann/a", None).await), denied);
     assert_eq!(refused(ann.put("/ann/a", "3", None).await), denied);
@@ -58,7 +59,7 @@ async fn a_new_password_ends_an_idle_watch() {
     let (_server, mut root, mut ann) = guarded(&[]).await;
     let mut stream = watch(&mut ann).await;
     root.user_change_password("ann", "new").await.unwrap();
-    assert!(stream.message().await.unwrap().unwrap().cancel_reason().ends_with("invalid auth token"));
+    check_revoked(&mut stream, "invalid auth token").await;
 }
 
 #[tokio::test]

@@ -61,3 +61,15 @@ async fn frames_that_are_only_announced_count_against_the_memory() {
     assert_eq!(farewell(&mut streams[0]).await.0, 1013);
     others_are_served(&server.channel()).await;
 }
+
+#[tokio::test]
+async fn a_large_message_is_one_frame() {
+    let server = Server::start(&["--max-request-bytes=5000000"]).await;
+    let client = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    client.kv_client().put("a", vec![0; 4_000_000], None).await.unwrap();
+
+    let mut stream = websocket(&server, RANGE).await;
+    stream.write_all(&message(TEXT, br#"{"key":"YQ=="}"#)).await.unwrap();
+    let (kind, payload) = next_message(&mut stream).await;
+    assert!(kind == TEXT && payload.len() > 5_000_000, "{kind:x}, {} bytes", payload.len());
+}

@@ -64,7 +64,7 @@ async fn a_transaction_that_writes_and_reads_too_much_is_refused_and_leaves_noth
 }
 
 #[tokio::test]
-async fn conditions_that_look_at_too_much_are_refused() {
+async fn conditions_may_look_at_any_amount() {
     let server = filled().await;
     let compare = Compare {
         result: 3,
@@ -73,10 +73,8 @@ async fn conditions_that_look_at_too_much_are_refused() {
         target_union: Some(TargetUnion::Value(b"another".to_vec())),
         range_end: vec![0],
     };
-    let request =
-        |count| TxnRequest { compare: vec![compare.clone(); count], success: vec![write()], ..Default::default() };
-    check_refused(&server, request(20), Code::InvalidArgument, "too many operations in txn request").await;
-    assert!(txn(&server, request(2)).await.expect("it is not much").succeeded);
+    let request = TxnRequest { compare: vec![compare; 20], success: vec![write()], ..Default::default() };
+    assert!(txn(&server, request).await.expect("etcd has no limit").succeeded);
 }
 
 #[tokio::test]

@@ -49,6 +49,8 @@ pub(crate) struct Client {
     endpoint: ChosenEndpoint,
     /// Set from a failure until the next answer.
     outage_begun: Option<Instant>,
+    /// How long `recover` tries.
+    pub(crate) outage_max: Duration,
     /// The cluster that has answered first.
     cluster_id: Option<u64>,
 }
@@ -96,7 +98,14 @@ impl Deref for Client {
 impl Client {
     pub(crate) async fn connect(connection: &Connection) -> Result<Client, CommandError> {
         let (calls, endpoint) = endpoint::connect(connection, None).await?;
-        Ok(Client { calls, connection: connection.clone(), endpoint, outage_begun: None, cluster_id: None })
+        Ok(Client {
+            calls,
+            connection: connection.clone(),
+            endpoint,
+            outage_begun: None,
+            outage_max: OUTAGE_MAX,
+            cluster_id: None,
+        })
     }
 
     pub(crate) fn connection(&self) -> &Connection {
@@ -217,7 +226,7 @@ impl Client {
         }
 
         let begun = *self.outage_begun.get_or_insert_with(Instant::now);
-        while begun.elapsed() < OUTAGE_MAX {
+        while begun.elapsed() < self.outage_max {
             tokio::time::sleep((begun.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             let connected = endpoint::connect(&self.connection, Some(self.name())).await;
             match connected {
@@ -228,7 +237,7 @@ impl Client {
                 Err(failure) => why = failure,
             }
         }
-        Err(format!("{why}; gave up after {} seconds", OUTAGE_MAX.as_secs()).into())
+        Err(format!("{why}; gave up after {} seconds", self.outage_max.as_secs()).into())
     }
 
     fn may_pass(&self, error: &CommandError) -> bool {

@@ -162,6 +162,8 @@ pub struct PeerRequest {
     pub greeting: PeerGreeting,
     pub question: PeerQuestion,
     pub(super) login: Option<Login>,
+    /// The edge has put the address and the certificate of the sender there.
+    pub(super) extensions: http::Extensions,
     /// The packets behind the question.
     pub(super) rest: PacketStream,
 }
@@ -178,7 +180,7 @@ impl PeerRequest {
             return Err(StatusCode::BAD_REQUEST);
         };
         let (greeting, login) = headers::read(&head.headers, greeting).ok_or(StatusCode::BAD_REQUEST)?;
-        Ok(PeerRequest { greeting, question, login, rest })
+        Ok(PeerRequest { greeting, question, login, extensions: head.extensions, rest })
     }
 }
 

@@ -8,6 +8,7 @@ use axum::body::Body;
 use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
+use rpc_net::edge::origin_of;
 use rpc_net::threads::on_own_thread;
 use storage::Error;
 use tokio::runtime::Handle;
@@ -33,7 +34,7 @@ const STALLED: Duration = Duration::from_secs(30);
 
 impl PeerHandler for Membership {
     async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
-        let PeerRequest { greeting, question, login, rest: packets } = request;
+        let PeerRequest { greeting, question, login, extensions, rest: packets } = request;
         // A server of 0.4.0 that looks for a seat asks for the terms.
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
@@ -53,7 +54,8 @@ impl PeerHandler for Membership {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),
             (None, PeerQuestion::Rejoin(question)) => {
-                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login).await)).into()
+                let origin = origin_of("/sternpost.Peer/ChangeMembers", &extensions);
+                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login, origin).await)).into()
             }
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
             (None, PeerQuestion::Health) => {

@@ -4,9 +4,12 @@ use std::time::Instant;
 
 use cluster::guards::identity::ServerIdentity;
 use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
-use storage::access::{Access, Caller};
+use rpc_net::audit::{CallFacts, CallOrigin};
+use rpc_wire::status;
+use storage::access::{Access, AccessError, Caller};
 use storage::{Entropy, MemberId, SystemEntropy};
 use tokio::sync::Mutex;
+use tonic::Status;
 use tracing::info;
 
 use super::membership::Membership;
@@ -28,6 +31,7 @@ impl Membership {
         question: RejoinQuestion,
         greeting: &PeerGreeting,
         login: Option<Login>,
+        mut origin: CallOrigin,
     ) -> RejoinAnswer {
         if question.cluster != self.peers.own.cluster {
             return RejoinAnswer::Refused("it belongs to another cluster".to_owned());
@@ -39,7 +43,7 @@ impl Membership {
             if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
                 return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
             }
-            match self.check_resize(login).await {
+            match self.check_resize(login, &mut origin, &question.change).await {
                 Ok(()) => {}
                 Err(why) if greeting.claim.is_some() => return RejoinAnswer::Forbidden(why),
                 Err(why) => return RejoinAnswer::Refused(why),
@@ -47,13 +51,21 @@ impl Membership {
         }
 
         let change = async {
-            match question.change {
+            match question.change.clone() {
                 SeatChange::Swap { old, new } => self.swap(old, new).await,
                 SeatChange::Reserve(peer_urls) => self.reserve_seat(peer_urls).await,
                 SeatChange::Remove(id) => self.remove_seat(id).await,
             }
         };
-        match self.in_time(change).await.unwrap_or_else(|_| Err(explain(ChangeRefusal::Unhealthy))) {
+        let outcome = self.in_time(change).await;
+        let failure = match &outcome {
+            Ok(Ok(_)) => None,
+            Ok(Err(why)) => Some(status::refused_seat(why)),
+            Err(error) => Some(status::of(error)),
+        };
+        self.audit(origin, &question.change, failure);
+
+        match outcome.unwrap_or_else(|_| Err(explain(ChangeRefusal::Unhealthy))) {
             Ok(table) => {
                 RejoinAnswer::Changed(ChangedCluster { table, state_bytes: self.keyspace.status().used_bytes })
             }
@@ -62,7 +74,12 @@ impl Membership {
     }
 
     /// With authentication on, the proof is a member's certificate, or the password of a user with the role root.
-    async fn check_resize(&self, login: Option<Login>) -> Result<(), String> {
+    async fn check_resize(
+        &self,
+        login: Option<Login>,
+        origin: &mut CallOrigin,
+        change: &SeatChange,
+    ) -> Result<(), String> {
         if !self.peers.settings.rejoins {
             return Err("it runs without --rejoin; change its members with `sternpost member add` and `member remove`"
                 .to_owned());
@@ -72,13 +89,33 @@ impl Membership {
             return Ok(());
         }
 
-        let Login { user, password } = login.ok_or("authentication is on; give --user and its password")?;
-        let is_root = |name: &str, access: &Access| Ok(access.check_root(&Caller::Named(name.into())).is_ok());
+        let Some(Login { user, password }) = login else {
+            self.audit(origin.clone(), change, Some(status::refused(AccessError::UserEmpty)));
+            return Err("authentication is on; give --user and its password".to_owned());
+        };
+        origin.user = access.user(&user).is_ok().then(|| user.as_str().into());
+
+        let host = origin.address.map(|address| address.ip());
+        let is_root =
+            |name: &str, access: &Access| access.check_root(&Caller::Named(name.into())).map_err(status::refused);
         // The cost counts only if no user has a password.
-        if matches!(Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, is_root).await, Ok(true)) {
-            return Ok(());
-        }
-        Err("the password is wrong, or the user lacks the role root".to_owned())
+        let checked = Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, host, is_root).await;
+        checked.map_err(|refusal| {
+            self.audit(origin.clone(), change, Some(refusal));
+            "the password is wrong, or the user lacks the role root".to_owned()
+        })
+    }
+
+    fn audit(&self, origin: CallOrigin, change: &SeatChange, failure: Option<Status>) {
+        let change = match change {
+            SeatChange::Swap { old, new } => format!("replace member {:x} by {:x}", old.0, new.0),
+            SeatChange::Reserve(peer_urls) => format!("add a member at {}", peer_urls.join(",")),
+            SeatChange::Remove(id) => format!("remove member {:x}", id.0),
+        };
+
+        let mut facts = CallFacts::default();
+        facts.detail("change", change);
+        self.server.metrics.calls.audit.add(origin, facts, failure);
     }
 
     async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, String> {

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -27,8 +28,9 @@ use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers};
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
-use super::listen::ReachedAddress;
+use super::origins::authority;
 use super::reply_budget::UnsentReplies;
+use super::sender::ReachedAddress;
 use super::tls::ClientName;
 use super::write_buffer::Gathered;
 use crate::meters::RareLine;
@@ -52,7 +54,7 @@ pub(super) struct Protocol {
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,
     /// The local address of a TCP connection.
-    pub(super) reached: Option<ReachedAddress>,
+    pub(super) reached: Option<SocketAddr>,
 }
 
 impl Protocol {
@@ -274,10 +276,11 @@ fn answer(
         request.extensions_mut().insert(client.clone());
     }
     // Only this method needs the address, and an extension costs an allocation.
-    if let Some(reached) = connection.protocol.reached
+    if let Some(local) = connection.protocol.reached
         && ["/MemberList", "/member/list"].iter().any(|end| request.uri().path().ends_with(end))
     {
-        request.extensions_mut().insert(reached);
+        let dialled = authority(&request).to_owned();
+        request.extensions_mut().insert(ReachedAddress { local, dialled });
     }
     if request.version() == Version::HTTP_11 {
         request.extensions_mut().insert(connection.websocket.clone());

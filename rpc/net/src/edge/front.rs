@@ -1,6 +1,6 @@
 //! Routes a request to a gRPC service or a plain page, or refuses it.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -22,6 +22,7 @@ use crate::edge::http2::Http2Ban;
 use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
 use crate::edge::reply_budget::UnsentReplies;
+use crate::edge::sender::{ClientAddress, origin_of};
 use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
 use crate::edge::{gateway, meter, unknown};
@@ -80,10 +81,6 @@ pub(super) struct ConnectionAccounts {
     pub(super) calls: Arc<OpenCalls>,
     pub(super) unsent: Arc<UnsentReplies>,
 }
-
-/// An extension of a call that came over TCP.
-#[derive(Clone, Copy, Debug)]
-pub struct ClientAddress(pub IpAddr);
 
 /// Decides whether a call reaches its service.
 pub trait Admission: std::fmt::Debug + Send + Sync {
@@ -170,7 +167,10 @@ impl Front {
                 gateway::answer(grpc, request, self.client, from).await
             }
             _ => {
-                let (_answering, request) = WorkBegun::after_body(request, from);
+                let (_answering, mut request) = WorkBegun::after_body(request, from);
+                if let Some(client) = self.client {
+                    request.extensions_mut().insert(ClientAddress(client));
+                }
                 // A page may make a call while it reads the reply of another.
                 replies::unreserved(oneshot(plain, request)).await
             }
@@ -203,7 +203,7 @@ impl Grpc {
             preparation.await;
         }
         if let Some(client) = client {
-            request.extensions_mut().insert(ClientAddress(client.ip()));
+            request.extensions_mut().insert(ClientAddress(client));
         }
         let admitted = self.gate.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());
@@ -211,10 +211,16 @@ impl Grpc {
             return self.route(admitted, request).await;
         };
         let method = Arc::clone(call.method());
+        let mut audited =
+            self.calls.audit.begin(origin_of(method.path, request.extensions()), request.extensions_mut());
+        if let Err(refusal) = &admitted {
+            audited.end_at_gate(refusal.clone());
+        }
+
         let bytes_max = self.message_bytes_max;
         let memory = Arc::clone(&self.memory);
         let request = message_size::checked(request, bytes_max, method, memory);
-        meter::count(call.of_client(client), self.route(admitted, request).await)
+        meter::count(call.of_client(client), audited, self.route(admitted, request).await)
     }
 
     async fn route(&self, admitted: Result<(), Status>, request: Request<Body>) -> Response {

@@ -42,10 +42,6 @@ pub(crate) enum Accepted {
     Unix(UnixStream),
 }
 
-/// The address of the server that a client connected to.
-#[derive(Clone, Copy, Debug)]
-pub struct ReachedAddress(pub SocketAddr);
-
 /// Listens at every endpoint, or at none; the error names the endpoint. Needs a runtime.
 /// The listeners are in the order of `endpoints`, followed by one on `::1` for each `localhost`.
 pub async fn bind(endpoints: &[Endpoint]) -> Result<Vec<Listener>, String> {

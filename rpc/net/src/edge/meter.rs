@@ -1,4 +1,4 @@
-//! Counts a reply's messages, bytes and final code while it is sent.
+//! Counts a reply's messages, bytes and final code while it is sent, and tells the audit of its end.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -8,8 +8,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use rpc_wire::status;
 
 use super::message_size::Messages;
+use crate::audit::AuditedCall;
 use crate::meters::Call;
 
 /// The body of a reply, with the call that it answers.
@@ -18,15 +20,24 @@ struct Metered {
     body: Body,
     messages: Messages,
     call: Call,
+    audited: AuditedCall,
 }
 
 /// Counts the reply of a call. A call that failed at once has its code in the head and no body.
-pub(super) fn count(mut call: Call, response: Response) -> Response {
-    if let Some(code) = code(response.headers()) {
-        call.end(code);
+pub(super) fn count(mut call: Call, mut audited: AuditedCall, response: Response) -> Response {
+    if end(&mut call, &mut audited, response.headers()) {
         return response;
     }
-    response.map(|body| Body::new(Metered { body, messages: Messages::new(usize::MAX), call }))
+    response.map(|body| Body::new(Metered { body, messages: Messages::new(usize::MAX), call, audited }))
+}
+
+/// False if the headers have no gRPC code.
+fn end(call: &mut Call, audited: &mut AuditedCall, headers: &HeaderMap) -> bool {
+    let Some(code) = code(headers) else { return false };
+    call.end(code);
+    // Parsing a status allocates.
+    audited.end(if code == Some(0) { None } else { status::failure_in(headers) });
+    true
 }
 
 /// The gRPC code in these headers; `Some(None)` if it is not a number.
@@ -50,8 +61,9 @@ impl HttpBody for Metered {
                 let (messages, bytes) = self.messages.take_counted();
                 self.call.sent(messages, bytes);
             }
-            if let Some(code) = frame.trailers_ref().and_then(code) {
-                self.call.end(code);
+            if let Some(trailers) = frame.trailers_ref() {
+                let Metered { call, audited, .. } = &mut *self;
+                end(call, audited, trailers);
             }
         }
         Poll::Ready(polled)

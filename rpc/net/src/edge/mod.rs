@@ -19,6 +19,7 @@ mod origins;
 pub mod peer_urls;
 mod reply_budget;
 mod resolver;
+mod sender;
 mod serve;
 mod strangers;
 #[cfg(test)]
@@ -31,13 +32,14 @@ mod write_buffer;
 
 pub use descriptors::{connections_max, connections_max_of_guest};
 pub use endpoint::{Address, Endpoint, Serves};
-pub use front::{Admission, ClientAddress, Grpc};
+pub use front::{Admission, Grpc};
 pub use front::{ConnectionBudgets, Doors};
 pub use http2::Http2Ban;
 pub use limits::Limits;
-pub use listen::{Listener, ReachedAddress, bind};
+pub use listen::{Listener, bind};
 pub use origins::{WebSettings, authority, host_name};
 pub use resolver::connect;
+pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{

@@ -57,7 +57,7 @@ fn is_listed(list: &[String], name: &str) -> bool {
     list.iter().any(|listed| listed == "*" || listed.eq_ignore_ascii_case(name))
 }
 
-pub fn authority(request: &Request<Body>) -> &str {
+pub fn authority<B>(request: &Request<B>) -> &str {
     let host = || request.headers().get(HOST)?.to_str().ok();
     request.uri().authority().map(|authority| authority.as_str()).or_else(host).unwrap_or_default()
 }

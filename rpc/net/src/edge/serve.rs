@@ -16,7 +16,7 @@ use super::connection_slots::{self, AddressPlaces, ConnectionPlace};
 use super::endpoint::Endpoint;
 use super::front::Doors;
 use super::limits::Limits;
-use super::listen::{Accepted, Listener, ReachedAddress};
+use super::listen::{Accepted, Listener};
 use super::tls::{self, Tls};
 
 /// How long accepting pauses after an error that the next attempt would meet again, such as no file descriptor left.
@@ -160,7 +160,7 @@ async fn accept_all<F>(
 async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<Arc<Tls>>, protocol: Protocol) {
     match accepted {
         Accepted::Tcp(stream, from) => {
-            let reached = stream.local_addr().ok().map(ReachedAddress);
+            let reached = stream.local_addr().ok();
             serve_stream(
                 stream,
                 from,

@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::RareLine;
 use super::versions::ClientVersions;
+use crate::audit::Audit;
 
 /// Unary methods that take long on purpose, and are never logged as slow.
 const LONG_METHODS: [&str; 9] = [
@@ -45,12 +46,13 @@ impl CallTiming {
 pub struct Calls {
     methods: HashMap<&'static str, Arc<Method>>,
     versions: ClientVersions,
+    pub audit: Arc<Audit>,
 }
 
 /// The counters of a method.
 #[derive(Debug)]
 pub struct Method {
-    path: &'static str,
+    pub(crate) path: &'static str,
     slow_after: Option<Duration>,
     slow_line: RareLine,
     seconds: Option<Histogram>,
@@ -115,7 +117,7 @@ impl Calls {
             })
         };
         let methods = CALLS.iter().map(|name| (name.path, method(name))).collect();
-        Calls { methods, versions: ClientVersions::new(registry) }
+        Calls { methods, versions: ClientVersions::new(registry), audit: Arc::new(Audit::new(registry)) }
     }
 
     /// Counts the start of a call; `None` for an unknown method. `version` is the client's declared API version.

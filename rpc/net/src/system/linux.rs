@@ -51,11 +51,6 @@ pub fn raise_descriptor_limit() -> Option<u64> {
     if raised { limit.maximum } else { limit.current }
 }
 
-/// Raises the niceness of the calling thread alone. A failure costs other threads some latency.
-pub fn lower_thread_priority(niceness: i32) {
-    let _ = rustix::process::nice(niceness);
-}
-
 /// The running program, even if an upgrade has put another at its path.
 pub fn own_program() -> io::Result<PathBuf> {
     Ok("/proc/self/exe".into())

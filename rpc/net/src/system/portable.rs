@@ -46,9 +46,6 @@ fn raise_within(limit: Rlimit, set: impl FnOnce(Rlimit) -> bool) -> u64 {
     if current < wanted && set(Rlimit { current: Some(wanted), ..limit }) { wanted } else { current }
 }
 
-/// Does nothing: `nice` would slow down the whole process.
-pub fn lower_thread_priority(_niceness: i32) {}
-
 /// The path that the program was started from. An upgrade may have put another program there.
 pub fn own_program() -> io::Result<PathBuf> {
     std::env::current_exe()

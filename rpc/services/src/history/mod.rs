@@ -10,6 +10,7 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use rpc_auth::caller;
+use rpc_net::audit::AuditNotes;
 use rpc_net::memory::replies;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
@@ -98,12 +99,15 @@ impl History for HistoryService {
 
     async fn forget(&self, request: Request<pb::ForgetRequest>) -> Answered<pb::ForgetResponse> {
         let caller = caller(&request);
+        let notes = AuditNotes::of(&request);
         let pb::ForgetRequest { key, range_end } = request.into_inner();
         let range = self.admit(&caller, Some(pb::Keys { key, range_end, ..pb::Keys::default() })).await?.range;
+        notes.add(|facts| facts.range("forget", &range));
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
         let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
+        notes.add(|facts| facts.revision = Some(keyspace.revision()));
         info!(revision = %begins, "forgot the old versions of a range");
         // Also without a version here: free pages and the log outlive a compaction, and another member may keep more.
         let remains = self.0.config.node.erase(&self.0.config.state).await;

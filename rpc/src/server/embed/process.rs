@@ -184,6 +184,7 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     let announced = Once::new();
     announce::older_formats(&settings, &announced).await;
     let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
+    state.metrics.calls.audit.open(settings.audit.as_ref()).map_err(StartError::Settings)?;
     let opened = opening::open(&settings, environment, &state, &StartProgress::default(), None).await;
     let node = opened.map_err(|error| cannot_open(&error))?;
 
@@ -193,6 +194,7 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     announced.call_once(|| announce::starting(&settings));
     announce::opened(&settings, node.keyspace());
     listeners.iter().map(Listener::endpoint).for_each(announce::listening);
+    announce::ready();
 
     let entrance = Entrance::new(listeners, &settings, &state);
     Ok((WiredNode::new(node, &settings, &state).serve(&settings, &state, entrance, tls, None), endpoint))

@@ -9,17 +9,37 @@ use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 
+/// The longest time that watches get to resume after a start. gRPC's clients reconnect within two minutes.
+const GRACE_MAX: Duration = Duration::from_secs(300);
+
 pub(super) struct AgeCompactor {
     settings: UpkeepSettings,
     retention: Retention,
     progress: Progress,
     next_round: Duration,
+    /// Until then, rounds only sample.
+    grace_end: Duration,
 }
 
 impl AgeCompactor {
     pub(super) fn new(settings: UpkeepSettings) -> AgeCompactor {
         let retention = Retention::new(settings.retention, Duration::ZERO);
-        AgeCompactor { settings, retention, progress: Progress::default(), next_round: Duration::ZERO }
+        AgeCompactor {
+            settings,
+            retention,
+            progress: Progress::default(),
+            next_round: Duration::ZERO,
+            grace_end: Duration::ZERO,
+        }
+    }
+
+    /// Compacts nothing until the watches that a restart has cut off can be back.
+    pub(super) fn after_grace(self, keyspace: &Keyspace) -> AgeCompactor {
+        let grace = match self.settings.retention {
+            Policy::Age(age) => age.min(GRACE_MAX),
+            Policy::KeepAll | Policy::Revisions(_) => GRACE_MAX,
+        };
+        AgeCompactor { grace_end: keyspace.now() + grace, ..self }
     }
 
     pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
@@ -53,7 +73,7 @@ impl AgeCompactor {
             target = keyspace.oldest_watched(compacted).map_or(target, |watched| watched.min(target));
         }
         // The leader compacts. The others only sample, so that a new leader knows the ages of revisions.
-        if target <= compacted.max(Revision::FIRST) || !keyspace.keeps_time() {
+        if target <= compacted.max(Revision::FIRST) || !keyspace.keeps_time() || keyspace.now() < self.grace_end {
             return Ok(false);
         }
 

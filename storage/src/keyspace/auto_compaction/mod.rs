@@ -91,7 +91,7 @@ impl Keyspace {
         settings: UpkeepSettings,
         report: impl Fn(UpkeepEvent) + Send + 'static,
     ) -> Result<(), Error> {
-        self.spawn_upkeep(settings, AgeCompactor::new(settings), report)
+        self.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self), report)
     }
 
     fn spawn_upkeep(

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "fields and variants of test code, whose names say what they are")]
 
+pub mod audit;
 pub mod bulk;
 pub mod client;
 pub mod crew;

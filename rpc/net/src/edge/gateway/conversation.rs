@@ -13,7 +13,7 @@ use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_websockets::{CloseCode, Error, Limits, Message, ServerBuilder, WebSocketStream};
+use tokio_websockets::{CloseCode, Config, Error, Limits, Message, ServerBuilder, WebSocketStream};
 use tonic::Status;
 
 use super::charged::{ChargedReader, SocketMemory};
@@ -67,9 +67,12 @@ pub(super) async fn converse(
     dismissal: impl Future<Output = Farewell>,
 ) {
     let limits = Limits::default().max_payload_len(Some(json_bytes_max(&call.grpc)));
+    // Some clients drop a message that comes in several frames.
+    let config = Config::default().frame_size(usize::MAX);
     let memory = SocketMemory::new(&call.grpc.memory);
     let (reader, writer) = io::split(connection);
-    let mut socket = ServerBuilder::new().limits(limits).serve(io::join(ChargedReader::new(reader, &memory), writer));
+    let mut socket =
+        ServerBuilder::new().config(config).limits(limits).serve(io::join(ChargedReader::new(reader, &memory), writer));
     let mut dismissal = pin!(dismissal);
     let orderly = async {
         let farewell = exchange(&mut socket, call, &memory).await;

@@ -26,7 +26,7 @@ use self::requests::JsonRequests;
 pub(super) use self::websocket::WebsocketSlot;
 use super::connection_slots::Occupant;
 use super::front::Grpc;
-use super::listen::ReachedAddress;
+use super::sender::{PresentedName, ReachedAddress};
 use crate::memory::MemoryAccount;
 use rpc_wire::json::{JsonRoute, ROUTES};
 use rpc_wire::status;
@@ -52,7 +52,8 @@ pub(super) async fn answer(
         grpc: grpc.clone(),
         client,
         from: Arc::clone(from),
-        reached: request.extensions().get().copied(),
+        reached: request.extensions().get().cloned(),
+        certificate: request.extensions().get().cloned().map(PresentedName),
         route,
         metadata: metadata(request.headers()),
     };
@@ -100,6 +101,7 @@ fn cut_off_on_call(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<(
 struct JsonCall {
     grpc: Grpc,
     reached: Option<ReachedAddress>,
+    certificate: Option<PresentedName>,
     client: Option<SocketAddr>,
     from: Arc<Occupant>,
     route: &'static JsonRoute,
@@ -123,6 +125,9 @@ impl JsonCall {
         *call.headers_mut() = self.metadata;
         if let Some(reached) = self.reached {
             call.extensions_mut().insert(reached);
+        }
+        if let Some(certificate) = self.certificate {
+            call.extensions_mut().insert(certificate);
         }
         Ok(JsonReplies::new(self.grpc.answer_newcomer(call, self.client, &self.from).await, self.route, memory))
     }

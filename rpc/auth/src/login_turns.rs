@@ -1,0 +1,141 @@
+//! Lets logins take turns, so that one client's failing logins delay nobody else's.
+//!
+//! A login passes three queues before its password is checked: that of its name at its host, that of its name, and that of
+//! its host. Each lets only a few logins pass at once. The name is the claimed one, so a wait does not tell if a user exists.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rpc_wire::status;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tonic::Status;
+
+/// The logins that may wait with one name, or from one host; one more is refused.
+const QUEUED_MAX: usize = 2048;
+/// The same for all logins.
+const WAITING_MAX: usize = 2 * QUEUED_MAX;
+
+/// The queues of one server, or of several in a process.
+pub(super) struct LoginTurns {
+    /// The logins that pass one queue at once.
+    width: usize,
+    waiting: Semaphore,
+    queues: Mutex<HashMap<QueueKey, Queue>>,
+    names: RandomState,
+}
+
+/// A name is kept as its hash, because it may have any length.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum QueueKey {
+    NameAtHost(u64, Option<IpAddr>),
+    Name(u64),
+    Host(Option<IpAddr>),
+}
+
+struct Queue {
+    turns: Arc<Semaphore>,
+    logins: usize,
+}
+
+/// A login's places in its queues, until it is dropped.
+pub(super) struct LoginTurn<'a> {
+    turns: &'a LoginTurns,
+    joined: Vec<QueueKey>,
+    passed: Vec<OwnedSemaphorePermit>,
+    _waiting: SemaphorePermit<'a>,
+}
+
+impl LoginTurns {
+    pub(super) fn new(width: usize) -> LoginTurns {
+        LoginTurns { width, waiting: Semaphore::new(WAITING_MAX), queues: Mutex::default(), names: RandomState::new() }
+    }
+
+    /// Errors: too many logins wait.
+    pub(super) fn wait<'a>(
+        &'a self,
+        name: &str,
+        host: Option<IpAddr>,
+    ) -> impl Future<Output = Result<LoginTurn<'a>, Status>> + use<'a> {
+        let name = self.names.hash_one(name);
+        async move {
+            let waiting = self.waiting.try_acquire().map_err(|_| too_many())?;
+            let mut turn = LoginTurn { turns: self, joined: Vec::new(), passed: Vec::new(), _waiting: waiting };
+
+            for key in [QueueKey::NameAtHost(name, host), QueueKey::Name(name), QueueKey::Host(host)] {
+                let turns = self.join(key)?;
+                turn.joined.push(key);
+                turn.passed.push(turns.acquire_owned().await.expect("no queue is closed"));
+            }
+            Ok(turn)
+        }
+    }
+
+    fn join(&self, key: QueueKey) -> Result<Arc<Semaphore>, Status> {
+        let mut queues = self.queues.lock();
+        let queue =
+            queues.entry(key).or_insert_with(|| Queue { turns: Arc::new(Semaphore::new(self.width)), logins: 0 });
+        if queue.logins >= QUEUED_MAX {
+            return Err(too_many());
+        }
+
+        queue.logins += 1;
+        Ok(Arc::clone(&queue.turns))
+    }
+}
+
+impl Drop for LoginTurn<'_> {
+    fn drop(&mut self) {
+        let mut queues = self.turns.queues.lock();
+        for key in &self.joined {
+            let queue = queues.get_mut(key).expect("a queue lasts as long as its logins");
+            queue.logins -= 1;
+            if queue.logins == 0 {
+                queues.remove(key);
+            }
+        }
+    }
+}
+
+fn too_many() -> Status {
+    status::of(&storage::Error::TooManyRequests { queued: QUEUED_MAX })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    /// The passwords that are checked before that of "app" at host 0, if each check takes a round.
+    fn checks_before_app(flood: impl Fn(u32) -> (String, u32)) -> usize {
+        let turns = LoginTurns::new(1);
+        let logins = (1..3000).map(flood).chain([("app".to_owned(), 0)]);
+        let mut waiting: Vec<_> =
+            logins.map(|(name, host)| Box::pin(turns.wait(&name, Some(host.to_be_bytes().into())))).collect();
+        let mut app = waiting.pop().expect("a turn");
+        let task = &mut Context::from_waker(Waker::noop());
+
+        let mut checks = 0;
+        loop {
+            let mut passed = Vec::new();
+            waiting.retain_mut(|login| login.as_mut().poll(task).map(|turn| passed.extend(turn)).is_pending());
+            checks += passed.len();
+            if let Poll::Ready(turn) = app.as_mut().poll(task) {
+                drop((turn.expect("a turn"), passed, waiting));
+                assert!(turns.queues.lock().is_empty());
+                return checks;
+            }
+        }
+    }
+
+    #[test]
+    fn a_flood_delays_another_client_by_one_check() {
+        assert_eq!(checks_before_app(|_| ("gone".to_owned(), 0)), 1, "one name at the same host");
+        assert_eq!(checks_before_app(|host| ("gone".to_owned(), host)), 1, "one name at many hosts");
+        assert_eq!(checks_before_app(|name| (name.to_string(), 1)), 1, "many names at one host");
+        assert_eq!(checks_before_app(|_| ("app".to_owned(), 1)), 1, "the same name at another host");
+    }
+}

@@ -1,0 +1,204 @@
+//! Who did what: the audit log, and the server's lines about denied calls.
+//!
+//! gRPC, the gateway and the web UI all reach the services through `Grpc::answer`, which follows each call to its end.
+//! So a call has its line even if the gate refuses it or its client leaves. The services only add keys and revisions.
+
+mod denials;
+mod facts;
+mod file;
+mod line;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use http::Extensions;
+use prometheus::{IntCounter, Registry};
+use rpc_wire::status::{self, Denial};
+use tonic::Status;
+
+use denials::DenialLog;
+pub use facts::{AuditNotes, CallFacts, NotedTxn};
+use file::AuditFile;
+
+/// The flags of the audit log.
+#[derive(Clone, Debug)]
+pub struct AuditSettings {
+    pub path: PathBuf,
+    /// Users and common names whose everyday writes get no line.
+    pub skipped_users: Vec<String>,
+}
+
+/// A call and its sender.
+#[derive(Clone, Debug)]
+pub struct CallOrigin {
+    /// Such as `/etcdserverpb.KV/Put`.
+    pub path: &'static str,
+    /// `None` on a unix socket.
+    pub address: Option<SocketAddr>,
+    pub user: Option<Arc<str>>,
+    pub common_name: Option<Arc<str>>,
+}
+
+/// When a call that is not denied gets a line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AuditLevel {
+    /// Never.
+    Read,
+    /// Unless its user is skipped.
+    Write,
+    /// Always: operators often borrow the certificate of the apiserver.
+    #[default]
+    Administration,
+}
+
+impl AuditLevel {
+    /// A new call is logged until it is listed here.
+    fn of(path: &str) -> AuditLevel {
+        match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
+            ("etcdserverpb.KV", "Range" | "RangeStream")
+            | ("etcdserverpb.Watch", "Watch")
+            | ("etcdserverpb.Lease", "LeaseKeepAlive" | "LeaseTimeToLive" | "LeaseLeases")
+            | ("etcdserverpb.Cluster", "MemberList")
+            | ("etcdserverpb.Maintenance", "Status" | "Hash" | "HashKV")
+            | ("etcdserverpb.Auth", "Authenticate" | "AuthStatus" | "UserGet" | "UserList" | "RoleGet" | "RoleList")
+            | ("v3electionpb.Election", "Leader" | "Observe")
+            | ("sternpost.v1.History", "Resolve" | "Versions" | "Range" | "Differences" | "Level")
+            | ("sternpost.v1.Activity", "Top" | "Overview")
+            | ("grpc.health.v1.Health", _)
+            | (_, "ServerReflectionInfo") => AuditLevel::Read,
+            ("etcdserverpb.KV" | "etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => {
+                AuditLevel::Write
+            }
+            _ => AuditLevel::Administration,
+        }
+    }
+}
+
+/// How a call has ended.
+#[derive(Debug)]
+enum Outcome {
+    Done,
+    Denied(Denial, Status),
+    /// Nothing was changed.
+    Failed(Status),
+    /// It may have taken effect.
+    Unknown(Status),
+}
+
+impl Outcome {
+    fn of(failure: Status) -> Outcome {
+        match status::denial_in(&failure) {
+            Some(denial) => Outcome::Denied(denial, failure),
+            None if status::leaves_outcome_open(&failure) => Outcome::Unknown(failure),
+            None => Outcome::Failed(failure),
+        }
+    }
+}
+
+/// The records of one server.
+#[derive(Debug)]
+pub struct Audit {
+    denials: DenialLog,
+    dropped_lines: IntCounter,
+    log: OnceLock<(AuditFile, AuditSettings)>,
+}
+
+impl Audit {
+    pub(crate) fn new(registry: &Registry) -> Audit {
+        let help = "Lines of the audit log that its file did not take.";
+        let dropped_lines = IntCounter::new("sternpost_audit_lines_dropped_total", help).expect("a valid name");
+        registry.register(Box::new(dropped_lines.clone())).expect("a new name");
+        Audit { denials: DenialLog::new(registry), dropped_lines, log: OnceLock::new() }
+    }
+
+    /// Opens the audit log, if there is to be one. The error is one line.
+    pub fn open(&self, settings: Option<&AuditSettings>) -> Result<(), String> {
+        let Some(settings) = settings else { return Ok(()) };
+        let file = AuditFile::open(&settings.path, self.dropped_lines.clone()).map_err(|error| {
+            let path = settings.path.display();
+            format!("--audit-log: cannot write to {path}: {error}; name a file in a writable directory")
+        })?;
+
+        self.log.set((file, settings.clone())).expect("a server has one audit log");
+        Ok(())
+    }
+
+    /// Waits until the queued lines are written, or `deadline` has come.
+    pub fn flush(&self, deadline: Instant) {
+        if let Some((file, _)) = self.log.get() {
+            file.flush(deadline);
+        }
+    }
+
+    /// Follows a call, and gives its service the notes through `extensions`.
+    pub(crate) fn begin(self: &Arc<Self>, origin: CallOrigin, extensions: &mut Extensions) -> AuditedCall {
+        let mut notes = AuditNotes::default();
+        // Only the service knows the user of a login.
+        if self.log.get().is_some() || origin.path == "/etcdserverpb.Auth/Authenticate" {
+            notes = AuditNotes::new(AuditLevel::of(origin.path));
+            extensions.insert(notes.clone());
+        }
+        AuditedCall { audit: Arc::clone(self), origin: Some(origin), notes }
+    }
+
+    /// Records a request that is no gRPC call of its own, such as one watch of a stream.
+    pub fn add(&self, origin: CallOrigin, facts: CallFacts, failure: Option<Status>) {
+        self.record(origin, facts, &failure.map_or(Outcome::Done, Outcome::of));
+    }
+
+    fn record(&self, mut origin: CallOrigin, mut facts: CallFacts, outcome: &Outcome) {
+        origin.user = facts.claimed_user.take().or(origin.user);
+        if let Outcome::Denied(denial, refusal) = outcome {
+            self.denials.add(&origin, *denial, refusal);
+        }
+
+        let Some((file, settings)) = self.log.get() else { return };
+        let name = origin.user.as_deref().or(origin.common_name.as_deref());
+        let is_wanted = match facts.level {
+            AuditLevel::Read => false,
+            AuditLevel::Write => !settings.skipped_users.iter().any(|skipped| Some(skipped.as_str()) == name),
+            AuditLevel::Administration => true,
+        };
+        if is_wanted || matches!(outcome, Outcome::Denied(..)) {
+            file.add(&line::of_call(&origin, facts, outcome));
+        }
+    }
+}
+
+/// A call under way. The first end counts; if it is dropped before any, its client has left.
+#[derive(Debug)]
+pub(crate) struct AuditedCall {
+    audit: Arc<Audit>,
+    /// `None` once it has ended.
+    origin: Option<CallOrigin>,
+    notes: AuditNotes,
+}
+
+impl AuditedCall {
+    pub(crate) fn end(&mut self, failure: Option<Status>) {
+        self.record(&failure.map_or(Outcome::Done, Outcome::of));
+    }
+
+    pub(crate) fn end_at_gate(&mut self, refusal: Status) {
+        self.record(&match status::denial_at_gate(&refusal) {
+            Some(denial) => Outcome::Denied(denial, refusal),
+            None => Outcome::Failed(refusal),
+        });
+    }
+
+    fn record(&mut self, outcome: &Outcome) {
+        if let Some(origin) = self.origin.take() {
+            self.audit.record(origin, self.notes.take(), outcome);
+        }
+    }
+}
+
+impl Drop for AuditedCall {
+    fn drop(&mut self) {
+        if self.origin.is_some() {
+            self.record(&Outcome::Unknown(status::abandoned()));
+        }
+    }
+}
