@@ -13,8 +13,8 @@ use tonic::Status;
 
 use crate::arguments::PlainOutput;
 use crate::client::{self, CONNECT_TIMEOUT, Client, Connection};
-use crate::console::{note, print, print_stored};
-use crate::error::CommandError;
+use crate::console::{print, print_stored};
+use crate::error::{CommandError, note};
 
 /// A lease is renewed this often within its TTL, so that one renewal may fail.
 const RENEWALS_PER_TTL: u32 = 3;

@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
+use clap::ArgMatches;
 use rpc_net::audit::AuditSettings;
 use tracing::level_filters::LevelFilter;
 
 use super::obstacles::Obstacles;
+use super::tls::{list, path};
 
 /// How and where to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,14 +72,12 @@ pub(super) fn build(level: &str, format: &str, outputs: &str, obstacles: &mut Ob
 }
 
 /// The settings of the audit log, if it is on.
-pub(super) fn audit(path: &str, skipped_users: &str, obstacles: &mut Obstacles) -> Option<AuditSettings> {
-    if path.is_empty() {
-        if !skipped_users.is_empty() {
-            obstacles.refuse("--audit-log-skip-users needs --audit-log FILE".to_owned());
-        }
-        return None;
+pub(super) fn audit(matches: &ArgMatches, obstacles: &mut Obstacles) -> Option<AuditSettings> {
+    let path = path(matches, "audit-log");
+    let skipped_users: Vec<String> = list(matches, "audit-log-skip-users").into_iter().map(str::to_owned).collect();
+    if path.is_none() && !skipped_users.is_empty() {
+        obstacles.refuse("--audit-log-skip-users needs --audit-log FILE".to_owned());
     }
 
-    let names = skipped_users.split(',').map(str::trim).filter(|name| !name.is_empty());
-    Some(AuditSettings { path: path.into(), skipped_users: names.map(str::to_owned).collect() })
+    Some(AuditSettings { path: path?, skipped_users })
 }

@@ -160,7 +160,7 @@ pub(super) fn build(
         shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
         logging: log::build(level, format, text(matches, "log-outputs"), obstacles),
-        audit: log::audit(text(matches, "audit-log"), text(matches, "audit-log-skip-users"), obstacles),
+        audit: log::audit(matches, obstacles),
         timing: CallTiming {
             slow_after: positive(duration(matches, "warning-apply-duration"), CallTiming::STANDARD.slow_after),
             histograms: text(matches, "metrics") == "extensive",

@@ -110,8 +110,8 @@ fn open_locked(
     let log_bytes_read = log.bytes_read();
     let damage = log.recovery().damage.clone();
     if !damage.is_empty() {
-        let snapshot = base.snapshot()?;
-        log.check_reach(|segment| snapshot.last_value_in(segment))?;
+        let reach = base.snapshot().and_then(|snapshot| log.check_reach(|segment| snapshot.last_value_in(segment)));
+        reach.inspect_err(|_| base.halt())?;
     }
 
     let meters = Meters::default();

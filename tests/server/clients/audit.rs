@@ -103,11 +103,11 @@ async fn every_door_is_recorded_and_a_skipped_user_keeps_denials_and_administrat
     assert!(log_in(&server, "hunter3", "hunter4").await.is_err());
     ask_with(&server.url(), "POST /v3/kv/put HTTP/1.0\r\nauthorization: hunter5", r#"{"key":"YQ=="}"#).await;
     let head = format!("POST /api HTTP/1.0\r\nhost: {host}\r\norigin: {ui}\r\ncontent-type: application/json");
-    ask_with(&ui, &head, r#"{"call":"login","name":"root","password":"hunter6"}"#).await;
+    ask_with(&ui, &head, r#"{"login":{"name":"root","password":"hunter6"}}"#).await;
 
     root.put("/ann/a", "2", None).await.unwrap();
     let snapshot = format!("snapshot save {}/snapshot", server.scratch().display());
-    for line in ["undo /ann/a --to 2 --yes", "forget /ann/a --yes", &snapshot] {
+    for line in ["undo /ann/a --to 2 --changed --yes", "forget /ann/a --yes", &snapshot] {
         server.run(&format!("{line} --user root:hunter2")).unwrap();
     }
     root.member_remove(0xabc).await.unwrap_err();
