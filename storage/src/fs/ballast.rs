@@ -20,6 +20,9 @@ const RELEASED_BYTES_MIN: u64 = 128 << 10;
 const METADATA_BYTES_MAX: u64 = 16 << 20;
 /// The ballast grows by at least this much, unless less is missing.
 const TAKEN_BYTES_MIN: u64 = 64 << 10;
+/// The ballast is allocated in pieces: Btrfs frees no part of an allocation until all of it is cut off, and XFS refuses
+/// one that needs all free space.
+const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Ballast {
@@ -162,12 +165,19 @@ impl HeldBlocks {
         if self.file.is_none() {
             self.file = fs.open(path, OpenMode::CreateNew).or_else(|_| fs.open(path, OpenMode::ReadWrite)).ok();
         }
-        let Some(file) = &self.file else { return };
-        if file.allocate(self.bytes, more).is_ok() {
-            self.bytes += more;
-        } else {
-            // The allocation may have succeeded in part.
-            self.cut(self.bytes);
+        let Some(file) = self.file.clone() else { return };
+
+        let end = self.bytes + more;
+        let mut piece = PIECE_BYTES;
+        while self.bytes < end && piece >= TAKEN_BYTES_MIN {
+            let len = piece.min(end - self.bytes);
+            if file.allocate(self.bytes, len).is_ok() {
+                self.bytes += len;
+            } else {
+                // The allocation may have succeeded in part.
+                self.cut(self.bytes);
+                piece = len / 2;
+            }
         }
     }
 }

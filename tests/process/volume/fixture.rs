@@ -100,6 +100,8 @@ impl Volume {
     pub fn fill(&self) {
         let path = self.path.join("others");
         let mut others: File = OpenOptions::new().append(true).create(true).open(path).expect("a file");
+        // Btrfs and XFS free the space of a deleted file only later.
+        assert!(Command::new("sync").arg("-f").arg(&self.path).status().expect("sync is there").success());
         for piece in [256 << 10, 4096] {
             let filler = vec![1; piece];
             while self.free() >= piece as u64 {
