@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -129,8 +130,9 @@ func restart(role int) action {
 
 func moveLeader(c *cluster) error {
 	return c.retry(func(ctx context.Context) error {
-		successor := c.members[other]
-		status, err := successor.admin.Status(ctx, successor.Endpoint)
+		// The client's own Status opens a new connection, which an expired certificate prevents.
+		successor := pb.NewMaintenanceClient(c.members[other].admin.ActiveConnection())
+		status, err := successor.Status(ctx, &pb.StatusRequest{})
 		if err != nil || status.Leader == status.Header.MemberId {
 			return err
 		}
