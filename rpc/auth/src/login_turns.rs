@@ -13,10 +13,12 @@ use rpc_wire::status;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::Status;
 
-/// The logins that may wait with one name, or from one host; one more is refused.
+/// The logins that may wait with one name at one host; one more is refused. Each further limit leaves room for others.
 const QUEUED_MAX: usize = 2048;
+/// The same for one name, and for one host.
+const SHARED_MAX: usize = 3072;
 /// The same for all logins.
-const WAITING_MAX: usize = 2 * QUEUED_MAX;
+const WAITING_MAX: usize = 4096;
 
 /// The queues of one server, or of several in a process.
 pub(super) struct LoginTurns {
@@ -64,9 +66,12 @@ impl LoginTurns {
             let waiting = self.waiting.try_acquire().map_err(|_| too_many())?;
             let mut turn = LoginTurn { turns: self, joined: Vec::new(), passed: Vec::new(), _waiting: waiting };
 
+            let mut queues = Vec::new();
             for key in [QueueKey::NameAtHost(name, host), QueueKey::Name(name), QueueKey::Host(host)] {
-                let turns = self.join(key)?;
+                queues.push(self.join(key)?);
                 turn.joined.push(key);
+            }
+            for turns in queues {
                 turn.passed.push(turns.acquire_owned().await.expect("no queue is closed"));
             }
             Ok(turn)
@@ -77,7 +82,8 @@ impl LoginTurns {
         let mut queues = self.queues.lock();
         let queue =
             queues.entry(key).or_insert_with(|| Queue { turns: Arc::new(Semaphore::new(self.width)), logins: 0 });
-        if queue.logins >= QUEUED_MAX {
+        let limit = if matches!(key, QueueKey::NameAtHost(..)) { QUEUED_MAX } else { SHARED_MAX };
+        if queue.logins >= limit {
             return Err(too_many());
         }
 
@@ -112,7 +118,7 @@ mod tests {
     /// The passwords that are checked before that of "app" at host 0, if each check takes a round.
     fn checks_before_app(flood: impl Fn(u32) -> (String, u32)) -> usize {
         let turns = LoginTurns::new(1);
-        let logins = (1..3000).map(flood).chain([("app".to_owned(), 0)]);
+        let logins = (1..5000).map(flood).chain([("app".to_owned(), 0)]);
         let mut waiting: Vec<_> =
             logins.map(|(name, host)| Box::pin(turns.wait(&name, Some(host.to_be_bytes().into())))).collect();
         let mut app = waiting.pop().expect("a turn");
@@ -136,6 +142,7 @@ mod tests {
         assert_eq!(checks_before_app(|_| ("gone".to_owned(), 0)), 1, "one name at the same host");
         assert_eq!(checks_before_app(|host| ("gone".to_owned(), host)), 1, "one name at many hosts");
         assert_eq!(checks_before_app(|name| (name.to_string(), 1)), 1, "many names at one host");
+        assert_eq!(checks_before_app(|name| ((name % 2).to_string(), 1)), 1, "two names at one host");
         assert_eq!(checks_before_app(|_| ("app".to_owned(), 1)), 1, "the same name at another host");
     }
 }

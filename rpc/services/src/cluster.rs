@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster::{MemberChange, MemberRow, MemberTable, Publication};
 use rpc_members::Node;
 use rpc_net::audit::AuditNotes;
+use rpc_net::edge::ReachedAddress;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::cluster_server::Cluster;
 use rpc_wire::status;
@@ -31,7 +32,10 @@ impl ClusterService {
         self.context.header(Revision(0))
     }
 
-    fn listed(&self, table: MemberTable, route: &ClientRoute) -> Vec<pb::Member> {
+    fn listed(&self, table: MemberTable, reached: Option<&ReachedAddress>) -> Vec<pb::Member> {
+        let others = table.members.iter().filter(|(id, _)| **id != self.context.member);
+        let route = ClientRoute::of(reached, others.flat_map(|(_, row)| &row.peer_urls));
+
         let listed = |(id, row): (MemberId, MemberRow)| {
             let reachable = |url: &String| {
                 if id == self.context.member { route.own_url(url) } else { route.url_of_other(url, &row.peer_urls) }
@@ -54,7 +58,7 @@ impl ClusterService {
         });
 
         let table = self.context.config.node.change(MemberId(id), change).await?;
-        Ok(self.listed(table, &ClientRoute::of(None)))
+        Ok(self.listed(table, None))
     }
 }
 
@@ -81,11 +85,10 @@ impl Cluster for ClusterService {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
-        let route = ClientRoute::of(request.extensions().get());
-        if request.into_inner().linearizable {
+        if request.get_ref().linearizable {
             self.context.barrier().await?;
         }
-        let members = self.listed(self.context.config.node.listed_table().await, &route);
+        let members = self.listed(self.context.config.node.listed_table().await, request.extensions().get());
         Ok(Response::new(pb::MemberListResponse { header: self.header(), members }))
     }
 

@@ -197,7 +197,10 @@ impl Kv for KvService {
         let request = request.into_inner();
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
-            notes.add(|facts| facts.level = AuditLevel::Read);
+            notes.add(|facts| {
+                facts.level = AuditLevel::Read;
+                facts.txn(&txn);
+            });
             if !serializable {
                 self.context.barrier().await?;
             }

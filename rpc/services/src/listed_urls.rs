@@ -1,14 +1,14 @@
 //! Replaces an unspecified address in a member's URL by one that the asking client can reach.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use http::uri::Authority;
 use rpc_net::edge::{ReachedAddress, host_name};
 
 /// The way by which a client has come to this server.
 pub(super) struct ClientRoute {
-    /// The host that it has dialled. If that is unknown, it is loopback, where an unspecified address leads too.
-    host: String,
+    /// The host that it has dialled. If that is unknown, the address stays unspecified, as in etcd.
+    host: Option<String>,
     /// The port that it has arrived at, and the one that it has dialled.
     ports: Option<(u16, u16)>,
     /// True behind a published port or a tunnel. The members' network is then out of its reach.
@@ -16,47 +16,60 @@ pub(super) struct ClientRoute {
 }
 
 impl ClientRoute {
-    pub(super) fn of(reached: Option<&ReachedAddress>) -> ClientRoute {
-        let dialled = reached.and_then(|reached| Some((reached.local, reached.dialled.parse::<Authority>().ok()?)));
-        // Some libraries send a name of their own as the authority, without a port.
-        let Some((port, (local, dialled))) = dialled.and_then(|both| Some((both.1.port_u16()?, both))) else {
-            return ClientRoute { host: "127.0.0.1".to_owned(), ports: None, is_forwarded: false };
-        };
-
+    /// `others` are the peer URLs of the other members.
+    pub(super) fn of<'a>(reached: Option<&ReachedAddress>, others: impl Iterator<Item = &'a String>) -> ClientRoute {
+        let direct = |ip: Option<IpAddr>| ClientRoute { host: ip.map(bracketed), ports: None, is_forwarded: false };
+        let Some(ReachedAddress { local, dialled }) = reached else { return direct(Some(Ipv4Addr::LOCALHOST.into())) };
         let local_ip = local.ip().to_canonical();
+
+        // Some libraries send a word of their own as the authority.
+        let is_host = |dialled: &Authority| dialled.port().is_some() || dialled.host().contains(['.', ':']);
+        let Some(dialled) = dialled.parse().ok().filter(is_host) else {
+            return direct(Some(local_ip).filter(IpAddr::is_loopback));
+        };
+        // Older Go clients send their first endpoint to every member.
+        if others.filter_map(|url| authority_in(url)).any(|other| other.host() == dialled.host()) {
+            return direct(Some(local_ip));
+        }
+
         let is_other_host = match host_name(dialled.as_str()).parse::<IpAddr>() {
             Ok(ip) if ip.is_unspecified() => !local_ip.is_loopback(),
             Ok(ip) => ip.to_canonical() != local_ip,
             Err(_) => dialled.host() == "localhost" && !local_ip.is_loopback(),
         };
+        let port = dialled.port_u16().unwrap_or(local.port());
         let is_forwarded = is_other_host || port != local.port();
-        ClientRoute { host: dialled.host().to_owned(), ports: Some((local.port(), port)), is_forwarded }
+        ClientRoute { host: Some(dialled.host().to_owned()), ports: Some((local.port(), port)), is_forwarded }
     }
 
     pub(super) fn own_url(&self, url: &str) -> String {
-        let Some((scheme, port)) = unspecified(url) else { return url.to_owned() };
+        let Some(((scheme, port), host)) = unspecified(url).zip(self.host.as_ref()) else { return url.to_owned() };
         let dialled = self.ports.filter(|(local, _)| *local == port).map(|(_, dialled)| dialled);
-        format!("{scheme}://{}:{}", self.host, dialled.unwrap_or(port))
+        format!("{scheme}://{host}:{}", dialled.unwrap_or(port))
     }
 
-    /// Within the members' network, another member has the same address for clients as for its peers.
+    /// Within the members' network, another member has the same host for clients as for its peers.
     pub(super) fn url_of_other(&self, url: &str, peer_urls: &[String]) -> String {
-        let Some((scheme, port)) = unspecified(url) else { return url.to_owned() };
-        match peer_urls.iter().find_map(|url| address_in(url)) {
-            Some((_, peer)) if !self.is_forwarded => format!("{scheme}://{}", SocketAddr::new(peer.ip(), port)),
-            _ => format!("{scheme}://{}:{port}", self.host),
+        let peer = peer_urls.iter().find_map(|url| authority_in(url)).filter(|_| !self.is_forwarded);
+        match unspecified(url).zip(peer.as_ref().map(Authority::host).or(self.host.as_deref())) {
+            Some(((scheme, port), host)) => format!("{scheme}://{host}:{port}"),
+            None => url.to_owned(),
         }
     }
 }
 
-fn address_in(url: &str) -> Option<(&str, SocketAddr)> {
-    let (scheme, rest) = url.split_once("://")?;
-    Some((scheme, rest.parse().ok()?))
+fn bracketed(ip: IpAddr) -> String {
+    if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() }
+}
+
+fn authority_in(url: &str) -> Option<Authority> {
+    url.split_once("://")?.1.parse().ok()
 }
 
 /// The scheme and the port, if the URL has an unspecified address.
 fn unspecified(url: &str) -> Option<(&str, u16)> {
-    let (scheme, address) = address_in(url)?;
+    let (scheme, rest) = url.split_once("://")?;
+    let address: SocketAddr = rest.parse().ok()?;
     address.ip().is_unspecified().then_some((scheme, address.port()))
 }
 
@@ -66,7 +79,10 @@ mod tests {
 
     fn route(dialled: &str) -> ClientRoute {
         let local = "[::ffff:10.0.0.1]:2379".parse().expect("an address");
-        ClientRoute::of(Some(&ReachedAddress { local, dialled: dialled.to_owned() }))
+        ClientRoute::of(
+            Some(&ReachedAddress { local, dialled: dialled.to_owned() }),
+            ["http://10.0.0.2:2380".to_owned()].iter(),
+        )
     }
 
     #[test]
@@ -77,8 +93,10 @@ mod tests {
             ("localhost:2379", "localhost:2379", "localhost:22379"),
             ("127.0.0.1:32768", "127.0.0.1:32768", "127.0.0.1:22379"),
             ("[::1]:2379", "[::1]:2379", "[::1]:22379"),
-            ("#initially=[a;b]", "127.0.0.1:2379", "10.0.0.2:22379"),
-            ("etcd-endpoints", "127.0.0.1:2379", "10.0.0.2:22379"),
+            ("10.0.0.2:22379", "10.0.0.1:2379", "10.0.0.2:22379"),
+            ("etcd.example", "etcd.example:2379", "10.0.0.2:22379"),
+            ("#initially=[a;b]", "[::]:2379", "10.0.0.2:22379"),
+            ("etcd-endpoints", "[::]:2379", "10.0.0.2:22379"),
         ] {
             assert_eq!(route(dialled).own_url("https://[::]:2379"), format!("https://{own}"));
             let peers = ["http://10.0.0.2:2380".to_owned()];
@@ -90,6 +108,7 @@ mod tests {
     fn other_ports_and_specified_addresses_stay() {
         let listed = ["http://0.0.0.0:7", "http://a.example:2379", "unix://a"].map(|url| route("b:1").own_url(url));
         assert_eq!(listed, ["http://b:7", "http://a.example:2379", "unix://a"]);
-        assert_eq!(ClientRoute::of(None).own_url("http://0.0.0.0:1"), "http://127.0.0.1:1");
+        assert_eq!(route("a:2379").url_of_other("http://0.0.0.0:7", &["http://b:8".to_owned()]), "http://b:7");
+        assert_eq!(ClientRoute::of(None, [].iter()).own_url("http://0.0.0.0:1"), "http://127.0.0.1:1");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
@@ -14,6 +15,7 @@ use rpc_wire::pb::v3electionpb::{self as pb, election_server::Election};
 use rpc_wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
 use rpc_wire::{message_stream, status};
 use storage::{Change, DeleteRange, KeyRange, LeaseId, Op, Revision, Txn};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::context::{Answered, Context};
@@ -43,7 +45,11 @@ impl RecipeService {
         self.context.check_size(Envelope::Txn, request.get_ref()).map_err(status::of_recipe)?;
         let contender =
             Contender { context: Arc::clone(&self.context), caller: caller(&request), notes: AuditNotes::of(&request) };
-        recipe(contender, request.into_inner()).await.map(Response::new).map_err(status::of_recipe)
+
+        // A client that is frozen or cut off cannot cancel its call, and must not get the lock after it has given up.
+        let outcome =
+            timeout(patience(&request).unwrap_or(Duration::MAX), recipe(contender, request.into_inner())).await;
+        outcome.map_err(|_| status::past_deadline())?.map(Response::new).map_err(status::of_recipe)
     }
 }
 
@@ -128,6 +134,21 @@ impl Election for RecipeService {
         })
         .await
     }
+}
+
+/// The time in the call's `grpc-timeout`.
+fn patience<M>(request: &Request<M>) -> Option<Duration> {
+    let mut text = request.metadata().get("grpc-timeout")?.to_str().ok()?.chars();
+    let unit = match text.next_back()? {
+        'H' => Duration::from_secs(3600),
+        'M' => Duration::from_secs(60),
+        'S' => Duration::from_secs(1),
+        'm' => Duration::from_millis(1),
+        'u' => Duration::from_micros(1),
+        'n' => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(text.as_str().parse().ok()?)
 }
 
 fn name_of(leader: Option<&pb::LeaderKey>) -> &[u8] {

@@ -339,6 +339,11 @@ pub fn denial_at_gate(status: &Status) -> Option<Denial> {
     denial_in(status).or(is_no_user.then_some(Denial::Permission))
 }
 
+/// The time in a call's `grpc-timeout` is over.
+pub fn past_deadline() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
 /// A client has cancelled its call, or lost its connection.
 pub fn abandoned() -> Status {
     Status::cancelled("the call ended before its answer")

@@ -146,15 +146,17 @@ async fn a_write_is_recorded_even_if_its_client_leaves_before_the_answer() {
         _ = client.lock("lock", None) => panic!("the lock is held"),
         joined = watch.message() => assert_eq!(joined.unwrap().unwrap().events().len(), 1),
     }
-    assert_eq!(log.up_to("ended before its answer").await[1]["keys"][0]["op"], "put");
+    let line = &log.up_to("ended before its answer").await[1];
+    assert!(line["outcome"] == "unknown" && line["keys"][0]["key"].as_str().unwrap().starts_with("lock/"), "{line}");
 }
 
 #[tokio::test]
 async fn no_line_is_lost_to_a_rotation_or_a_stop() {
     let log = AuditLog::new();
+    std::fs::write(log.path(), "{torn").unwrap();
     let (mut server, mut client) = log.server().await;
     client.put("first", "", None).await.unwrap();
-    log.up_to("first").await;
+    assert_eq!(await_line(&log.path(), &["first"]).await[0], "{torn");
 
     std::fs::write(log.path(), "").unwrap();
     client.put("after a truncation", "", None).await.unwrap();
@@ -199,7 +201,7 @@ async fn a_file_that_hangs_blocks_no_write_and_each_line_is_written_or_counted()
 
     let mut lines = BufReader::new(pipe).lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
     for line in lines.by_ref().take((WRITES - dropped) as usize) {
-        assert_eq!(line["keys"].as_array().unwrap().len() as u64 + line["more_keys"].as_u64().unwrap(), 100);
+        assert_eq!(line["keys"].as_array().unwrap().len(), 100);
         assert_eq!(line["keys"][0]["truncated"], true);
     }
     assert_eq!(lines.next().unwrap()["dropped"], dropped);

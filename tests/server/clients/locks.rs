@@ -48,3 +48,21 @@ async fn an_observer_sees_each_leader_and_each_value() {
     assert_eq!(seen().await, b"three");
     assert_eq!(refused(client.proclaim("late", as_leader).await).1, "election: not leader");
 }
+
+#[tokio::test]
+async fn a_contender_leaves_at_its_deadline_even_if_its_client_does_not_cancel() {
+    let (server, mut client) = connected().await;
+    let held = client.lock("door", None).await.unwrap();
+
+    let socket = tokio::net::TcpStream::connect(server.url().trim_start_matches("http://")).await.unwrap();
+    let (mut calls, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let call = tonic::codegen::http::Request::post(server.url() + "/v3lockpb.Lock/Lock");
+    let call = call.header("content-type", "application/grpc").header("grpc-timeout", "200m");
+    let (reply, mut body) = calls.send_request(call.body(()).unwrap(), false).unwrap();
+    body.send_data(b"\0\0\0\0\x06\x0a\x04door"[..].into(), true).unwrap();
+    assert_eq!(reply.await.unwrap().headers()["grpc-status"], "4");
+
+    client.unlock(held.key()).await.unwrap();
+    client.lock("door", None).await.unwrap();
+}

@@ -26,7 +26,7 @@ impl AuditNotes {
         self.0.as_ref().map(|facts| note(&mut facts.lock()))
     }
 
-    /// Notes the writes of all branches, until it is known which are taken.
+    /// Notes the keys of all conditions and branches, until it is known which are written.
     pub fn txn(&self, txn: &Txn) -> NotedTxn<'_> {
         self.add(|facts| facts.txn(txn));
         NotedTxn(self, self.0.is_some().then(|| Box::new(txn.clone())))
@@ -86,18 +86,25 @@ impl CallFacts {
         self.keys.push(KeyUse { op: "put", range: KeyRange::single(put.key.clone()), lease });
     }
 
-    fn txn(&mut self, txn: &Txn) {
+    pub fn txn(&mut self, txn: &Txn) {
         self.keys.clear();
         self.revision = None;
 
-        let mut open = vec![txn.failure.iter(), txn.success.iter()];
+        let mut open = Vec::from(self.enter(txn));
         while let Some(branch) = open.last_mut() {
             match branch.next() {
-                Some(Op::Txn(nested)) => open.extend([nested.failure.iter(), nested.success.iter()]),
+                Some(Op::Txn(nested)) => open.extend(self.enter(nested)),
+                Some(Op::Range(read)) => self.range("read", &read.range),
                 Some(op) => self.write(op),
                 None => drop(open.pop()),
             }
         }
+    }
+
+    /// Notes the conditions. Returns the branches, the last one first.
+    fn enter<'a>(&mut self, txn: &'a Txn) -> [std::slice::Iter<'a, Op>; 2] {
+        txn.compares.iter().for_each(|compare| self.range("read", &compare.range));
+        [txn.failure.iter(), txn.success.iter()]
     }
 
     fn committed_txn(&mut self, txn: &Txn, reply: &TxnReply) {

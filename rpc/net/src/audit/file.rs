@@ -2,7 +2,7 @@
 
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -47,8 +47,13 @@ struct Waiting {
 
 impl AuditFile {
     pub(super) fn open(path: &Path, dropped_total: IntCounter) -> io::Result<AuditFile> {
-        let output =
-            Output { file: open(path)?, path: path.to_owned(), unreported: 0, is_mid_line: false, is_failing: false };
+        let output = Output {
+            file: open(path)?,
+            path: path.to_owned(),
+            unreported: 0,
+            is_mid_line: ends_mid_line(path),
+            is_failing: false,
+        };
         let queue = Arc::new(Queue { waiting: Mutex::default(), changed: Condvar::new(), dropped_total });
 
         let writer = Arc::clone(&queue);
@@ -136,17 +141,19 @@ impl Output {
         if self.path.metadata().map(identity).ok() != Some(identity(self.file.metadata()?)) {
             thread::sleep(ROTATION);
             self.file = open(&self.path)?;
-            self.is_mid_line = false;
+            self.is_mid_line = ends_mid_line(&self.path);
         }
         Ok(())
     }
 
     fn report_dropped(&mut self) -> io::Result<()> {
-        if self.unreported > 0 {
-            let separator = if self.is_mid_line { "\n" } else { "" };
-            self.append(&mut (separator.to_owned() + &line::of_dropped(self.unreported)).as_bytes())?;
-            self.unreported = 0;
+        if self.is_mid_line {
+            self.file.write_all(b"\n")?;
             self.is_mid_line = false;
+        }
+        if self.unreported > 0 {
+            self.append(&mut line::of_dropped(self.unreported).as_bytes())?;
+            self.unreported = 0;
         }
         Ok(())
     }
@@ -175,6 +182,13 @@ impl Output {
         }
         Err(error)
     }
+}
+
+/// A crash can leave part of a line.
+fn ends_mid_line(path: &Path) -> bool {
+    let Some(file) = path.metadata().ok().filter(|file| file.is_file() && file.len() > 0) else { return false };
+    let mut last = [0];
+    File::open(path).and_then(|open| open.read_exact_at(&mut last, file.len() - 1)).is_ok() && last != *b"\n"
 }
 
 fn open(path: &Path) -> io::Result<File> {

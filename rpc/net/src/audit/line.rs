@@ -10,8 +10,9 @@ use super::{CallOrigin, Outcome};
 
 /// A longer key or detail is cut, so that one request cannot fill the queue.
 const TEXT_BYTES_MAX: usize = 4096;
-/// Keys beyond so many bytes of JSON are only counted.
+/// The keys of a line share so many bytes. None is left out, or a writer could hide it behind others.
 const KEYS_BYTES_MAX: usize = 256 << 10;
+const KEY_BYTES_MIN: usize = 256;
 
 pub(super) fn of_call(origin: &CallOrigin, facts: CallFacts, outcome: &Outcome) -> String {
     let (word, error) = match outcome {
@@ -31,8 +32,7 @@ pub(super) fn of_call(origin: &CallOrigin, facts: CallFacts, outcome: &Outcome) 
         line.field(name, value);
     }
     line.field("revision", facts.revision.map(|revision| revision.0));
-    // A write stands, whatever happens to its reply.
-    line.field("outcome", if facts.revision.is_some() { "ok" } else { word });
+    line.field("outcome", word);
     line.field("error", error);
     line.end()
 }
@@ -55,25 +55,18 @@ impl Line {
     fn field(&mut self, name: &str, value: impl Into<Value>) {
         let value = match value.into() {
             Value::Null => return,
-            Value::String(text) if text.len() > TEXT_BYTES_MAX => format!("{}...", beginning(&text)).into(),
+            Value::String(text) if text.len() > TEXT_BYTES_MAX => {
+                format!("{}...", beginning(&text, TEXT_BYTES_MAX)).into()
+            }
             value => value,
         };
         self.0 += &format!(",\"{name}\":{value}");
     }
 
     fn keys(&mut self, keys: &[KeyUse]) {
-        let mut listed = Vec::new();
-        let mut bytes = 0;
-        for json in keys.iter().map(key_json) {
-            bytes += json.len();
-            if bytes > KEYS_BYTES_MAX {
-                break;
-            }
-            listed.push(json);
-        }
-
+        let share = (KEYS_BYTES_MAX / keys.len().max(1)).clamp(KEY_BYTES_MIN, TEXT_BYTES_MAX);
+        let listed: Vec<String> = keys.iter().map(|key| key_json(key, share)).collect();
         self.0 += &format!(",\"keys\":[{}]", listed.join(","));
-        self.field("more_keys", Some(keys.len() - listed.len()).filter(|more| *more > 0));
     }
 
     /// Escapes all but printable ASCII: some readers also end a line at U+2028 or U+0085.
@@ -89,30 +82,30 @@ impl Line {
     }
 }
 
-fn key_json(KeyUse { op, range, lease }: &KeyUse) -> String {
+fn key_json(KeyUse { op, range, lease }: &KeyUse, bytes_max: usize) -> String {
     let mut json = Map::from_iter([("op".to_owned(), Value::from(*op))]);
-    add_bytes(&mut json, "key", range.start.bytes());
+    add_bytes(&mut json, "key", range.start.bytes(), bytes_max);
     match &range.end {
         RangeEnd::SingleKey => {}
-        RangeEnd::Before(end) => add_bytes(&mut json, "range_end", end),
-        RangeEnd::Open => add_bytes(&mut json, "range_end", &[0]),
+        RangeEnd::Before(end) => add_bytes(&mut json, "range_end", end, bytes_max),
+        RangeEnd::Open => add_bytes(&mut json, "range_end", &[0], bytes_max),
     }
     json.extend(lease.map(|lease| ("lease".to_owned(), format!("{:x}", lease.0).into())));
     Value::from(json).to_string()
 }
 
-fn add_bytes(json: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
-    if bytes.len() > TEXT_BYTES_MAX {
+fn add_bytes(json: &mut Map<String, Value>, name: &str, bytes: &[u8], bytes_max: usize) {
+    if bytes.len() > bytes_max {
         json.insert("truncated".to_owned(), true.into());
     }
 
     let (name, text) = match str::from_utf8(bytes) {
-        Ok(text) => (name.to_owned(), beginning(text).to_owned()),
-        Err(_) => (format!("{name}_base64"), BASE64_STANDARD.encode(bytes.get(..TEXT_BYTES_MAX).unwrap_or(bytes))),
+        Ok(text) => (name.to_owned(), beginning(text, bytes_max).to_owned()),
+        Err(_) => (format!("{name}_base64"), BASE64_STANDARD.encode(bytes.get(..bytes_max).unwrap_or(bytes))),
     };
     json.insert(name, text.into());
 }
 
-fn beginning(text: &str) -> &str {
-    (0..=text.len().min(TEXT_BYTES_MAX)).rev().find_map(|len| text.get(..len)).unwrap_or_default()
+fn beginning(text: &str, bytes_max: usize) -> &str {
+    (0..=text.len().min(bytes_max)).rev().find_map(|len| text.get(..len)).unwrap_or_default()
 }

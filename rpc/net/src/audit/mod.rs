@@ -81,7 +81,6 @@ impl AuditLevel {
 enum Outcome {
     Done,
     Denied(Denial, Status),
-    /// Nothing was changed.
     Failed(Status),
     /// It may have taken effect.
     Unknown(Status),
@@ -151,6 +150,10 @@ impl Audit {
     fn record(&self, mut origin: CallOrigin, mut facts: CallFacts, outcome: &Outcome) {
         origin.user = facts.claimed_user.take().or(origin.user);
         if let Outcome::Denied(denial, refusal) = outcome {
+            // Each command, and the web UI, probes a server with this call before it logs in.
+            if *denial == Denial::Anonymous && origin.path == "/etcdserverpb.Maintenance/Status" {
+                return;
+            }
             self.denials.add(&origin, *denial, refusal);
         }
 
