@@ -70,7 +70,7 @@ pub enum Departure {
     // Start scripts for etcd wait for the words before the semicolon.
     #[error(
         "the member has been permanently removed from the cluster; it can return only through member add, \
-         with an empty directory. After a --force-new-cluster elsewhere, this directory may \
+         with an empty directory or with --rejoin. After a --force-new-cluster elsewhere, this directory may \
          have writes that the cluster lacks"
     )]
     Removed,

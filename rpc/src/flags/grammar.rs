@@ -36,8 +36,16 @@ fn known(name: &str) -> Option<(&str, Kind)> {
     Some((name, kind))
 }
 
-/// Splits a command line into flags and values; of a flag given twice the last counts. The error is the help.
+/// Splits a command line into flags and values; of a flag given twice the last counts. The error is the help, or
+/// the refusal of one of etcd's proxies.
 pub(super) fn split(arguments: &[String], obstacles: &mut Obstacles) -> Result<Given, Stop> {
+    // Their flags are not ours, and a line for each would hide this one.
+    if let Some(proxy @ ("grpc-proxy" | "gateway")) = arguments.first().map(String::as_str) {
+        return Err(Stop::usage(format!(
+            "Sternpost has no {proxy}; run `etcd {proxy}` with etcd's own program or image"
+        )));
+    }
+
     let mut given = Given::new();
     let mut arguments = arguments.iter().peekable();
     while let Some(argument) = arguments.next() {

@@ -96,6 +96,9 @@ func checkUnderLoad(t *trial, version servers.Version) {
 		t.awaitWrites(load)
 		n.expectCheck(0, `(?s)ok +version +etcd 3\..*`+n.name+" at "+n.peerURL+`.*about \d+ s`)
 	}
+	if version.Name <= "3.5" {
+		c[0].expectCheck(0, "warning +clients .*Patroni")
+	}
 	c.expectLedger(load)
 
 	c[2].kill()

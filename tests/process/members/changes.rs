@@ -54,6 +54,7 @@ async fn the_last_member_goes_on_alone_only_by_force() {
     assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
     assert_eq!(fleet.client(0).await.member_list().await.unwrap().members().len(), 1);
     fleet.check_no_start(1, "permanently removed from the cluster").await;
+    fleet.servers[1].await_line("or with --rejoin").await;
     fleet.grow(0).await;
     fleet.check_equal(&[0, 3]).await;
 }

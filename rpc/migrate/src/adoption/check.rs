@@ -22,6 +22,8 @@ use rpc_state::units::size;
 const READS_MAX: u32 = 10;
 const READ_PAUSE: Duration = Duration::from_millis(130);
 const OLDEST_RELEASE: (u64, u64) = (3, 4);
+/// Before this release, etcd has habits that clients rely on, and that the API of 3.7 lacks.
+const PRESENT_API: (u64, u64) = (3, 6);
 /// The speed of an import on two cores. The copy to a second member takes about as long again.
 const BYTES_PER_SECOND: u64 = 80 << 20;
 const VERSIONS_PER_SECOND: u64 = 100_000;
@@ -90,6 +92,7 @@ impl MigrationCheck<'_> {
     /// All that the directory and the flags tell.
     pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
         let mut findings = vec![version(etcd)];
+        findings.extend(old_clients(etcd.file.release));
         findings.extend(self.member_flags(etcd));
         findings.extend([alarms(etcd), self.v2_keys(etcd)]);
         findings.extend(self.folder());
@@ -235,6 +238,14 @@ fn version(etcd: &EtcdMember) -> Finding {
     }
 }
 
+fn old_clients(release: Option<(u64, u64)>) -> Option<Finding> {
+    let (major, minor) = release.filter(|release| *release < PRESENT_API)?;
+    Some(Topic::Clients.warning(format!(
+        "the clients of etcd {major}.{minor} will meet the API of etcd 3.7: with RBAC, MemberList needs a login, and \
+         the JSON gateway's refusals lack the field `error`. That stops Patroni 4.0 with RBAC; upgrade such clients first"
+    )))
+}
+
 fn alarms(etcd: &EtcdMember) -> Finding {
     if etcd.file.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
         Topic::Alarms.obstacle("etcd's CORRUPT alarm is raised: its members disagree; restore a snapshot")
@@ -255,4 +266,15 @@ fn pause(etcd: &EtcdMember, data: DataSize) -> Finding {
 
 fn bytes(count: u64) -> String {
     size::text(count as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_clients_of_an_etcd_before_3_6_get_a_warning() {
+        let severities = [4, 5, 6, 7].map(|minor| old_clients(Some((3, minor))).map(|finding| finding.severity));
+        assert_eq!(severities, [Some(Severity::Warning), Some(Severity::Warning), None, None]);
+    }
 }

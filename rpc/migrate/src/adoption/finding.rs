@@ -15,6 +15,7 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
     Version,
+    Clients,
     Flags,
     Alarms,
     V2Keys,
@@ -54,6 +55,7 @@ impl fmt::Display for Finding {
         };
         let topic = match self.topic {
             Topic::Version => "version",
+            Topic::Clients => "clients",
             Topic::Flags => "flags",
             Topic::Alarms => "alarms",
             Topic::V2Keys => "v2-keys",
