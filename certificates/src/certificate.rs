@@ -1,25 +1,27 @@
 //! A certificate's fields and extensions, and the copy of it that webpki gets.
 //!
 //! webpki refuses version 1, critical policy extensions, and constraints on names other than DNS names and IP addresses. The copy lacks
-//! those parts. `chain.rs` checks them, and every signature, on the original.
+//! those parts, and spells its signature algorithm as webpki does. `chain.rs` checks them, and every signature, on the original.
 
 use std::collections::BTreeSet;
 
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, OctetString};
 use der::oid::AssociatedOid;
-use der::{DateTime, Decode, Encode, Sequence, Tag, Tagged};
+use der::{DateTime, Decode, Encode, Sequence};
 use rustls::pki_types::CertificateDer;
 use x509_cert::Version;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
+use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{
     self, AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, CrlDistributionPoints, ExtendedKeyUsage, KeyUsage,
     SubjectAltName, SubjectKeyIdentifier,
 };
 use x509_cert::name::Name;
 
+use crate::algorithm::usual_spelling;
 use crate::encoding::{CertificateBody, Malformed, SignedObject, time};
 use crate::keys::PublicKey;
+use crate::locations;
 use crate::name_constraints::NameConstraints;
 use crate::names;
 use crate::policies::{CertificatePolicies, POLICY_EXTENSIONS};
@@ -87,18 +89,7 @@ impl CertificateBody<'_> {
         // x509-cert's type refuses an issuer's serial number above 20 bytes.
         self.extension::<Vec<AnyRef<'_>>>(AuthorityKeyIdentifier::OID, "authorityKeyIdentifier")?;
         self.extension::<SubjectKeyIdentifier>(SubjectKeyIdentifier::OID, "subjectKeyIdentifier")?;
-
-        let points = self.extension::<CrlDistributionPoints>(CrlDistributionPoints::OID, "cRLDistributionPoints")?;
-        let mut names =
-            points.iter().flat_map(|points| &points.0).filter_map(|point| point.distribution_point.as_ref());
-        if names.any(|name| !matches!(name, DistributionPointName::FullName(_))) {
-            return Err(Malformed("cRLDistributionPoints"));
-        }
-        let access =
-            self.extension::<AuthorityInfoAccessSyntax>(AuthorityInfoAccessSyntax::OID, "authorityInfoAccess")?;
-        if access.is_some_and(|access| !access.0.iter().all(|one| is_plain_id(&one.access_method))) {
-            return Err(Malformed("authorityInfoAccess"));
-        }
+        locations::check(self)?;
 
         let usage = self.extension::<BitStringRef<'_>>(KeyUsage::OID, "keyUsage")?;
         let has_padding = |bits: BitStringRef<'_>| {
@@ -171,9 +162,7 @@ impl<'a> ParsedCertificate<'a> {
         }
         let [last] = found.as_slice() else { return None };
 
-        let is_text = matches!(last.value.tag(), Tag::Utf8String | Tag::PrintableString | Tag::Ia5String);
-        let text = String::from_utf8(last.value.value().to_vec()).ok()?;
-        (is_text && !text.is_empty()).then_some(text)
+        names::text(&last.value).filter(|text| !text.is_empty())
     }
 
     /// The serial number, as revocation lists have it.
@@ -210,15 +199,17 @@ impl<'a> ParsedCertificate<'a> {
             kept.push(Extension { extn_id: pkix::NameConstraints::OID, critical: true, extn_value });
         }
 
+        let algorithm = usual_spelling(self.signed.algorithm);
         let body = CertificateBody {
             version: Version::V3,
+            algorithm,
             issuer_id: None,
             subject_id: None,
             extensions: Some(kept),
             ..self.body.clone()
         };
         let body = body.to_der()?;
-        SignedObject { body: AnyRef::from_der(&body)?, ..self.signed.clone() }.to_der()
+        SignedObject { body: AnyRef::from_der(&body)?, algorithm, ..self.signed.clone() }.to_der()
     }
 }
 

@@ -2,13 +2,16 @@
 //!
 //! x509-cert parses, and webpki builds paths and checks signatures. `chain.rs` lists the checks that webpki leaves to its caller.
 
+mod algorithm;
 mod certificate;
 mod chain;
 mod encoding;
 mod hosts;
 mod keys;
+mod locations;
 mod name_constraints;
 mod names;
+mod pem;
 mod policies;
 mod refusal;
 mod revocation;
@@ -18,6 +21,8 @@ mod trusted;
 
 pub use certificate::{CertificateSummary, ParsedCertificate, for_webpki};
 pub use encoding::Malformed;
+pub use hosts::CertifiedHosts;
+pub use pem::PemBlocks;
 pub use refusal::refuse;
 pub use revocation::{RevocationError, RevocationList};
 pub use server::ServerVerifier;

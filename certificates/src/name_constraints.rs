@@ -4,7 +4,7 @@
 
 use std::mem::discriminant;
 
-use der::{Any, Encode, Tag, Tagged};
+use der::Encode;
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::ext::pkix;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
@@ -274,13 +274,12 @@ fn is_same_attribute(one: &AttributeTypeAndValue, other: &AttributeTypeAndValue)
         return Some(true);
     }
 
-    Some(ascii_words(&one.value)? == ascii_words(&other.value)?)
+    let one = names::text(&one.value)?;
+    let other = names::text(&other.value)?;
+    Some(one == other || ascii_words(&one)? == ascii_words(&other)?)
 }
 
-fn ascii_words(text: &Any) -> Option<Vec<Vec<u8>>> {
-    let is_text = matches!(text.tag(), Tag::Utf8String | Tag::PrintableString | Tag::Ia5String);
-    let is_ascii = is_text && text.value().iter().all(|byte| (b' '..=b'~').contains(byte));
-
-    let words = text.value().split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-    is_ascii.then(|| words.map(<[u8]>::to_ascii_lowercase).collect())
+fn ascii_words(text: &str) -> Option<Vec<String>> {
+    let is_ascii = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    is_ascii.then(|| text.split_ascii_whitespace().map(str::to_ascii_lowercase).collect())
 }

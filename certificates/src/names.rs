@@ -12,27 +12,35 @@ use crate::certificate::is_plain_id;
 /// Decodes a subject or an issuer.
 pub(crate) fn directory_name(encoded: AnyRef<'_>) -> Option<Name> {
     let name: Name = encoded.decode_as().ok()?;
-    let is_well_formed = name.iter().all(|attribute| is_plain_id(&attribute.oid) && is_text(&attribute.value));
+    let is_well_formed = name.iter().all(|attribute| is_plain_id(&attribute.oid) && text(&attribute.value).is_some());
     is_well_formed.then_some(name)
 }
 
-fn is_text(value: &Any) -> bool {
+/// The text of an attribute, in any string type that Go reads.
+pub(crate) fn text(value: &Any) -> Option<String> {
     let bytes = value.value();
-    match value.tag() {
+    let is_valid = match value.tag() {
+        Tag::Utf8String => return String::from_utf8(bytes.to_vec()).ok(),
+        Tag::BmpString => return bmp_text(bytes),
+        // Programs take it for Latin-1.
         Tag::TeletexString => true,
-        Tag::Utf8String => str::from_utf8(bytes).is_ok(),
         Tag::Ia5String => bytes.is_ascii(),
         Tag::NumericString => bytes.iter().all(|byte| byte.is_ascii_digit() || *byte == b' '),
         // CAs write `*` and `&`, although the type lacks them.
         Tag::PrintableString => bytes.iter().all(|byte| is_alphanumeric_or(b" '()+,-./:=?*&", *byte)),
-        Tag::BmpString => {
-            let (units, rest) = bytes.as_chunks();
-            let is_character =
-                |unit: &[u8; 2]| !matches!(u16::from_be_bytes(*unit), 0xd800..=0xdfff | 0xfdd0..=0xfdef | 0xfffe..);
-            rest.is_empty() && units.iter().all(is_character)
-        }
         _ => false,
-    }
+    };
+    is_valid.then(|| bytes.iter().copied().map(char::from).collect())
+}
+
+/// Two bytes for each character. A final zero is no part of the text.
+fn bmp_text(bytes: &[u8]) -> Option<String> {
+    let (units, []) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks() else { return None };
+    let character = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {
+        0xfdd0..=0xfdef | 0xfffe.. => None,
+        number => char::from_u32(number.into()),
+    };
+    units.iter().map(character).collect()
 }
 
 fn is_alphanumeric_or(others: &[u8], byte: u8) -> bool {

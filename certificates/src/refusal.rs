@@ -35,7 +35,9 @@ pub(crate) fn of_webpki(error: webpki::Error) -> Error {
             refuse("it is the certificate of an authority, and not itself among the trusted ones")
         }
         Found::UnsupportedSignatureAlgorithmContext(_) | Found::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            refuse("it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521")
+            refuse(
+                "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521, or RSA-PSS with a salt of another length than its hash",
+            )
         }
         Found::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
         Found::PathLenConstraintViolated | Found::MaximumPathDepthExceeded => {

@@ -13,7 +13,7 @@ use x509_cert::time::Time;
 
 use crate::certificate::ParsedCertificate;
 use crate::encoding::SignedObject;
-use crate::signatures::is_signed_by;
+use crate::signatures::is_list_signed_by;
 use crate::trusted::TrustedCertificates;
 
 /// A TBSCertList (RFC 5280, 5.1). x509-cert's type demands the version, which lists of version 1 omit.
@@ -68,7 +68,8 @@ impl RevocationList {
         let body: ListBody<'_> = signed.body.decode_as().map_err(|_| RevocationError::Malformed)?;
 
         let mut authorities = trusted.certificates.iter().filter_map(|one| ParsedCertificate::parse(one).ok());
-        let signer = authorities.find(|one| is_signed_by(&signed, &one.key)).ok_or(RevocationError::UnknownSigner)?;
+        let signer =
+            authorities.find(|one| is_list_signed_by(&signed, &one.key)).ok_or(RevocationError::UnknownSigner)?;
         let list = RevocationList {
             signer: signer.body.key.value().to_vec(),
             issued: body.this_update.to_date_time(),

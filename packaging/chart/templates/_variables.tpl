@@ -41,6 +41,11 @@ ETCDCTL_{{ upper $flag }}: {{ $value }}
 {{- range $flag, $value := include "sternpost.peerTlsFlags" . | fromYaml }}
 ETCD_{{ upper $flag | replace "-" "_" }}: {{ quote $value }}
 {{- end }}
+{{- /* The Job calls with the members' certificate, from a pod that the certificate does not name. */}}
+{{- $hasSkipFlag := contains "peer-skip-client-san-verification" (join " " .Values.extraArgs) }}
+{{- if and .Values.resizeJob.enabled (include "sternpost.tlsSecret" .Values.auth.peer) (not $hasSkipFlag) }}
+ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true"
+{{- end }}
 
 {{- if .Values.backup.to }}
 {{- range $name := list "to" "endpoint" "region" "interval" "full" "keep" }}

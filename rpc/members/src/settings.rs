@@ -9,7 +9,7 @@ use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 pub use rpc_net::edge::PeerTrust;
-use rpc_net::edge::{Endpoint, Limits, LoadedCertificates, Tls, TlsSettings};
+use rpc_net::edge::{Endpoint, HostCheck, Limits, LoadedCertificates, Tls, TlsSettings};
 use storage::MemberId;
 
 /// The flags that decide between a single node and a member.
@@ -104,6 +104,10 @@ impl MemberSettings {
     /// True if every caller at the peer URLs has shown a certificate of the members' CA.
     pub(super) fn has_mutual_tls(&self) -> bool {
         self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.authorities.is_some()
+    }
+
+    pub(super) fn host_check(&self) -> Option<&Arc<HostCheck>> {
+        self.tls.as_ref()?.host_check()
     }
 
     /// This member as `--initial-cluster` should list it.

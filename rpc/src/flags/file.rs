@@ -23,6 +23,9 @@ enum Value {
     Block(BTreeMap<String, Value>),
 }
 
+/// Stands for the flag of a key that means nothing here.
+const NO_FLAG: &str = "";
+
 /// The blocks that etcd has, with the flags that their keys stand for.
 const BLOCKS: &[(&str, &[(&str, &str)])] = &[
     (
@@ -37,7 +40,7 @@ const BLOCKS: &[(&str, &[(&str, &str)])] = &[
             ("auto-tls", "auto-tls"),
             ("allowed-cn", "client-cert-allowed-cn"),
             ("allowed-hostname", "client-cert-allowed-hostname"),
-            ("skip-client-san-verification", "peer-skip-client-san-verification"),
+            ("skip-client-san-verification", NO_FLAG),
         ],
     ),
     (
@@ -126,6 +129,7 @@ impl FileContents {
         for (key, value) in entries {
             let key = key.to_ascii_lowercase();
             match flags.iter().find(|(known, _)| *known == key) {
+                Some((_, NO_FLAG)) => {}
                 Some((_, flag)) => self.set(&format!("{place}{key}"), flag, value),
                 None => self.add_unknown(place, &key, flags, value),
             }
@@ -284,6 +288,7 @@ mod tests {
         );
         check("self-signed-cert-validity: 0\n", &[]);
         check("cert-file: /c\nclient-transport-security: {cert-file: /c}\n", &[("cert-file", "/c")]);
+        check("client-transport-security: {skip-client-san-verification: true}\n", &[]);
         check("discovery-config: {token: t}\n", &[("discovery-token", "t")]);
         check(
             "client-transport-security: {skip-client-san-verification: false}\n\

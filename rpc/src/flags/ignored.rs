@@ -80,7 +80,6 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "initial-corrupt-check",
     "initial-election-tick-advance",
     "memory-mlock",
-    "peer-skip-client-san-verification",
     "pre-vote",
     "set-member-localaddr",
     "socket-reuse-address",

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgMatches;
@@ -162,6 +163,7 @@ fn listener_tls(
         crl_file: path(matches, "peer-crl-file"),
         allowed,
         names_the_user: false,
+        host_check: (!is_given(matches, "peer-skip-client-san-verification")).then(Arc::default),
     });
 
     let certificate = match (path(matches, "peer-cert-file"), path(matches, "peer-key-file")) {

@@ -116,6 +116,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(PEER_TLS, "peer-crl-file", Kind::Text, "FILE", "", "Revocation list (CRL) for members' certificates, in DER or PEM"),
     flag(PEER_TLS, "peer-cert-allowed-cn", Kind::Text, "NAMES", "", "Accept only members whose certificate has one of these common names"),
     flag(PEER_TLS, "peer-cert-allowed-hostname", Kind::Text, "HOSTS", "", "Accept only members whose certificate is for one of these hosts"),
+    flag(PEER_TLS, "peer-skip-client-san-verification", Kind::Switch, "BOOL", "false", "Accept a member's certificate from an address that it does not name"),
     flag(PEER_TLS, "peer-auto-tls", Kind::Switch, "BOOL", "false", "Encrypt with a self-signed certificate, and accept any member's certificate"),
     flag(LIMITS, "quota-backend-bytes", Kind::SignedSize, "BYTES", "0",
         "Database size in use at which puts fail with NOSPACE; 0 means 2 GiB, a negative number no quota"),

@@ -103,6 +103,11 @@ const EFFECTS: &[(&str, &str)] = &[
     ),
     ("--peer-cert-file=/c", "no peer URL to listen on begins with https://"),
     ("--listen-peer-urls=https://localhost:1 --peer-auto-tls", "fixtures/peer/cert.pem"),
+    (
+        "--listen-peer-urls=https://localhost:1 --peer-cert-file=/c --peer-key-file=/k --peer-trusted-ca-file=/a \
+         --peer-skip-client-san-verification",
+        "host_check: None",
+    ),
     ("--listen-peer-urls=https://localhost:1 --peer-client-cert-auth", "needs --peer-trusted-ca-file"),
     ("--listen-peer-urls=https://localhost:1 --peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "exclude each"),
     (

@@ -46,6 +46,8 @@ pub enum Entry {
     Terms,
     /// Members that call this one removed, although a quorum has gone on with it.
     Overruled,
+    /// The peer URLs no longer tolerate a certificate for another address, as they do after an upgrade from 0.6.0.
+    PeersChecked,
     /// Format, cluster id, member id and WAL id.
     Identity,
     /// Its successor while that is written.
@@ -118,7 +120,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 37] = {
+static TABLE: [Row; 38] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -145,6 +147,7 @@ static TABLE: [Row; 37] = {
         row(Entry::Displaced,       "displaced",       Moves, Moves, Moves, Blocks),
         row(Entry::Terms,           "terms",           Moves, Moves, Moves, Blocks),
         row(Entry::Overruled,       "overruled",       Moves, Moves, Moves, Blocks),
+        row(Entry::PeersChecked,    "peers-checked",   Moves, Moves, Moves, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Stays, Blocks),
         row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Stays, Allows),
         // A replacement deletes it.

@@ -100,6 +100,7 @@ pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item =
             | Entry::LogEnd
             | Entry::RaftEnd
             | Entry::Terms
+            | Entry::PeersChecked
             | Entry::Overruled => is_plain_file(fs, &path),
             _ => false,
         }

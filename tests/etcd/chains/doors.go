@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -30,7 +31,10 @@ func (c *chain) asServer() error { return c.verdictOfGo(x509.VerifyOptions{DNSNa
 
 func (c *chain) verdictOfGo(options x509.VerifyOptions) error {
 	options.Roots, options.Intermediates = x509.NewCertPool(), x509.NewCertPool()
-	options.Roots.AppendCertsFromPEM(c.trusted)
+	// etcd heeds neither label nor headers in a CA file.
+	for block, rest := pem.Decode(c.trusted); block != nil; block, rest = pem.Decode(rest) {
+		options.Roots.AppendCertsFromPEM(servers.PEM("CERTIFICATE", block.Bytes))
+	}
 
 	var parsed []*x509.Certificate
 	for _, der := range c.shown.Certificate {
@@ -64,7 +68,8 @@ func startServer(dir string) *listeners {
 		"--cert-file", cert, "--key-file", key, "--trusted-ca-file", s.caFile,
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", s.caFile,
 		"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default="+peerURL,
-		"--replicated"))
+		// The caller's address is no part of Go's verdict, and no name server must be asked for the generated names.
+		"--peer-skip-client-san-verification", "--replicated"))
 	if err := s.Run(context.Background()); err != nil {
 		panic(err)
 	}

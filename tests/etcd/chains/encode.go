@@ -3,8 +3,7 @@ package main
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/sha256"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/asn1"
 	"slices"
@@ -70,13 +69,7 @@ func (c *certificate) publicKey() []byte {
 }
 
 // signed names `issuer` as the issuer, and signs with `key`.
-func (c *certificate) signed(issuer []byte, key crypto.Signer) []byte {
-	algorithm := sequence(id(1, 3, 101, 112))
-	_, isECDSA := key.(*ecdsa.PrivateKey)
-	if isECDSA {
-		algorithm = sequence(id(1, 2, 840, 10045, 4, 3, 2))
-	}
-
+func (c *certificate) signed(issuer []byte, key signer) []byte {
 	var version, extensions []byte
 	if c.version > 1 {
 		version = tagged(tagConstructed, integer(c.version-1))
@@ -92,12 +85,7 @@ func (c *certificate) signed(issuer []byte, key crypto.Signer) []byte {
 		extensions = tagged(tagConstructed+3, sequence(extensions))
 	}
 	validity := sequence(must(asn1.Marshal(c.notBefore.UTC())), must(asn1.Marshal(c.notAfter.UTC())))
-	body := sequence(version, c.serial, algorithm, issuer, validity, c.subject, c.publicKey(), extensions)
+	body := sequence(version, c.serial, key.algorithm, issuer, validity, c.subject, c.publicKey(), extensions)
 
-	message, hash := body, crypto.Hash(0)
-	if isECDSA {
-		digest := sha256.Sum256(body)
-		message, hash = digest[:], crypto.SHA256
-	}
-	return sequence(body, algorithm, tagged(tagBits, []byte{0}, must(key.Sign(nil, message, hash))))
+	return sequence(body, key.algorithm, tagged(tagBits, []byte{0}, must(crypto.SignMessage(key.Signer, rand.Reader, body, key.options))))
 }

@@ -38,15 +38,12 @@ func (g *generator) certificate(label string, level int, isIssuer bool) *certifi
 }
 
 func (g *generator) basics(c *certificate, level int) {
-	organization := text(tagUTF8, "acme")
+	organization := g.spelled("acme")
 	if g.odd() {
 		organization = pick(g, text(tagPrintable, "ACME"), text(tagTeletex, "acme"), text(tagPrintable, "ac_me"), text(tagVisible, "acme"))
-		g.note("%s: organization %x", c.label, organization)
-		if organization[0] == tagTeletex {
-			g.mayRefuse(incomparable)
-		}
 	}
-	c.subject = sequence(attribute(10, organization), attribute(3, text(tagUTF8, fmt.Sprint(g.number, " ", c.label))))
+	c.subject = sequence(attribute(10, organization), attribute(3, g.spelled(fmt.Sprint(g.number, " ", c.label))))
+	g.note("%s: subject %x", c.label, c.subject)
 
 	now := time.Now()
 	c.notBefore, c.notAfter = now.Add(-day), now.Add(day)
@@ -270,7 +267,7 @@ func (g *generator) policies(c *certificate) {
 
 // others adds extensions that decide nothing, unless they are critical or come twice.
 func (g *generator) others(c *certificate) {
-	location := text(tagURI, "http://ca.example.org/a")
+	location := text(tagURI, "http://ca.example.org/"+pick(g, "a", "ä"))
 	longSerial := tagged(0x82, slices.Repeat([]byte{1}, 30))
 	point := tagged(tagConstructed, location)
 	if g.odd() {
@@ -309,7 +306,7 @@ func (g *generator) unneeded() []byte {
 	c.otherKey = pick(g, curve(p256, []byte{4}, ones, ones), curve(p256, []byte{2}, ones), curve(secp256k1, []byte{4}, ones, ones),
 		rsa([]byte{5, 0}, 65537), rsa([]byte{5, 0}, -3), rsa(nil, 65537), sequence(sequence(gold), tagged(tagBits, []byte{0}, ones)))
 	g.note("an unneeded certificate has the key %x", c.otherKey)
-	return c.signed(c.subject, g.newKey())
+	return c.signed(c.subject, g.signer("the unneeded one", g.newKey()))
 }
 
 // mutate damages the value of one extension. The signature will be right, so the parsers decide.

@@ -12,8 +12,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-
-	"sternpost/tests/etcd/servers"
 )
 
 // chain is one case. Its subjects have its number, so that many can share a CA file.
@@ -38,6 +36,8 @@ type generator struct {
 	oddness, naming, policing int
 	// Those of URIs and email addresses, and of the constraints on them.
 	hosts, permittedHosts []string
+	// There is one RSA key, so a chain draws it only once.
+	hasRSA bool
 }
 
 func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
@@ -52,6 +52,11 @@ func (g *generator) mayRefuse(k kind) { g.kinds = append(g.kinds, k) }
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
 func (g *generator) newKey() crypto.Signer {
+	if !g.hasRSA && g.chance(15) {
+		g.hasRSA = true
+		return rsaKey()
+	}
+
 	secret := sha256.Sum256(fmt.Append(nil, g.Uint64()))
 	if g.chance(50) {
 		return must(ecdsa.ParseRawPrivateKey(elliptic.P256(), secret[:]))
@@ -82,9 +87,9 @@ func generate(seed uint64, number int) *chain {
 		issuer := levels[max(level-1, 0)]
 		if g.chance(1) {
 			g.note("%s: signed by a stranger", c.label)
-			return c.signed(issuer.subject, g.newKey())
+			return c.signed(issuer.subject, g.signer(c.label, g.newKey()))
 		}
-		return c.signed(issuer.subject, issuer.key)
+		return c.signed(issuer.subject, g.signer(c.label, issuer.key))
 	}
 
 	// A CA may have a second certificate for its subject and key, with other limits.
@@ -102,7 +107,7 @@ func generate(seed uint64, number int) *chain {
 	g.note("of %d levels, %v are trusted", depth, trustedLevels)
 	for _, level := range trustedLevels {
 		for _, der := range signed[level] {
-			g.trusted = append(g.trusted, servers.PEM("CERTIFICATE", der)...)
+			g.trusted = append(g.trusted, g.inCAFile(der)...)
 		}
 	}
 	for level, certificates := range drawn {

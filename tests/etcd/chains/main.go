@@ -71,6 +71,15 @@ func (t *tally) run(seed uint64, first, count int) {
 	server := startServer(dir)
 	defer server.Kill()
 
+	for _, c := range ofRealTools() {
+		if err := c.asClient(); err != nil {
+			t.fail("Go refuses a fixture: %v\n%s", err, c)
+		}
+		t.compareAtPorts(server, []*chain{c})
+		t.note(c, "a command", c.asServer(), trusts(dir, c, command))
+		t.note(c, "the backup", c.asServer(), trusts(dir, c, backup))
+	}
+
 	for start := first; start < first+count; start += batch {
 		var chains []*chain
 		for number := start; number < min(start+batch, first+count); number++ {

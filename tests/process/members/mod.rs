@@ -18,6 +18,7 @@ mod lost_files;
 mod names;
 mod nested_samples;
 mod old_disks;
+mod peer_hosts;
 mod rejoining;
 mod relay;
 mod restores;

@@ -89,13 +89,13 @@ async fn a_jwt_does_not_outlive_a_lost_password() {
 }
 
 /// Replaces a file at once, and returns the flag that names it.
-fn file_flag(dir: &Path, flag: &str, pem: &str) -> String {
+pub(super) fn file_flag(dir: &Path, flag: &str, pem: &str) -> String {
     std::fs::write(dir.join("next"), pem).unwrap();
     std::fs::rename(dir.join("next"), dir.join(flag)).unwrap();
     format!("--{flag}={}", dir.join(flag).display())
 }
 
-fn give_pair(server: &mut Server, prefix: &str, pair: &Pair) {
+pub(super) fn give_pair(server: &mut Server, prefix: &str, pair: &Pair) {
     let cert = file_flag(server.scratch(), &format!("{prefix}-cert-file"), &pair.cert);
     let key = file_flag(server.scratch(), &format!("{prefix}-key-file"), &pair.key);
     server.give(&[&cert, &key]);

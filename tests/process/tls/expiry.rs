@@ -1,12 +1,20 @@
 //! An expiry or an unusable file shows in the log, the metrics, the web UI and the errors of commands.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kit::pki::expired;
+use kit::pki::{Authority, expired};
 use kit::support::page::{Metrics, ask_with};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::free_port;
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
 
 use super::{Secured, write};
 
@@ -100,12 +108,46 @@ async fn every_loaded_file_has_its_metric_on_a_single_node_and_on_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ca_of_the_backup_has_its_metric() {
-    let endpoint = format!("--backup-endpoint=https://127.0.0.1:{}", free_port());
+async fn the_ca_of_the_backup_has_its_metric_and_is_replaced_without_a_restart() {
+    let renewed = Authority::new("renewed");
+    let (port, mut handshakes) = bucket_of(&renewed).await;
+    let endpoint = format!("--backup-endpoint=https://127.0.0.1:{port}");
     let mut secured =
         Secured::prepare(&["--backup-to=s3://bucket", "--backup-unencrypted", "--backup-ca-file=PKI/ca", &endpoint]);
     secured.server.limit(Some("export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b".to_owned()));
     secured.server.start_again().await;
 
     assert!(expiries(&secured).await.contains_key("ca backup-ca"));
+    let mut await_handshake = async |succeeds| {
+        timeout(Duration::from_secs(60), handshakes.wait_for(|last| *last == Some(succeeds))).await.unwrap().unwrap();
+    };
+    await_handshake(false).await;
+
+    write(&secured.file("ca"), &renewed.pem);
+    await_handshake(true).await;
+    secured.server.await_line("CN=renewed").await;
+
+    write(&secured.file("ca"), "damaged");
+    secured.server.await_line("the old ones stay in use: --backup-ca-file").await;
+    let samples = Metrics::of(&secured.server.url()).await.samples;
+    let of_backup: Vec<_> = samples.into_keys().filter(|name| name.contains("backup-ca")).collect();
+    assert!(matches!(&of_backup[..], [only] if only.contains("CN=renewed")), "{of_backup:?}");
+}
+
+/// A port that only shakes hands, and whether its last handshake has succeeded.
+async fn bucket_of(authority: &Authority) -> (u16, watch::Receiver<Option<bool>>) {
+    let pair = authority.server();
+    let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
+    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![pair.der()], key).unwrap();
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let (outcome, outcomes) = watch::channel(None);
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            outcome.send_replace(Some(acceptor.accept(socket).await.is_ok()));
+        }
+    });
+    (port, outcomes)
 }

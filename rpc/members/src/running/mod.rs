@@ -8,6 +8,7 @@ pub(super) mod gate;
 pub(super) mod growth;
 mod hash_comparison;
 mod health;
+pub(super) mod host_trial;
 mod lease_checkpoints;
 mod leave;
 mod logins;

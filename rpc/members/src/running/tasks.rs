@@ -10,7 +10,7 @@ use super::membership::Membership;
 use crate::start::remains::{expire_remains, report_diverged};
 use crate::transport::listener::PeerListener;
 
-/// They run until the runtime ends. Some end earlier, when their work is done.
+/// They run until the runtime ends. Some end earlier, when their work is done. Blocks.
 pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets: Vec<Listener>) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;
@@ -27,6 +27,11 @@ pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets:
     tasks.spawn(own().claim_vote());
     tasks.spawn(expire_remains(Arc::clone(fs), own()));
     tasks.spawn(report_diverged(Arc::clone(fs), member.dir.clone(), Arc::clone(&member.peers.metrics)));
+    if member.is_on_host_trial() {
+        tasks.spawn(own().end_host_trial());
+    } else {
+        member.rule_out_host_trials();
+    }
     if settings.checkpoints_leases {
         tasks.spawn(own().checkpoint_leases());
     }

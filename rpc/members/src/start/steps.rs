@@ -21,6 +21,7 @@ use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
 use crate::notes::DirectoryNote;
+use crate::running::host_trial;
 use crate::running::node::Node;
 use crate::running::peer_port::PeerPort;
 use crate::settings::{MemberSettings, NodeFlags};
@@ -121,6 +122,10 @@ impl<'a> Start<'a> {
         let before = inspect(fs.as_ref(), &dir);
         let had_former_names = has_former_names(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
+
+        if let (Contents::Member, Ok(settings)) = (&before.contents, &self.flags.member) {
+            host_trial::begin_if_due(settings, &locate(fs.as_ref(), &dir));
+        }
 
         self.take_steps(row).inspect_err(|error| {
             undo_move(fs.as_ref(), &dir, &before, error);

@@ -43,7 +43,7 @@ pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{
-    Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage,
+    Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage, HostCheck,
     LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites, with_public_point,
 };
 pub use turn::Turn;

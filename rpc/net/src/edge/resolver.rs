@@ -1,4 +1,4 @@
-//! Connects to other members by name, also while the name server is slow or gone.
+//! Connects to other members by name, and finds the names of callers, also while the name server is slow or gone.
 //!
 //! Each name has one lookup at a time, on a thread of its own. A lookup outlives the call that began it, and its answer
 //! serves the next one.
@@ -10,15 +10,21 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
+
+use crate::threads::on_own_thread;
 
 /// A name with a known address waits so long for a newer one.
 const LOOKUP_WAIT: Duration = Duration::from_millis(200);
 /// Callers tell their own names too. Beyond this number, idle names that never led to a connection are forgotten.
 const NAMES_MAX: usize = 256;
+/// The port of a name that is looked up for no connection.
+const NO_PORT: u16 = 0;
 
-static NAMES: Mutex<BTreeMap<String, watch::Sender<KnownName>>> = Mutex::new(BTreeMap::new());
+static NAMES: Mutex<BTreeMap<(String, u16), watch::Sender<KnownName>>> = Mutex::new(BTreeMap::new());
+/// Limits the lookups of addresses that run at the same time.
+static REVERSE_LOOKUPS: Semaphore = Semaphore::const_new(16);
 
 #[derive(Clone, Debug, Default)]
 struct KnownName {
@@ -38,15 +44,45 @@ pub async fn connect(host: &str, port: u16, limit: Duration) -> io::Result<TcpSt
     }
 
     let name = look_up(host, port)?;
-    let mut changes = name.subscribe();
-    let wait = if name.borrow().addresses.is_empty() { Duration::MAX } else { LOOKUP_WAIT };
-    drop(timeout(wait, changes.wait_for(|known| !known.is_looking)).await);
-
-    let known = name.borrow().clone();
+    let known = answer(&name).await;
     let outcome = connect_to_any(&known.candidates(), limit).await;
     match (outcome, known.failure) {
         (Err(_), Some(why)) => Err(io::Error::other(format!("{host} does not resolve: {why}"))),
         (outcome, _) => outcome.inspect(|stream| name.send_modify(|known| known.worked = stream.peer_addr().ok())),
+    }
+}
+
+/// Waits for the running lookup; only briefly if an earlier one has answered.
+async fn answer(name: &watch::Sender<KnownName>) -> KnownName {
+    let mut changes = name.subscribe();
+    let wait = if name.borrow().addresses.is_empty() { Duration::MAX } else { LOOKUP_WAIT };
+    drop(timeout(wait, changes.wait_for(|known| !known.is_looking)).await);
+    name.borrow().clone()
+}
+
+/// What the check of a caller asks about names. Tests have answers of their own.
+pub(super) trait NameService {
+    async fn addresses_of(&self, host: &str) -> Vec<IpAddr>;
+    /// The system tells only one name of an address.
+    async fn name_of(&self, address: IpAddr) -> Option<String>;
+    /// The names that this process has dialled.
+    fn dialled(&self) -> Vec<String>;
+}
+
+pub(super) struct SystemNames;
+
+impl NameService for SystemNames {
+    async fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        let Ok(name) = look_up(host, NO_PORT) else { return Vec::new() };
+        answer(&name).await.addresses.iter().map(|address| address.ip().to_canonical()).collect()
+    }
+
+    async fn name_of(&self, address: IpAddr) -> Option<String> {
+        on_own_thread(&REVERSE_LOOKUPS, move || dns_lookup::lookup_addr(&address).ok()).await.ok()?
+    }
+
+    fn dialled(&self) -> Vec<String> {
+        NAMES.lock().keys().filter(|(_, port)| *port != NO_PORT).map(|(host, _)| host.clone()).collect()
     }
 }
 
@@ -66,7 +102,7 @@ fn look_up(host: &str, port: u16) -> io::Result<watch::Sender<KnownName>> {
     if names.len() > NAMES_MAX {
         names.retain(|_, name| name.borrow().is_looking || name.borrow().worked.is_some());
     }
-    let name = names.entry(format!("{host}:{port}")).or_default().clone();
+    let name = names.entry((host.to_owned(), port)).or_default().clone();
     if !name.send_if_modified(|known| !std::mem::replace(&mut known.is_looking, true)) {
         return Ok(name);
     }

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,19 +165,21 @@ async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<
             serve_stream(
                 stream,
                 from,
+                Some(from.ip()),
                 &place,
                 tls,
                 Protocol { reached, front: protocol.front.for_client(from), ..protocol },
             )
             .await;
         }
-        Accepted::Unix(stream) => serve_stream(stream, "a unix socket", &place, tls, protocol).await,
+        Accepted::Unix(stream) => serve_stream(stream, "a unix socket", None, &place, tls, protocol).await,
     }
 }
 
 async fn serve_stream<S>(
     stream: S,
     from: impl Display,
+    address: Option<IpAddr>,
     place: &ConnectionPlace,
     tls: Option<Arc<Tls>>,
     mut protocol: Protocol,
@@ -185,7 +188,7 @@ async fn serve_stream<S>(
 {
     let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
     let accepted = tokio::select! {
-        accepted = Arc::clone(&tls).accept(stream, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
+        accepted = Arc::clone(&tls).accept(stream, address, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
         // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
         () = place.is_needed() => return,

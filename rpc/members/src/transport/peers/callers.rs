@@ -31,6 +31,11 @@ impl Peers {
         (is_fresh && is_other && caller.incarnation.is_some()).then_some(PeerRefusal::Duplicate)
     }
 
+    /// True if a member has called this process.
+    pub(crate) fn has_called(&self, id: MemberId) -> bool {
+        self.known().get(&id).is_some_and(|known| !known.callers.is_empty())
+    }
+
     /// True if a member answers this process, and has never called it.
     pub(crate) fn is_one_way(&self, id: MemberId) -> bool {
         self.known()

@@ -53,7 +53,7 @@ fn clients(dir: &Path, authority: &Authority, allowed: Allowed, names_the_user: 
     let (trusted_ca_file, list) = (dir.join("ca"), dir.join("list"));
     fs::write(&trusted_ca_file, &authority.pem).expect("a file");
     fs::write(&list, authority.revoke(&[7])).expect("a file");
-    ClientCertificates { trusted_ca_file, crl_file: Some(list), allowed, names_the_user }
+    ClientCertificates { trusted_ca_file, crl_file: Some(list), allowed, names_the_user, host_check: None }
 }
 
 #[tokio::test]

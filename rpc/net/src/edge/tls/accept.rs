@@ -1,10 +1,13 @@
 //! The handshake of one connection.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use certificates::ParsedCertificate;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -12,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::name::{ClientName, common_name};
-use super::refusals::explained;
+use super::refusals::{explained, refused};
 use super::reload::Tls;
 use crate::edge::Http2Ban;
 use crate::threads::on_own_thread;
@@ -25,6 +28,7 @@ impl Tls {
     pub(in crate::edge) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
+        from: Option<IpAddr>,
         patience: Duration,
         http2_ban: &Http2Ban,
     ) -> io::Result<(TlsStream<S>, Option<ClientName>)>
@@ -46,8 +50,19 @@ impl Tls {
                 _ => explained(error, self.settings.flags, &self.loaded.borrow().expiries),
             }
         })?;
+
+        if let (Some(from), Some([own, ..])) = (from, stream.get_ref().1.peer_certificates()) {
+            self.check_host(own, from).await?;
+        }
+
         let client = self.client_name(&stream);
         Ok((stream, client))
+    }
+
+    async fn check_host(&self, certificate: &CertificateDer<'_>, from: IpAddr) -> io::Result<()> {
+        let Some(check) = self.settings.host_check() else { return Ok(()) };
+        let hosts = ParsedCertificate::parse(certificate).map_err(refused)?.hosts();
+        check.admit(hosts, from).await.map_err(refused)
     }
 
     /// Checks the files. A slow file system must not lock anybody out: after `patience`, the loaded configuration serves.

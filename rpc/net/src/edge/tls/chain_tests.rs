@@ -191,12 +191,13 @@ fn a_subject_must_obey_directory_constraints() {
     let [utf8, printable, bmp] = [12, 19, 30];
     check_names(permits(&[directory(utf8, "acme")]), &[], ACCEPTED);
     check_names(permits(&[directory(utf8, "other"), directory(printable, " ACME ")]), &[], ACCEPTED);
+    check_names(permits(&[directory(bmp, "\0a\0c\0m\0e")]), &[], ACCEPTED);
     check_names(permits(&[directory(utf8, "acm")]), &[], VIOLATES);
     check_names(permits(&[directory(utf8, "acme")]), &[directory(utf8, "other")], VIOLATES);
 
     check_names(excludes(&[directory(utf8, "other")]), &[], ACCEPTED);
     check_names(excludes(&[directory(printable, "Acme")]), &[], VIOLATES);
-    check_names(excludes(&[directory(bmp, "\0a\0c\0m\0e")]), &[], INCOMPARABLE);
+    check_names(excludes(&[directory(bmp, "\0a\0c\0m\0e")]), &[], VIOLATES);
     check_names(excludes(&[directory(utf8, "ａｃｍｅ")]), &[], INCOMPARABLE);
 }
 

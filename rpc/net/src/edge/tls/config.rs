@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use certificates::{RevocationError, RevocationList, ServerVerifier, TrustedCertificates, for_webpki};
+use certificates::{PemBlocks, RevocationError, RevocationList, ServerVerifier, TrustedCertificates, for_webpki};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::NoServerSessionStorage;
@@ -13,7 +13,7 @@ use rustls::{Error, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
 use super::expiry::{CertificateExpiry, CertificateRole};
-use super::files::Named;
+use super::files::{DAMAGED, Named};
 use super::settings::{ClientCertificates, TlsFlags, TlsSettings};
 use super::verifier::Verifier;
 
@@ -28,7 +28,7 @@ pub(super) struct LoadedFiles {
     pub(super) caller: Arc<CertifiedKey>,
     pub(super) verifier: Option<Arc<Verifier>>,
     pub(super) config: Arc<ServerConfig>,
-    /// Of all certificates above.
+    /// Of the certificates above that somebody checks.
     pub(super) expiries: Vec<CertificateExpiry>,
 }
 
@@ -86,16 +86,31 @@ impl TlsSettings {
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
 
+        let expiries = self.expiries(&own, &caller, verifier.as_deref());
+        Ok(LoadedFiles { own, caller, verifier, config: Arc::new(config), expiries })
+    }
+
+    fn expiries(
+        &self,
+        own: &CertifiedKey,
+        caller: &CertifiedKey,
+        verifier: Option<&Verifier>,
+    ) -> Vec<CertificateExpiry> {
         let [own_role, ca_role] = self.flags.roles;
+        // Members without a CA accept any certificate, also an expired one.
+        if own_role == CertificateRole::Peer && verifier.is_none() {
+            return Vec::new();
+        }
+
         let mut expiries = CertificateExpiry::of_all(own_role, &self.cert_file, &own.cert);
         if let Some([(_, file), _]) = &self.caller {
             expiries.extend(CertificateExpiry::of_all(CertificateRole::PeerClient, file, &caller.cert));
         }
-        if let Some((clients, verifier)) = self.clients.as_ref().zip(verifier.as_ref()) {
+        if let Some((clients, verifier)) = self.clients.as_ref().zip(verifier) {
             let trusted = verifier.authorities.certificates();
             expiries.extend(CertificateExpiry::of_all(ca_role, &clients.trusted_ca_file, trusted));
         }
-        Ok(LoadedFiles { own, caller, verifier, config: Arc::new(config), expiries })
+        expiries
     }
 
     fn provider(&self) -> CryptoProvider {
@@ -120,15 +135,15 @@ impl Named<'_> {
             }
             Error::InvalidCertificate(error) => self.refuse(format_args!("the certificate cannot be read: {error}")),
             _ => key.refuse(
-                "the private key is damaged or of a kind that is not supported: RSA of 2048 to 4096 bits, \
-                 ECDSA on P-256 or P-384, Ed25519",
+                "the private key is damaged or of a kind that is not supported: RSA of 2048, 3072 or 4096 bits \
+                 with an exponent of 65537 or more, ECDSA on P-256 or P-384, Ed25519",
             ),
         })
     }
 
     /// The verifier for a dialled server whose certificate comes from the authorities in this file.
     pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
-        Ok(Arc::new(ServerVerifier::new(authorities(*self)?)))
+        Ok(Arc::new(ServerVerifier::new(authorities(*self, None)?)))
     }
 }
 
@@ -152,7 +167,8 @@ fn verifier(
     failures: &mut Vec<String>,
 ) -> Result<Arc<Verifier>, String> {
     let trusted = Named { flag: flags.trusted_ca_file, path: &clients.trusted_ca_file };
-    let authorities = or_old(authorities(trusted), old.map(|old| &old.authorities), failures)?;
+    let old_authorities = old.map(|old| &old.authorities);
+    let authorities = or_old(authorities(trusted, old_authorities), old_authorities, failures)?;
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
         let file = Named { flag: flags.crl_file, path };
@@ -171,8 +187,16 @@ fn verifier(
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 
-pub(super) fn authorities(ca: Named<'_>) -> Result<TrustedCertificates, String> {
-    let trusted = TrustedCertificates::new(ca.certificates()?);
+/// A damaged file may be half written, so it ends the trust in no CA that is `in_use`.
+pub(super) fn authorities(ca: Named<'_>, in_use: Option<&TrustedCertificates>) -> Result<TrustedCertificates, String> {
+    let text = ca.read()?;
+    let blocks = PemBlocks::parse(&text);
+    let found = ca.certificates_among(&blocks)?;
+    if in_use.is_some_and(|old| blocks.may_have_lost(old.certificates())) {
+        return Err(ca.refuse(DAMAGED));
+    }
+
+    let trusted = TrustedCertificates::new(found);
     let trusted = trusted.map_err(|why| ca.refuse(format_args!("a certificate cannot be read: {why}")))?;
     for (place, why) in trusted.skipped() {
         warn!("{}", ca.refuse(format_args!("certificate {place} is not trusted, because {why}; reissue or remove it")));

@@ -8,16 +8,18 @@ use std::time::Duration;
 use certificates::CertificateSummary;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use tokio::sync::Semaphore;
 use tracing::{error, warn};
 
-use super::config::authorities;
-use super::files::Named;
+use super::backup_ca::BackupCa;
 use super::reload::Tls;
+use crate::threads::on_own_thread;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 /// The warnings begin this long before an expiry, as in `packaging/alerts.yml`.
 const NOTICE_SECONDS: u64 = 30 * DAY_SECONDS;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+static CHECKING: Semaphore = Semaphore::const_new(1);
 
 /// What a file of certificates serves for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +29,7 @@ pub enum CertificateRole {
     Server,
     /// `--trusted-ca-file`.
     ClientCa,
-    /// `--peer-cert-file`, or that of `--peer-auto-tls`.
+    /// `--peer-cert-file`.
     Peer,
     /// `--peer-client-cert-file`.
     PeerClient,
@@ -126,7 +128,7 @@ pub(super) fn expired_cas(
 pub struct LoadedCertificates {
     /// By the role of their own certificate.
     listeners: Mutex<BTreeMap<CertificateRole, Weak<Tls>>>,
-    of_backup: Mutex<Vec<CertificateExpiry>>,
+    of_backup: Mutex<Option<BackupCa>>,
     /// The stage and the time of each certificate's last line.
     logged: Mutex<BTreeMap<CertificateExpiry, (ExpiryStage, u64)>>,
 }
@@ -144,23 +146,27 @@ impl LoadedCertificates {
     /// The files that failed to reload, and the certificates that the other side would refuse, one line each.
     pub fn problems(&self) -> Vec<String> {
         let listeners: Vec<Arc<Tls>> = self.listeners.lock().values().filter_map(Weak::upgrade).collect();
-        let distinct: BTreeSet<String> = listeners.iter().flat_map(|tls| tls.problems()).collect();
+        let of_backup = self.of_backup.lock().as_ref().and_then(|file| file.problem.clone());
+        let distinct: BTreeSet<String> = listeners.iter().flat_map(|tls| tls.problems()).chain(of_backup).collect();
         distinct.into_iter().collect()
     }
 
-    /// Adds the CA file of the backup, which is read only at the start. Blocks.
+    /// Follows the CA file of the backup. Blocks.
     pub fn add_backup_ca(&self, path: &Path) {
-        match authorities(Named { flag: "backup-ca-file", path }) {
-            Ok(all) => {
-                *self.of_backup.lock() = CertificateExpiry::of_all(CertificateRole::BackupCa, path, all.certificates())
-            }
-            Err(why) => warn!("the expiry of a CA is unknown: {why}"),
+        *self.of_backup.lock() = Some(BackupCa::read(path, None));
+    }
+
+    async fn refresh_backup_ca(&self) {
+        let Some(file) = self.of_backup.lock().clone() else { return };
+        // Without a thread, the next round tries again.
+        if let Ok(file) = on_own_thread(&CHECKING, move || file.refreshed()).await {
+            *self.of_backup.lock() = Some(file);
         }
     }
 
     /// All certificates, sorted.
     pub fn all(&self) -> Vec<CertificateExpiry> {
-        let mut all = self.of_backup.lock().clone();
+        let mut all = self.of_backup.lock().as_ref().map(BackupCa::expiries).unwrap_or_default();
         for tls in self.listeners.lock().values().filter_map(Weak::upgrade) {
             all.extend_from_slice(&tls.loaded.borrow().expiries);
         }
@@ -174,6 +180,7 @@ impl LoadedCertificates {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let Some(certificates) = certificates.upgrade() else { return };
+            certificates.refresh_backup_ca().await;
             certificates.log_due();
         }
     }

@@ -6,10 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use archive::TypedFile;
+use certificates::PemBlocks;
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use tracing::warn;
 
 use super::ec_key::with_public_point;
+
+pub(super) const DAMAGED: &str = "it is damaged: a PEM block is cut off, or is not in base64";
 
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]
@@ -39,27 +43,39 @@ impl Named<'_> {
         format!("--{}={}: {why}", self.flag, self.path.display())
     }
 
-    fn read(&self) -> Result<Vec<u8>, String> {
+    pub(super) fn read(&self) -> Result<Vec<u8>, String> {
         TypedFile::read(self.path).and_then(|file| file.pem()).map_err(|error| self.refuse(error))
     }
 
     /// Certificates in PEM; one at least.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let bytes = self.read()?;
-        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-        let found = found.map_err(|error| self.refuse(not_pem(&error)))?;
-        if found.is_empty() { Err(self.refuse("no certificate in PEM is in it")) } else { Ok(found) }
+        self.certificates_among(&PemBlocks::parse(&self.read()?))
+    }
+
+    pub(super) fn certificates_among(&self, blocks: &PemBlocks<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
+        let found = blocks.certificates();
+        if found.is_empty() {
+            return Err(self.refuse(if blocks.is_damaged() { DAMAGED } else { "no certificate in PEM is in it" }));
+        }
+
+        if blocks.is_damaged() {
+            warn!("{}", self.refuse(format_args!("{DAMAGED}; repair or remove that block")));
+        }
+        Ok(found)
     }
 
     /// A private key in PEM that is not encrypted.
     pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let bytes = self.read()?;
-        let locked = bytes.windows(9).any(|window| window == b"ENCRYPTED");
-        PrivateKeyDer::from_pem_slice(&bytes).map(with_public_point).map_err(|error| match error {
-            _ if locked => self.refuse("the private key is encrypted, and there is no way to tell its password"),
-            Error::NoItemsFound => self.refuse("no private key in PEM is in it"),
-            error => self.refuse(not_pem(&error)),
-        })
+        let blocks = PemBlocks::parse(&bytes);
+        if let Some(key) = blocks.private_key() {
+            return Ok(with_public_point(key));
+        }
+
+        if bytes.windows(9).any(|window| window == b"ENCRYPTED") {
+            return Err(self.refuse("the private key is encrypted, and there is no way to tell its password"));
+        }
+        Err(self.refuse(if blocks.is_damaged() { DAMAGED } else { "no private key in PEM is in it" }))
     }
 
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.

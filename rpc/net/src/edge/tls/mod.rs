@@ -1,6 +1,8 @@
 //! TLS: certificates from files, loaded again when they change, and one way to verify clients for every endpoint.
 
 mod accept;
+mod backup_ca;
+mod caller_host;
 #[cfg(test)]
 mod chain_tests;
 mod config;
@@ -9,6 +11,7 @@ mod dialled;
 mod ec_key;
 mod expiry;
 mod files;
+mod host_check;
 mod name;
 mod peer_trust;
 mod refusals;
@@ -20,6 +23,8 @@ pub mod suites;
 #[cfg(test)]
 pub(super) mod tests;
 #[cfg(test)]
+mod tool_tests;
+#[cfg(test)]
 mod trust_tests;
 mod verifier;
 
@@ -27,6 +32,7 @@ pub use dialled::DialledStream;
 pub use ec_key::with_public_point;
 pub use expiry::{CertificateExpiry, CertificateRole, ExpiryStage, LoadedCertificates};
 pub use files::Named;
+pub use host_check::HostCheck;
 pub use name::ClientName;
 pub use peer_trust::PeerTrust;
 pub(super) use refusals::tell;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use certificates::ServerVerifier;
+use certificates::{ServerVerifier, for_webpki};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -97,11 +97,11 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn verify_tls12_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        verify_tls12_signature(text, by, signed, &self.0)
+        verify_tls12_signature(text, &for_webpki(by), signed, &self.0)
     }
 
     fn verify_tls13_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        verify_tls13_signature(text, by, signed, &self.0)
+        verify_tls13_signature(text, &for_webpki(by), signed, &self.0)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

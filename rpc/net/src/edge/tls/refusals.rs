@@ -62,6 +62,11 @@ pub(super) fn explained(error: io::Error, flags: &TlsFlags, loaded: &[Certificat
     io::Error::new(error.kind(), Disagreement { why, is_expiry })
 }
 
+/// A refusal that follows the handshake, and is logged as its failure.
+pub(super) fn refused(why: impl Display) -> io::Error {
+    io::Error::other(Disagreement { why: why.to_string(), is_expiry: false })
+}
+
 pub(super) fn names_expiry(error: &rustls::Error) -> bool {
     matches!(
         error,

@@ -83,7 +83,8 @@ impl Tls {
         let failures = self.failures.lock().clone();
         let loaded = Arc::clone(&self.loaded.borrow());
         let findings = self.self_check.lock().findings(&self.settings, &loaded);
-        failures.into_iter().map(describe).chain(findings).collect()
+        let of_callers = self.settings.host_check().and_then(|check| check.problem());
+        failures.into_iter().map(describe).chain(findings).chain(of_callers).collect()
     }
 
     pub(super) fn log_problems(&self) {

@@ -78,8 +78,13 @@ mod tests {
         fs::write(&trusted_ca_file, &trusted.pem).expect("a file");
         write(dir.path(), own);
 
-        let peers =
-            ClientCertificates { trusted_ca_file, crl_file: None, allowed: Allowed::Anyone, names_the_user: false };
+        let peers = ClientCertificates {
+            trusted_ca_file,
+            crl_file: None,
+            allowed: Allowed::Anyone,
+            names_the_user: false,
+            host_check: None,
+        };
         let settings = TlsSettings { flags: TlsSettings::PEER_FLAGS, clients: Some(peers), ..settings(dir.path()) };
         (dir, Tls::load(settings).expect("sound files"))
     }

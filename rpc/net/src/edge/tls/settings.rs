@@ -1,11 +1,13 @@
 //! TLS settings: files, accepted clients, versions and cipher suites.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use rustls::SupportedCipherSuite;
 use rustls::pki_types::ServerName;
 
 use super::expiry::CertificateRole;
+use super::host_check::HostCheck;
 
 /// The values of the TLS flags.
 #[derive(Clone, Debug)]
@@ -64,6 +66,11 @@ impl TlsSettings {
         partner: "member",
         roles: [CertificateRole::Peer, CertificateRole::PeerCa],
     };
+
+    /// The comparison of callers' certificates with their addresses, if there is one.
+    pub fn host_check(&self) -> Option<&Arc<HostCheck>> {
+        self.clients.as_ref()?.host_check.as_ref()
+    }
 }
 
 /// The settings of a self-signed certificate.
@@ -86,6 +93,8 @@ pub struct ClientCertificates {
     pub allowed: Allowed,
     /// True if its common name says who the client is.
     pub names_the_user: bool,
+    /// If set, its hosts are compared with the caller's address.
+    pub host_check: Option<Arc<HostCheck>>,
 }
 
 /// The accepted subjects of client certificates.

@@ -96,6 +96,18 @@ fn a_certificate_of_our_own_is_kept_until_it_expires() {
 }
 
 #[test]
+fn a_certificate_that_no_member_checks_has_no_expiry() {
+    let dir = tempfile::tempdir().expect("a directory");
+    write(dir.path(), &Authority::self_signed(expired));
+    for (flags, expected) in [(TlsSettings::PEER_FLAGS, 0), (TlsSettings::CLIENT_FLAGS, 1)] {
+        let tls = Arc::new(Tls::load(TlsSettings { flags, ..settings(dir.path()) }).expect("a right pair"));
+        let loaded = LoadedCertificates::default();
+        loaded.follow(&tls);
+        assert_eq!((loaded.all().len(), loaded.problems()), (expected, vec![]));
+    }
+}
+
+#[test]
 fn cipher_suites_go_by_gos_names() {
     let names = |list: &[&str]| {
         let chosen = suites::choose(list).expect("known names");

@@ -1,0 +1,72 @@
+//! Finds certificates and keys in PEM by their content. As in Go, labels may vary, and a damaged block hides no other.
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+
+use crate::certificate::CertificateSummary;
+
+/// The blocks of a file. It has no `Debug`, which would show keys.
+pub struct PemBlocks<'a> {
+    /// Each label with its decoded content.
+    blocks: Vec<(&'a [u8], Vec<u8>)>,
+    is_damaged: bool,
+}
+
+impl<'a> PemBlocks<'a> {
+    /// Leaves out text between blocks, and blocks that are damaged or encrypted.
+    pub fn parse(text: &'a [u8]) -> PemBlocks<'a> {
+        let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
+        let mut found = PemBlocks { blocks: Vec::new(), is_damaged: false };
+
+        for section in lines.chunk_by(|_, next| !next.starts_with(b"-----BEGIN ")) {
+            let [first, rest @ ..] = section else { continue };
+            let Some(label) = first.strip_prefix(b"-----BEGIN ") else { continue };
+            let is_locked = |line: &&[u8]| line.starts_with(b"Proc-Type:") && line.ends_with(b"ENCRYPTED");
+            if label.starts_with(b"ENCRYPTED ") || rest.first().is_some_and(is_locked) {
+                continue;
+            }
+
+            match label.strip_suffix(b"-----").and_then(|label| Some((label, content(label, rest)?))) {
+                Some(block) => found.blocks.push(block),
+                None => found.is_damaged = true,
+            }
+        }
+        found
+    }
+
+    /// True if a block is cut off, or is not in base64.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// True if one of these certificates is missing, and damage may be the reason.
+    pub fn may_have_lost(&self, former: &[CertificateDer<'_>]) -> bool {
+        self.is_damaged && !former.iter().all(|old| self.blocks.iter().any(|(_, bytes)| **bytes == **old))
+    }
+
+    /// The blocks that are certificates, or claim to be.
+    pub fn certificates(&self) -> Vec<CertificateDer<'static>> {
+        let blocks = self.blocks.iter();
+        let found = blocks.filter(|(label, bytes)| *label == b"CERTIFICATE" || CertificateSummary::of(bytes).is_some());
+        found.map(|(_, bytes)| bytes.clone().into()).collect()
+    }
+
+    /// The first private key, in the format that its content has. Unknown content counts as PKCS#8, and fails at its use.
+    pub fn private_key(&self) -> Option<PrivateKeyDer<'static>> {
+        let (_, bytes) = self.blocks.iter().find(|(label, _)| label.ends_with(b"PRIVATE KEY"))?;
+        Some(PrivateKeyDer::try_from(bytes.clone()).unwrap_or_else(|_| PrivateKeyDer::Pkcs8(bytes.clone().into())))
+    }
+}
+
+/// Decodes the lines up to the end of a block, without its headers.
+fn content(label: &[u8], lines: &[&[u8]]) -> Option<Vec<u8>> {
+    let last_line = [b"-----END ", label, b"-----"].concat();
+    let length = lines.iter().position(|line| line.starts_with(&last_line))?;
+    let encoded = lines.iter().take(length).skip_while(|line| line.contains(&b':'));
+
+    // Any block may be a secret, and under this label rustls decodes in constant time.
+    let mut block = b"-----BEGIN PRIVATE KEY-----\n".to_vec();
+    block.extend(encoded.copied().flatten());
+    block.extend(b"\n-----END PRIVATE KEY-----\n");
+    Some(PrivatePkcs8KeyDer::from_pem_slice(&block).ok()?.secret_pkcs8_der().to_vec())
+}

@@ -1,0 +1,131 @@
+//! Refuses a caller at the peer URLs whose certificate is for another host. After an upgrade, it may only report it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use certificates::CertifiedHosts;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::caller_host::fits;
+use crate::edge::resolver::SystemNames;
+
+/// A name that has not led to the caller by then does not count.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The check of one server, through all phases of its life. It is enforced by default.
+#[derive(Debug, Default)]
+pub struct HostCheck(Mutex<Mode>);
+
+#[derive(Debug, Default)]
+enum Mode {
+    #[default]
+    Enforced,
+    /// Every caller is admitted, and judged afterwards. So many verdicts are still open.
+    OnTrial { undecided: usize },
+    /// A caller has failed the trial, and the cluster may depend on it.
+    Suspended(WrongHost),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a certificate for {hosts:?} calls the peer URL from {address}; issue one for that address, or set \
+     --peer-skip-client-san-verification"
+)]
+pub(super) struct WrongHost {
+    hosts: Vec<String>,
+    address: IpAddr,
+}
+
+impl HostCheck {
+    /// Refuses nobody until `end_trial` succeeds.
+    pub fn begin_trial(&self) {
+        *self.0.lock() = Mode::OnTrial { undecided: 0 };
+    }
+
+    /// Enforces the check if every caller so far has passed it.
+    pub fn end_trial(&self) {
+        let mut mode = self.0.lock();
+        if matches!(*mode, Mode::OnTrial { undecided: 0 }) {
+            *mode = Mode::Enforced;
+        }
+    }
+
+    pub fn is_enforced(&self) -> bool {
+        matches!(*self.0.lock(), Mode::Enforced)
+    }
+
+    /// One line, if the trial has failed.
+    pub(super) fn problem(&self) -> Option<String> {
+        match &*self.0.lock() {
+            Mode::Suspended(wrong) => Some(suspension(wrong)),
+            Mode::Enforced | Mode::OnTrial { .. } => None,
+        }
+    }
+
+    pub(super) async fn admit(self: &Arc<Self>, hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+        match &mut *self.0.lock() {
+            Mode::Enforced => {}
+            Mode::Suspended(_) => return Ok(()),
+            Mode::OnTrial { undecided } => {
+                *undecided += 1;
+                // A slow name server must not delay a caller that is admitted anyway.
+                let check = Arc::clone(self);
+                tokio::spawn(async move { check.record(judge(hosts, address).await) });
+                return Ok(());
+            }
+        }
+        judge(hosts, address).await
+    }
+
+    fn record(&self, verdict: Result<(), WrongHost>) {
+        let mut mode = self.0.lock();
+        let Mode::OnTrial { undecided } = &mut *mode else { return };
+        *undecided = undecided.saturating_sub(1);
+
+        if let Err(wrong) = verdict {
+            warn!("{}", suspension(&wrong));
+            *mode = Mode::Suspended(wrong);
+        }
+    }
+}
+
+async fn judge(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+    let address = address.to_canonical();
+    if timeout(LOOKUP_TIMEOUT, fits(&hosts, address, &SystemNames)).await == Ok(true) {
+        return Ok(());
+    }
+
+    let hosts = hosts.addresses.iter().map(IpAddr::to_string).chain(hosts.names).collect();
+    Err(WrongHost { hosts, address })
+}
+
+fn suspension(wrong: &WrongHost) -> String {
+    format!("certificates for other hosts are still admitted, because {wrong}; then restart this member")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_system_resolves_the_name_of_a_caller_at_a_socket_for_both_families() {
+        let hosts = CertifiedHosts { names: vec!["localhost".to_owned()], ..CertifiedHosts::default() };
+        judge(hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
+    }
+
+    #[tokio::test]
+    async fn a_trial_does_not_end_before_its_verdicts() {
+        let check = Arc::new(HostCheck::default());
+        check.begin_trial();
+        let hosts = CertifiedHosts { addresses: vec![[192, 0, 2, 7].into()], ..CertifiedHosts::default() };
+        check.admit(hosts, Ipv4Addr::LOCALHOST.into()).await.expect("it is on trial");
+
+        check.end_trial();
+        assert!(!check.is_enforced());
+    }
+}

@@ -1,0 +1,95 @@
+//! Files that real tools have made, in `tests/certificates`, and other spellings of them.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use certificates::{Purpose, RevocationError, RevocationList, TrustedCertificates};
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::UnixTime;
+use tempfile::NamedTempFile;
+
+use super::config::authorities;
+use super::files::Named;
+
+const PAIRS: [&str; 5] = ["keytool", "openssl-pss", "openssl-t61", "openssl-bmp", "openssl-umlaut"];
+
+fn fixture(name: &str, extension: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/certificates").join(name).with_extension(extension)
+}
+
+fn named(path: &Path) -> Named<'_> {
+    Named { flag: "file", path }
+}
+
+fn file_with(text: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, text).unwrap();
+    file
+}
+
+fn trusted() -> TrustedCertificates {
+    authorities(named(&fixture("ca", "crt")), None).unwrap()
+}
+
+fn with_wrong_signature(signed: &[u8]) -> Vec<u8> {
+    let mut bytes = signed.to_vec();
+    *bytes.last_mut().unwrap() ^= 1;
+    bytes
+}
+
+#[test]
+fn the_certificates_of_real_tools_name_their_user() {
+    for name in PAIRS {
+        let own = named(&fixture(name, "crt")).certificates().unwrap().remove(0);
+        let chain = trusted().verify(Purpose::Client, &own, &[], UnixTime::now()).expect(name);
+        assert_eq!(chain.first().unwrap().common_name().as_deref(), Some("app_1"), "{name}");
+
+        trusted().verify(Purpose::Client, &with_wrong_signature(&own).into(), &[], UnixTime::now()).expect_err(name);
+    }
+}
+
+#[test]
+fn the_lists_of_real_tools_revoke() {
+    for name in ["keytool", "sha1-rsa", "sha1-p256", "sha1-p384"] {
+        let list = named(&fixture(name, "crl")).revocation_lists().unwrap().remove(0);
+        assert!(RevocationList::read(&list, &trusted(), &[]).expect(name).contains(&[7]));
+
+        let forged = RevocationList::read(&with_wrong_signature(&list), &trusted(), &[]);
+        assert!(matches!(forged, Err(RevocationError::UnknownSigner)), "{name}");
+    }
+}
+
+#[test]
+fn a_key_works_under_any_label() {
+    for name in PAIRS {
+        let key = fs::read_to_string(fixture(name, "key")).unwrap();
+        let key = key.replace("RSA PRIVATE", "PRIVATE").replace("EC PRIVATE", "PRIVATE");
+        for label in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ECDSA PRIVATE KEY"] {
+            let file = file_with(&key.replace("PRIVATE KEY", label));
+            let pair = named(&fixture(name, "crt")).with_key(named(file.path()), &default_provider());
+            assert_eq!(pair.err(), None, "{name} as {label}");
+        }
+    }
+}
+
+#[test]
+fn a_ca_file_counts_by_its_whole_certificates() {
+    let read = |name, extension| fs::read_to_string(fixture(name, extension)).unwrap();
+    let all = read("ca", "crt");
+    let cut = "-----BEGIN CERTIFICATE-----\nMIIB\n";
+    for text in [
+        all.replace("CERTIFICATE", "X509 CERTIFICATE"),
+        all.replace("BEGIN CERTIFICATE-----", "BEGIN CERTIFICATE-----\nComment: ours\n"),
+        format!("{all}{cut}"),
+        format!("{cut}{all}"),
+        format!("{all}{}{}", read("keytool", "key"), read("keytool", "crl")),
+    ] {
+        assert_eq!(authorities(named(file_with(&text).path()), Some(&trusted())), Ok(trusted()), "{text}");
+    }
+
+    let half_written = file_with(all.split_at(all.len() - 100).0);
+    assert_eq!(authorities(named(half_written.path()), None).unwrap().certificates().len(), 3);
+    assert!(authorities(named(half_written.path()), Some(&trusted())).unwrap_err().contains("it is damaged"));
+}
