@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use certificates::PemBlocks;
 use der::Decode;
 use der::asn1::{AnyRef, BitStringRef, UintRef};
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme;
+use rustls::pki_types::SubjectPublicKeyInfoDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::Signer;
 use serde_json::{Value, json};
 use storage::access::{Access, AccessError, Caller, Judged};
@@ -142,7 +143,7 @@ fn key_pair(
         let given = given.ok_or("priv-key and pub-key are missing")?;
         return Ok(KeyMaterial::Pair(None, UnparsedPublicKey::new(algorithm, given)));
     };
-    let key = PrivateKeyDer::from_pem_slice(private).map_err(|_| "priv-key is no unencrypted private key in PEM")?;
+    let key = PemBlocks::parse(private).private_key().ok_or("priv-key is no unencrypted private key in PEM")?;
     let key = rustls::crypto::ring::sign::any_supported_type(&rpc_net::edge::with_public_point(key))
         .map_err(|_| "priv-key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")?;
     let signer = key.choose_scheme(&[scheme]).ok_or("priv-key does not suit sign-method")?;
@@ -152,9 +153,9 @@ fn key_pair(
 }
 
 fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
-    match CertificateDer::from_pem_slice(pem) {
-        Ok(certificate) => key_bits(&webpki::EndEntityCert::try_from(&certificate).ok()?.subject_public_key_info()),
-        Err(_) => key_bits(&SubjectPublicKeyInfoDer::from_pem_slice(pem).ok()?),
+    match PemBlocks::parse(pem).certificates().first() {
+        Some(certificate) => key_bits(&webpki::EndEntityCert::try_from(certificate).ok()?.subject_public_key_info()),
+        None => key_bits(&SubjectPublicKeyInfoDer::from_pem_slice(pem).ok()?),
     }
 }
 

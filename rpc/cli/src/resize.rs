@@ -94,6 +94,7 @@ pub(super) fn run(args: &ResizeArgs) -> Result<String, CommandError> {
             authorities: args.peer_trusted_ca_file.clone(),
             accepts_any: args.peer_auto_tls,
             own: cert.zip(key).map(Into::into),
+            source: None,
             rules: None,
         },
         token: args.initial_cluster_token.clone(),

@@ -81,7 +81,6 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "initial-election-tick-advance",
     "memory-mlock",
     "pre-vote",
-    "set-member-localaddr",
     "socket-reuse-address",
     "socket-reuse-port",
     "stop-grpc-service-on-defrag",

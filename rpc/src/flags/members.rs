@@ -1,6 +1,7 @@
 //! The flags for several members. Wrong values do not stop a single node, as start scripts for etcd pass them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
             authorities: path(matches, "peer-trusted-ca-file"),
             accepts_any: is_given(matches, "peer-auto-tls"),
             own: key_pair(matches, CALLER_FLAGS).or_else(|| key_pair(matches, ["peer-cert-file", "peer-key-file"])),
+            source: source_address(matches),
             rules: None,
         },
         force_new_cluster: is_given(matches, "force-new-cluster") || list(matches, "force-new-cluster-on") == [&name],
@@ -117,16 +119,27 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         },
         heartbeat,
         election,
-        checkpoints_leases: is_given(matches, "enable-lease-checkpoint") || has_checkpoint_gate(matches),
+        checkpoints_leases: is_given(matches, "enable-lease-checkpoint") || has_gate(matches, "LeaseCheckpoint"),
         sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: compare_interval.filter(|interval| !interval.is_zero()),
     }
 }
 
-/// etcd 3.6 has a feature gate in place of the flag.
-fn has_checkpoint_gate(matches: &ArgMatches) -> bool {
+/// The first advertised address; one of loopback only if there is no other.
+fn source_address(matches: &ArgMatches) -> Option<IpAddr> {
+    if !is_given(matches, "set-member-localaddr") && !has_gate(matches, "SetMemberLocalAddr") {
+        return None;
+    }
+
+    let urls = list(matches, "initial-advertise-peer-urls");
+    let addresses = urls.iter().filter_map(|url| url.split_once("://")?.1.parse::<SocketAddr>().ok());
+    addresses.map(|address| address.ip()).filter(|ip| !ip.is_unspecified()).min_by_key(IpAddr::is_loopback)
+}
+
+/// etcd 3.6 has feature gates in place of some flags.
+fn has_gate(matches: &ArgMatches, gate: &str) -> bool {
     let gates = matches.get_one::<String>("feature-gates").into_iter().flat_map(|gates| gates.split(','));
-    let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == "LeaseCheckpoint");
+    let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == gate);
     values.next_back().is_some_and(|(_, value)| super::grammar::switch(value.trim()) == Ok(true))
 }
 

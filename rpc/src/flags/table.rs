@@ -104,6 +104,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(CLUSTER, "force-new-cluster-on", Kind::Text, "NAME", "", "As --force-new-cluster, but only on the member with this name; for members that share their flags"),
     flag(CLUSTER, "rejoin", Kind::Switch, "BOOL", "false",
         "Let the cluster replace this member if its directory is empty or its WAL is lost; bootstrap only if all members are empty"),
+    flag(CLUSTER, "set-member-localaddr", Kind::Switch, "BOOL", "false",
+        "Call other members from the IP address in --initial-advertise-peer-urls, as --feature-gates=SetMemberLocalAddr=true does"),
     flag(CLUSTER, "enable-lease-checkpoint", Kind::Switch, "BOOL", "false",
         "Let leases keep their remaining TTL across elections, as --feature-gates=LeaseCheckpoint=true does; every renewal then costs a write"),
     flag(CLUSTER, "corrupt-check-time", Kind::Text, "DURATION", "0", "How often members compare a hash of all keys, in addition to their continuous check; 0 means never"),

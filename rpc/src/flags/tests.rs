@@ -92,6 +92,14 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--force-new-cluster", "force_new_cluster: true"),
     ("--force-new-cluster-on=default", "force_new_cluster: true"),
     ("--rejoin", "rejoins: true"),
+    (
+        "--set-member-localaddr --initial-advertise-peer-urls=http://127.0.0.1:1,http://192.0.2.1:1",
+        "source: Some(192.0.2.1)",
+    ),
+    (
+        "--feature-gates=SetMemberLocalAddr=true --initial-advertise-peer-urls=http://192.0.2.1:1",
+        "source: Some(192.0.2.1)",
+    ),
     ("--enable-lease-checkpoint", "checkpoints_leases: true"),
     ("--feature-gates=A=true,LeaseCheckpoint=true", "checkpoints_leases: true"),
     ("--adopt-etcd-data --wal-dir=/wal", "is_wanted: true, wal_dir: Some(\"/wal\"), drops_v2_keys: false"),

@@ -1,6 +1,7 @@
 //! Connections to other members, in the clear or with TLS.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -57,7 +58,8 @@ pub(super) fn channel_on(
         return Ok(endpoint.connect_lazy());
     }
     if !url.starts_with("https://") {
-        let connector = move |uri| async move { open(&uri, limit).await.map(TokioIo::new) };
+        let source = trust.source;
+        let connector = move |uri| async move { open(&uri, source, limit).await.map(TokioIo::new) };
         return Ok(endpoint.connect_with_connector_lazy(tower::service_fn(connector)));
     }
     let trust = trust.clone();
@@ -68,12 +70,13 @@ pub(super) fn channel_on(
 }
 
 /// `limit` does not count the lookup of the name.
-pub(super) async fn open(uri: &Uri, limit: Duration) -> io::Result<TcpStream> {
-    edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, limit).await
+pub(super) async fn open(uri: &Uri, source: Option<IpAddr>, limit: Duration) -> io::Result<TcpStream> {
+    edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, source, limit)
+        .await
 }
 
 async fn open_tls(uri: &Uri, trust: &PeerTrust, limit: Duration) -> io::Result<DialledStream> {
-    let stream = open(uri, limit).await?;
+    let stream = open(uri, trust.source, limit).await?;
     timeout(limit, trust.shake_hands(host(uri), stream, b"h2")).await?
 }
 

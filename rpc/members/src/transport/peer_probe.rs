@@ -50,7 +50,7 @@ impl PeerProbe {
 async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerProbe> {
     let uri: Uri = url.parse().map_err(io::Error::other)?;
     let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let stream = dial::open(&uri, limit).await?;
+    let stream = dial::open(&uri, trust.source, limit).await?;
     if uri.scheme_str() != Some("https") {
         return ask_for_members(stream, authority).await;
     }

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
@@ -37,15 +37,15 @@ struct KnownName {
     failure: Option<String>,
 }
 
-/// Connects to a host. `limit` is the time for the connection, and does not count the lookup.
-pub async fn connect(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
+/// Connects to a host, from `source` if that is possible. `limit` is the time for the connection, and does not count the lookup.
+pub async fn connect(host: &str, port: u16, source: Option<IpAddr>, limit: Duration) -> io::Result<TcpStream> {
     if let Ok(address) = host.parse::<IpAddr>() {
-        return connect_to_any(&[SocketAddr::new(address, port)], limit).await;
+        return connect_to_any(&[SocketAddr::new(address, port)], source, limit).await;
     }
 
     let name = look_up(host, port)?;
     let known = answer(&name).await;
-    let outcome = connect_to_any(&known.candidates(), limit).await;
+    let outcome = connect_to_any(&known.candidates(), source, limit).await;
     match (outcome, known.failure) {
         (Err(_), Some(why)) => Err(io::Error::other(format!("{host} does not resolve: {why}"))),
         (outcome, _) => outcome.inspect(|stream| name.send_modify(|known| known.worked = stream.peer_addr().ok())),
@@ -122,15 +122,40 @@ fn look_up(host: &str, port: u16) -> io::Result<watch::Sender<KnownName>> {
 }
 
 /// The addresses share the time.
-async fn connect_to_any(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
+async fn connect_to_any(addresses: &[SocketAddr], source: Option<IpAddr>, limit: Duration) -> io::Result<TcpStream> {
     let share = limit / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
     let mut failure = io::Error::other("the name has no address");
     for address in addresses {
-        match timeout(share, TcpStream::connect(address)).await {
+        match timeout(share, connect_from(source, *address)).await {
             Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
             Ok(Err(error)) => failure = error,
             Err(_) => failure = io::Error::new(io::ErrorKind::TimedOut, "the connection timed out"),
         }
     }
     Err(failure)
+}
+
+async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(source) = source.filter(|source| !source.is_loopback() || address.ip().is_loopback()) {
+        // The system chooses in place of an address of another family, or of a NAT.
+        drop(socket.bind(SocketAddr::new(source, 0)));
+    }
+    socket.connect(address).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_comes_from_its_source_if_this_machine_has_that_address() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = listener.local_addr().expect("an address").port();
+
+        for (source, expected) in [("127.0.0.9", "127.0.0.9"), ("::1", "127.0.0.1")] {
+            let _call = connect("127.0.0.1", port, source.parse().ok(), Duration::from_secs(60)).await.expect("a call");
+            assert_eq!(listener.accept().await.expect("a call").1.ip().to_string(), expected);
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! The TLS side of a call to another member.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub struct PeerTrust {
     pub accepts_any: bool,
     /// Certificate and key, each with its flag.
     pub own: Option<[(&'static str, PathBuf); 2]>,
+    /// The address to call from, which the others compare with that certificate.
+    pub source: Option<IpAddr>,
     /// What a server has loaded for its peer URLs. It replaces the files above, so a bad new file breaks no call.
     pub rules: Option<Arc<Tls>>,
 }
