@@ -75,9 +75,11 @@ impl TlsSettings {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
-        let own = or_old(self.certified_key(&provider).map(Arc::new), old.map(|old| &old.own), failures)?;
+        let own_files = [(self.flags.cert_file, self.cert_file.clone()), (self.flags.key_file, self.key_file.clone())];
+        let mut load = |files, old| or_old(whole_key_pair(files, old, &provider), old, failures);
+        let own = load(&own_files, old.map(|old| &old.own))?;
         let caller = match &self.caller {
-            Some(files) => or_old(key_pair(files, &provider), old.map(|old| &old.caller), failures)?,
+            Some(files) => load(files, old.map(|old| &old.caller))?,
             None => Arc::clone(&own),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
@@ -116,12 +118,6 @@ impl TlsSettings {
     fn provider(&self) -> CryptoProvider {
         CryptoProvider { cipher_suites: self.suites.clone(), ..ring::default_provider() }
     }
-
-    fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-        let cert = Named { flag: self.flags.cert_file, path: &self.cert_file };
-        let key = Named { flag: self.flags.key_file, path: &self.key_file };
-        cert.with_key(key, provider)
-    }
 }
 
 impl Named<'_> {
@@ -150,6 +146,22 @@ impl Named<'_> {
 pub(super) fn key_pair(files: &[(&str, PathBuf); 2], provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
     let [cert, key] = files.each_ref().map(|(flag, path)| Named { flag, path });
     cert.with_key(key, provider).map(Arc::new)
+}
+
+/// A damaged file may be half written, so it does not replace a longer chain that is `in_use`.
+pub(super) fn whole_key_pair(
+    files: &[(&str, PathBuf); 2],
+    in_use: Option<&Arc<CertifiedKey>>,
+    provider: &CryptoProvider,
+) -> Result<Arc<CertifiedKey>, String> {
+    let [(flag, path), _] = files;
+    let cert = Named { flag, path };
+    let pair = key_pair(files, provider)?;
+
+    if in_use.is_some_and(|old| pair.cert.len() < old.cert.len()) && PemBlocks::parse(&cert.read()?).is_damaged() {
+        return Err(cert.refuse(DAMAGED));
+    }
+    Ok(pair)
 }
 
 fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>, failures: &mut Vec<String>) -> Result<T, String> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use certificates::CertifiedHosts;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::caller_host::fits;
@@ -14,6 +14,9 @@ use crate::edge::resolver::SystemNames;
 
 /// A name that has not led to the caller by then does not count.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// On trial, a name gets a minute to lead to the caller: a new pod calls before the caches of DNS have its address.
+const TRIAL_LOOKUPS: usize = 12;
+const TRIAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// The check of one server, through all phases of its life. It is enforced by default.
 #[derive(Debug, Default)]
@@ -73,11 +76,11 @@ impl HostCheck {
                 *undecided += 1;
                 // A slow name server must not delay a caller that is admitted anyway.
                 let check = Arc::clone(self);
-                tokio::spawn(async move { check.record(judge(hosts, address).await) });
+                tokio::spawn(async move { check.record(judge_patiently(hosts, address).await) });
                 return Ok(());
             }
         }
-        judge(hosts, address).await
+        judge(&hosts, address).await
     }
 
     fn record(&self, verdict: Result<(), WrongHost>) {
@@ -92,13 +95,23 @@ impl HostCheck {
     }
 }
 
-async fn judge(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+async fn judge_patiently(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+    for _ in 0..TRIAL_LOOKUPS {
+        match judge(&hosts, address).await {
+            Err(_) if !hosts.names.is_empty() => sleep(TRIAL_PAUSE).await,
+            verdict => return verdict,
+        }
+    }
+    judge(&hosts, address).await
+}
+
+async fn judge(hosts: &CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
     let address = address.to_canonical();
-    if timeout(LOOKUP_TIMEOUT, fits(&hosts, address, &SystemNames)).await == Ok(true) {
+    if timeout(LOOKUP_TIMEOUT, fits(hosts, address, &SystemNames)).await == Ok(true) {
         return Ok(());
     }
 
-    let hosts = hosts.addresses.iter().map(IpAddr::to_string).chain(hosts.names).collect();
+    let hosts = hosts.addresses.iter().map(IpAddr::to_string).chain(hosts.names.iter().cloned()).collect();
     Err(WrongHost { hosts, address })
 }
 
@@ -115,7 +128,7 @@ mod tests {
     #[tokio::test]
     async fn the_system_resolves_the_name_of_a_caller_at_a_socket_for_both_families() {
         let hosts = CertifiedHosts { names: vec!["localhost".to_owned()], ..CertifiedHosts::default() };
-        judge(hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
+        judge(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
     }
 
     #[tokio::test]

@@ -93,3 +93,18 @@ fn a_ca_file_counts_by_its_whole_certificates() {
     assert_eq!(authorities(named(half_written.path()), None).unwrap().certificates().len(), 3);
     assert!(authorities(named(half_written.path()), Some(&trusted())).unwrap_err().contains("it is damaged"));
 }
+
+#[test]
+fn a_half_written_chain_does_not_replace_the_whole_one() {
+    let authority = kit::pki::Authority::new("ca");
+    let own = authority.server();
+    let whole = format!("{}{}{}", own.key, own.cert, authority.pem);
+    let load = |text, in_use| {
+        let file = file_with(text);
+        let files = ["cert-file", "key-file"].map(|flag| (flag, file.path().to_owned()));
+        super::config::whole_key_pair(&files, in_use, &rustls::crypto::ring::default_provider())
+    };
+
+    let in_use = load(&whole, None).unwrap();
+    assert!(load(whole.split_at(whole.len() - 100).0, Some(&in_use)).unwrap_err().contains("it is damaged"));
+}
