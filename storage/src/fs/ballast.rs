@@ -171,13 +171,17 @@ impl HeldBlocks {
         let mut piece = PIECE_BYTES;
         while self.bytes < end && piece >= TAKEN_BYTES_MIN {
             let len = piece.min(end - self.bytes);
-            if file.allocate(self.bytes, len).is_ok() {
+            let Err(error) = file.allocate(self.bytes, len) else {
                 self.bytes += len;
-            } else {
-                // The allocation may have succeeded in part.
-                self.cut(self.bytes);
-                piece = len / 2;
+                continue;
+            };
+
+            // The allocation may have succeeded in part.
+            self.cut(self.bytes);
+            if error.kind() != ErrorKind::StorageFull {
+                return;
             }
+            piece = len / 2;
         }
     }
 }

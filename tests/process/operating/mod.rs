@@ -140,14 +140,12 @@ async fn headers_of_a_megabyte_are_accepted() {
 
 #[tokio::test]
 async fn an_unspecified_address_is_listed_as_the_client_has_dialled_it() {
-    let mut server = Server::prepare(&[]);
-    let advertised = server.url().replace("127.0.0.1", "0.0.0.0");
-    server.give(&["--advertise-client-urls", &advertised]);
-    server.start_again().await;
-    server.await_line("ready to serve client requests").await;
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://0.0.0.0:0"];
+    let mut server = crate::configured::Running::start(directory.path(), &flags, &[]);
 
     let head = "POST /v3/cluster/member/list HTTP/1.0\r\nhost: published.example:32768";
-    let (_, list) = kit::support::page::ask_with(&server.url(), head, "{}").await;
+    let (_, list) = kit::support::page::ask_with(&server.url().await, head, "{}").await;
     assert!(list.contains(r#""clientURLs":["http://published.example:32768"]"#), "{list}");
 }
 
@@ -163,6 +161,7 @@ async fn a_start_compacts_nothing_before_watches_can_return() {
         server.wait().await;
         server.start_again().await;
     }
+    server.await_line("ready to serve client requests").await;
 
     let from_the_first = etcd_client::WatchOptions::new().with_start_revision(2);
     let mut watch = connect(&server.url()).await.watch("a", Some(from_the_first)).await.unwrap();

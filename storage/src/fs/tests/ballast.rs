@@ -110,3 +110,14 @@ fn a_ballast_that_cannot_be_cut_or_filled_is_no_error_and_counts_what_it_holds()
     restore(&disk, &ballast);
     assert_eq!(ballast.bytes(), 512 * KIB);
 }
+
+#[test]
+fn a_ballast_takes_what_there_is_if_less_is_free_than_the_volume_says() {
+    let (_disk, ballast, fs) = disk(1024, 512);
+    let file = fs.open(&path("ours"), OpenMode::CreateNew).unwrap();
+    file.allocate(0, 1024 * KIB).unwrap();
+    file.set_len(576 * KIB).unwrap();
+
+    ballast.restore(512 * KIB);
+    assert_eq!(ballast.bytes(), 448 * KIB);
+}

@@ -22,7 +22,7 @@ use crate::log::local::skip_damage::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
 use crate::log::local::window::Window;
-use crate::log::local::{recover, segment, skip_damage, spares, twins};
+use crate::log::local::{recover, segment, skip_damage, spares};
 use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
 use crate::recent::rows::ValuePlace;
@@ -129,11 +129,6 @@ impl LocalLog {
         let Behind { plan, begin, stop } = skip_damage::inspect(&*fs, dir, id, held, damage)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
         Ok((LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()) }, stop))
-    }
-
-    /// See [`twins::check_reach`].
-    pub(crate) fn check_reach(&self, last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
-        twins::check_reach(&self.segments, last_value)
     }
 
     /// Hides all frames from this position on.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::FileSystem;
+use crate::log::local::LocalLog;
 use crate::log::local::recover::{FoundFile, open_segment};
 use crate::log::local::sectors;
 use crate::log::local::segment::{FRAMES_AT, Segment, error_at};
@@ -45,21 +46,23 @@ pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Err
     }
 }
 
-/// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value in a
-/// segment that base points to. Errors: `Corrupt`, `Io`.
-pub(super) fn check_reach(segments: &[Segment], last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
-    let Some((_, older)) = segments.split_last() else { return Ok(()) };
-    for segment in older {
-        if let Some(value) = last_value(segment.header.first)
-            && end_of_writing(segment)?.is_some_and(|end| end <= sectors::stretch_of_data(value, 0).0)
-        {
-            let reason = format!(
-                "it ends before values that the database file points to; unless the disk has lost them, {MIXED_COPIES}"
-            );
-            return Err(Error::corrupt(segment.path.display().to_string(), reason));
+impl LocalLog {
+    /// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value in a
+    /// segment that base points to. Errors: `Corrupt`, `Io`.
+    pub(crate) fn check_reach(&self, last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
+        let Some((_, older)) = self.segments.split_last() else { return Ok(()) };
+        for segment in older {
+            if let Some(value) = last_value(segment.header.first)
+                && end_of_writing(segment)?.is_some_and(|end| end <= sectors::stretch_of_data(value, 0).0)
+            {
+                let reason = format!(
+                    "it ends before values that the database file points to; unless the disk has lost them, {MIXED_COPIES}"
+                );
+                return Err(Error::corrupt(segment.path.display().to_string(), reason));
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// The offset behind the last frame, if the segment looks like one that is still being written. `None` for a damaged one.
