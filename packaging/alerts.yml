@@ -135,9 +135,10 @@ groups:
           summary: "The backup of {{ $labels.instance }} has a hole; `sternpost backup list` shows it."
           description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
       - alert: SternpostManyDeniedCalls
-        # Clients learn by a refusal that their token has expired, so a few of those are normal.
+        # Clients learn by a refusal that their token has expired, and etcdctl's health check takes a denial for success.
         expr: |
-          rate(sternpost_denied_calls_total{reason!="token"}[5m]) > 0.1
+          rate(sternpost_denied_calls_total{reason=~"login|anonymous"}[5m]) > 0.1
+          or rate(sternpost_denied_calls_total{reason="permission"}[5m]) > 0.5
           or rate(sternpost_denied_calls_total{reason="token"}[5m]) > 5
         for: 10m
         labels:

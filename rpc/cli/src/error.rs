@@ -20,6 +20,9 @@ pub(crate) enum CommandError {
     /// A line with the cause and the next step, by which nothing decides.
     #[error("{0}")]
     Failed(String),
+    /// The same for a wrong name or password, which no retry mends.
+    #[error("{0}")]
+    LoginRefused(String),
     /// The flags do not fit together.
     #[error("{0}; see --help")]
     Usage(String),

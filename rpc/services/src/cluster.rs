@@ -34,7 +34,8 @@ impl ClusterService {
 
     fn listed(&self, table: MemberTable, reached: Option<&ReachedAddress>) -> Vec<pb::Member> {
         let others = table.members.iter().filter(|(id, _)| **id != self.context.member);
-        let route = ClientRoute::of(reached, others.flat_map(|(_, row)| &row.peer_urls));
+        let own = table.members.get(&self.context.member).map(|row| row.peer_urls.as_slice()).unwrap_or_default();
+        let route = ClientRoute::of(reached, own, others.flat_map(|(_, row)| &row.peer_urls));
 
         let listed = |(id, row): (MemberId, MemberRow)| {
             let reachable = |url: &String| {
@@ -51,7 +52,7 @@ impl ClusterService {
     /// Answers the members after the change.
     async fn change(&self, notes: AuditNotes, id: u64, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
         notes.add(|facts| {
-            facts.id("member", id);
+            facts.member(id);
             if let MemberChange::Add(MemberRow { peer_urls, .. }) | MemberChange::Move(peer_urls) = &change {
                 facts.detail("peer_urls", peer_urls.join(","));
             }

@@ -56,7 +56,7 @@ impl Lease for LeaseService {
         let grant = self.context.keyspace.on_behalf_of(caller).lease_grant(id, ttl);
         let reply = self.context.timed(Timed::LeaseGrant, self.context.judged(grant)).await?;
         notes.add(|facts| {
-            facts.id("lease", reply.id.0);
+            facts.lease(reply.id.0);
             facts.detail("ttl", reply.ttl);
             facts.revision = Some(reply.revision);
         });
@@ -71,7 +71,7 @@ impl Lease for LeaseService {
         let caller = caller(&request);
         let notes = AuditNotes::of(&request);
         let request = request.into_inner();
-        notes.add(|facts| facts.id("lease", request.id));
+        notes.add(|facts| facts.lease(request.id));
         self.context.check_size(Envelope::LeaseRevoke, &request)?;
         let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
         let revision = self.context.timed(Timed::LeaseRevoke, self.context.judged(revoke)).await?;

@@ -11,14 +11,18 @@ pub(super) struct ClientRoute {
     host: Option<String>,
     /// The port that it has arrived at, and the one that it has dialled.
     ports: Option<(u16, u16)>,
-    /// True behind a published port or a tunnel. The members' network is then out of its reach.
-    is_forwarded: bool,
+    /// True behind a published port or a tunnel, and on a network for clients. The members' network is then out of its reach.
+    is_outside: bool,
 }
 
 impl ClientRoute {
-    /// `others` are the peer URLs of the other members.
-    pub(super) fn of<'a>(reached: Option<&ReachedAddress>, others: impl Iterator<Item = &'a String>) -> ClientRoute {
-        let direct = |ip: Option<IpAddr>| ClientRoute { host: ip.map(bracketed), ports: None, is_forwarded: false };
+    /// `own` and `others` are the peer URLs of this member and of the others.
+    pub(super) fn of<'a>(
+        reached: Option<&ReachedAddress>,
+        own: &[String],
+        others: impl Iterator<Item = &'a String>,
+    ) -> ClientRoute {
+        let direct = |ip: Option<IpAddr>| ClientRoute { host: ip.map(bracketed), ports: None, is_outside: false };
         let Some(ReachedAddress { local, dialled }) = reached else { return direct(Some(Ipv4Addr::LOCALHOST.into())) };
         let local_ip = local.ip().to_canonical();
 
@@ -38,8 +42,12 @@ impl ClientRoute {
             Err(_) => dialled.host() == "localhost" && !local_ip.is_loopback(),
         };
         let port = dialled.port_u16().unwrap_or(local.port());
-        let is_forwarded = is_other_host || port != local.port();
-        ClientRoute { host: Some(dialled.host().to_owned()), ports: Some((local.port(), port)), is_forwarded }
+        // A client on a member's own host reaches whatever that member does.
+        let peer_ip = own.iter().find_map(|url| host_name(url.split_once("://")?.1).parse::<IpAddr>().ok());
+        let is_other_network =
+            peer_ip.is_some_and(|ip| ip != local_ip && (ip.is_loopback() || !local_ip.is_loopback()));
+        let is_outside = is_other_host || is_other_network || port != local.port();
+        ClientRoute { host: Some(dialled.host().to_owned()), ports: Some((local.port(), port)), is_outside }
     }
 
     pub(super) fn own_url(&self, url: &str) -> String {
@@ -50,7 +58,7 @@ impl ClientRoute {
 
     /// Within the members' network, another member has the same host for clients as for its peers.
     pub(super) fn url_of_other(&self, url: &str, peer_urls: &[String]) -> String {
-        let peer = peer_urls.iter().find_map(|url| authority_in(url)).filter(|_| !self.is_forwarded);
+        let peer = peer_urls.iter().find_map(|url| authority_in(url)).filter(|_| !self.is_outside);
         match unspecified(url).zip(peer.as_ref().map(Authority::host).or(self.host.as_deref())) {
             Some(((scheme, port), host)) => format!("{scheme}://{host}:{port}"),
             None => url.to_owned(),
@@ -81,6 +89,7 @@ mod tests {
         let local = "[::ffff:10.0.0.1]:2379".parse().expect("an address");
         ClientRoute::of(
             Some(&ReachedAddress { local, dialled: dialled.to_owned() }),
+            &["http://10.0.0.1:2380".to_owned()],
             ["http://10.0.0.2:2380".to_owned()].iter(),
         )
     }
@@ -105,10 +114,25 @@ mod tests {
     }
 
     #[test]
+    fn a_client_is_not_sent_to_a_network_that_only_peers_use() {
+        for (dialled, own, other, listed) in [
+            ("10.1.0.1", "10.2.0.1", "10.2.0.2", "10.1.0.1"),
+            ("127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.1"),
+            ("127.0.0.1", "10.2.0.1", "10.2.0.2", "10.2.0.2"),
+        ] {
+            let dialled = format!("{dialled}:2379");
+            let reached = ReachedAddress { local: dialled.parse().expect("an address"), dialled };
+            let [own, other] = [own, other].map(|host| [format!("http://{host}:2380")]);
+            let route = ClientRoute::of(Some(&reached), &own, other.iter());
+            assert_eq!(route.url_of_other("http://0.0.0.0:7", &other), format!("http://{listed}:7"));
+        }
+    }
+
+    #[test]
     fn other_ports_and_specified_addresses_stay() {
         let listed = ["http://0.0.0.0:7", "http://a.example:2379", "unix://a"].map(|url| route("b:1").own_url(url));
         assert_eq!(listed, ["http://b:7", "http://a.example:2379", "unix://a"]);
         assert_eq!(route("a:2379").url_of_other("http://0.0.0.0:7", &["http://b:8".to_owned()]), "http://b:7");
-        assert_eq!(ClientRoute::of(None, [].iter()).own_url("http://0.0.0.0:1"), "http://127.0.0.1:1");
+        assert_eq!(ClientRoute::of(None, &[], [].iter()).own_url("http://0.0.0.0:1"), "http://127.0.0.1:1");
     }
 }

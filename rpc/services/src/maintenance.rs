@@ -140,7 +140,7 @@ impl Maintenance for MaintenanceService {
         } else {
             notes.add(|facts| {
                 facts.detail("change", format!("{} {}", request.action().as_str_name(), request.alarm().as_str_name()));
-                facts.id("member", request.member_id);
+                facts.member(request.member_id);
             });
             self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
         }
@@ -191,7 +191,7 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
-        AuditNotes::of(&request).add(|facts| facts.id("member", request.get_ref().target_id));
+        AuditNotes::of(&request).add(|facts| facts.member(request.get_ref().target_id));
         self.context.config.node.move_leader(MemberId(request.get_ref().target_id)).await?;
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }

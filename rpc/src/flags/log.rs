@@ -73,7 +73,10 @@ pub(super) fn build(level: &str, format: &str, outputs: &str, obstacles: &mut Ob
 
 /// The settings of the audit log, if it is on.
 pub(super) fn audit(matches: &ArgMatches, obstacles: &mut Obstacles) -> Option<AuditSettings> {
-    let path = path(matches, "audit-log");
+    let path = path(matches, "audit-log").map(|path| match path.to_str() {
+        Some(stream @ ("stdout" | "stderr")) => format!("/dev/{stream}").into(),
+        _ => path,
+    });
     let skipped_users: Vec<String> = list(matches, "audit-log-skip-users").into_iter().map(str::to_owned).collect();
     if path.is_none() && !skipped_users.is_empty() {
         obstacles.refuse("--audit-log-skip-users needs --audit-log FILE".to_owned());

@@ -138,11 +138,12 @@ func (t *test) createWatch(stream pb.Watch_WatchClient, key string) *pb.WatchRes
 	return reply(stream.Recv()).of(t)
 }
 
-// delivers puts the key and checks that the watch gets the event, or else a cancellation with a reason.
+// delivers puts the key and checks that the watch gets the event, or else that its stream ends with a reason.
 func (t *test) delivers(stream pb.Watch_WatchClient, key string, want bool) {
 	reply(t.client.Put(t.ctx, key, "1")).of(t)
-	got := reply(stream.Recv()).of(t)
-	t.ok((len(got.Events) == 1) == want && (got.Canceled && got.CancelReason != "") != want, "watch of %s: want an event: %v, got %v", key, want, got)
+	got, err := stream.Recv()
+	isRevoked := status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "no longer permitted: etcdserver: ")
+	t.ok((len(got.GetEvents()) == 1) == want && isRevoked != want, "watch of %s: want an event: %v, got %v, %v", key, want, got, err)
 }
 
 func tokenExpiry(t *test) {

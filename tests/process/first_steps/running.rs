@@ -155,6 +155,21 @@ async fn keep_alive_ends_when_a_ttl_has_passed_without_a_renewal() {
 }
 
 #[tokio::test]
+async fn a_watch_ends_at_once_if_its_password_has_changed() {
+    let server = guarded().await;
+    server.run("put seen 1 --user root:secret").unwrap();
+    let mut command = server.client_command("watch seen --rev 1 --user root:secret");
+    let mut watching = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watching.stdout.take().unwrap()).lines();
+    lines.next().unwrap().unwrap();
+
+    let login = etcd_client::ConnectOptions::new().with_user("root", "secret");
+    Client::connect([server.url()], Some(login)).await.unwrap().user_change_password("root", "new").await.unwrap();
+    let said = String::from_utf8(watching.wait_with_output().unwrap().stderr).unwrap();
+    assert!(said.contains("authentication failed") && !said.contains("gave up"), "{said}");
+}
+
+#[tokio::test]
 async fn maintenance_needs_root_and_status_only_a_user() {
     let server = guarded().await;
     server.client_command("status").run().check_refusal("give --user");

@@ -77,7 +77,7 @@ async fn writes_have_their_keys_and_revisions_and_reads_have_no_line() {
 
     let expected = json!([
         {"call": "KV/Put", "keys": [{"op": "put", "key": forged}], "revision": 2, "outcome": "ok"},
-        {"call": "KV/Put", "keys": [{"op": "put", "key_base64": "/w==", "lease": "1f"}], "outcome": "failed",
+        {"call": "KV/Put", "keys": [{"op": "put", "key_base64": "/w==", "lease": "000000000000001f"}], "outcome": "failed",
             "error": "etcdserver: requested lease not found"},
         {"call": "KV/Txn", "keys": [{"op": "put", "key": "inner"}, {"op": "put", "key": "taken"}], "succeeded": false,
             "revision": 3, "outcome": "ok"},

@@ -51,7 +51,10 @@ pub(super) async fn connect(
 
     if let Some(login) = login {
         let logged_in = log_in(targets, &login).await;
-        return logged_in.map_err(|error| with_flags(&error.to_string(), &connection.repeated()).into());
+        return logged_in.map_err(|error| match error {
+            CommandError::LoginRefused(_) => error,
+            _ => with_flags(&error.to_string(), &connection.repeated()).into(),
+        });
     }
 
     let (channel, endpoint) = choose(targets).await?;
@@ -73,7 +76,10 @@ async fn log_in(
 
         targets.retain(|target| target.name != endpoint.name);
         if targets.is_empty() || !has_stopped(&client).await {
-            outcome.map_err(|refusal| endpoint.explain(&refusal.into()))?;
+            outcome.map_err(|refusal| match status::denial_in(&refusal) {
+                Some(status::Denial::Login) => CommandError::LoginRefused(endpoint.explain(&refusal.into())),
+                _ => CommandError::Failed(endpoint.explain(&refusal.into())),
+            })?;
             return Ok((client, endpoint));
         }
     }

@@ -189,6 +189,7 @@ impl Client {
         match error.into() {
             CommandError::Call(error) => CommandError::Failed(self.advise(&self.endpoint.explain(&error))),
             error @ (CommandError::Failed(_)
+            | CommandError::LoginRefused(_)
             | CommandError::DeletionLacksSpace(_)
             | CommandError::Compacted(_)
             | CommandError::WatchCompacted { .. }) => CommandError::Failed(self.advise(&error.to_string())),
@@ -234,6 +235,7 @@ impl Client {
                     (self.calls, self.endpoint) = connected;
                     return Ok(());
                 }
+                Err(refusal @ CommandError::LoginRefused(_)) => return Err(refusal),
                 Err(failure) => why = failure,
             }
         }

@@ -1,11 +1,12 @@
 //! Brings the check of callers' hosts into force without splitting a cluster that has run without it.
 //!
 //! Up to 0.6.0, a member's certificate could be for any host. So a member's directory without the note begins with a trial,
-//! which ends once every other member has called, and every caller has passed. A new directory needs no trial.
+//! which ends once every other member has called and passed. A new directory needs no trial.
 
 use std::path::Path;
 use std::sync::Arc;
 
+use rpc_net::edge::ClientAddress;
 use storage::data_dir::Entry;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -30,6 +31,12 @@ pub(crate) fn begin_if_due(settings: &MemberSettings, dir: &Path) {
 impl Membership {
     pub(super) fn is_on_host_trial(&self) -> bool {
         self.peers.settings.host_check().is_some_and(|check| !check.is_enforced())
+    }
+
+    pub(super) fn try_host_of_member(&self, request: &http::Extensions) {
+        if let Some((check, ClientAddress(from))) = self.peers.settings.host_check().zip(request.get()) {
+            check.note_member(*from);
+        }
     }
 
     pub(super) async fn end_host_trial(self: Arc<Self>) {

@@ -50,6 +50,10 @@ impl PeerHandler for Membership {
         } else {
             self.refusal(&greeting)
         };
+        if refusal.is_none() && !is_newcomer {
+            self.try_host_of_member(&extensions);
+        }
+
         match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),

@@ -72,9 +72,12 @@ impl CallFacts {
         self.details.push((name, value.into()));
     }
 
-    /// In hexadecimal, as etcdctl prints the ids of leases and members.
-    pub fn id(&mut self, name: &'static str, id: impl std::fmt::LowerHex) {
-        self.detail(name, format!("{id:x}"));
+    pub fn member(&mut self, id: u64) {
+        self.detail("member", format!("{id:x}"));
+    }
+
+    pub fn lease(&mut self, id: i64) {
+        self.detail("lease", format!("{id:016x}"));
     }
 
     pub fn range(&mut self, op: &'static str, range: &KeyRange) {

@@ -67,6 +67,9 @@ impl AuditFile {
             waiting.lines.push_str(line);
             self.0.changed.notify_all();
         } else {
+            if waiting.dropped == 0 {
+                warn!("the audit log cannot be written fast enough; its lines are dropped");
+            }
             waiting.dropped += 1;
             self.0.dropped_total.inc();
         }

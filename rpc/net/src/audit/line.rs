@@ -90,7 +90,7 @@ fn key_json(KeyUse { op, range, lease }: &KeyUse, bytes_max: usize) -> String {
         RangeEnd::Before(end) => add_bytes(&mut json, "range_end", end, bytes_max),
         RangeEnd::Open => add_bytes(&mut json, "range_end", &[0], bytes_max),
     }
-    json.extend(lease.map(|lease| ("lease".to_owned(), format!("{:x}", lease.0).into())));
+    json.extend(lease.map(|lease| ("lease".to_owned(), format!("{:016x}", lease.0).into())));
     Value::from(json).to_string()
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -165,7 +165,7 @@ async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<
             serve_stream(
                 stream,
                 from,
-                Some(from.ip()),
+                Some(from),
                 &place,
                 tls,
                 Protocol { reached, front: protocol.front.for_client(from), ..protocol },
@@ -179,7 +179,7 @@ async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<
 async fn serve_stream<S>(
     stream: S,
     from: impl Display,
-    address: Option<IpAddr>,
+    address: Option<SocketAddr>,
     place: &ConnectionPlace,
     tls: Option<Arc<Tls>>,
     mut protocol: Protocol,

@@ -1,7 +1,7 @@
 //! The handshake of one connection.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Tls {
     pub(in crate::edge) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
-        from: Option<IpAddr>,
+        from: Option<SocketAddr>,
         patience: Duration,
         http2_ban: &Http2Ban,
     ) -> io::Result<(TlsStream<S>, Option<ClientName>)>
@@ -59,7 +59,7 @@ impl Tls {
         Ok((stream, client))
     }
 
-    async fn check_host(&self, certificate: &CertificateDer<'_>, from: IpAddr) -> io::Result<()> {
+    async fn check_host(&self, certificate: &CertificateDer<'_>, from: SocketAddr) -> io::Result<()> {
         let Some(check) = self.settings.host_check() else { return Ok(()) };
         let hosts = ParsedCertificate::parse(certificate).map_err(refused)?.hosts();
         check.admit(hosts, from).await.map_err(refused)

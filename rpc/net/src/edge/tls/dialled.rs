@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use certificates::Purpose;
 use futures_util::FutureExt;
@@ -23,6 +23,7 @@ use super::settings::TlsSettings;
 pub struct DialledStream {
     stream: TlsStream<TcpStream>,
     verdict: Verdict,
+    has_answered: bool,
 }
 
 enum Verdict {
@@ -35,7 +36,11 @@ impl DialledStream {
     /// Takes a connection after its handshake, before any data is sent. Without `rules` it is never refused.
     pub(super) fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
         let Some(rules) = rules else {
-            return Ok(DialledStream { stream, verdict: Verdict::Accepted(std::future::pending().boxed()) });
+            return Ok(DialledStream {
+                stream,
+                verdict: Verdict::Accepted(std::future::pending().boxed()),
+                has_answered: false,
+            });
         };
         let (socket, session) = stream.get_ref();
         let to = socket.peer_addr()?;
@@ -48,7 +53,7 @@ impl DialledStream {
             warn!(%to, why, "an open connection is closed");
             why
         };
-        Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()) })
+        Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()), has_answered: false })
     }
 
     /// The failure of a handshake in plain words. Its kind is `Unsupported` if the two sides share no algorithm.
@@ -80,7 +85,18 @@ impl DialledStream {
 
 impl AsyncRead for DialledStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().usable(context)?.poll_read(context, into)
+        let this = self.get_mut();
+        let read = ready!(this.usable(context)?.poll_read(context, into));
+        this.has_answered |= read.is_ok();
+
+        Poll::Ready(read.map_err(|error| match error.kind() {
+            // A member judges the address only after the handshake, so it sends no alert.
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if !this.has_answered => io::Error::new(
+                error.kind(),
+                "it hung up after the TLS handshake, as it does if the caller's certificate is for another host; see its log",
+            ),
+            _ => error,
+        }))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Refuses a caller at the peer URLs whose certificate is for another host. After an upgrade, it may only report it.
 
-use std::net::IpAddr;
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// On trial, a name gets a minute to lead to the caller: a new pod calls before the caches of DNS have its address.
 const TRIAL_LOOKUPS: usize = 12;
 const TRIAL_PAUSE: Duration = Duration::from_secs(5);
+/// On trial, so many of the latest connections are remembered until a member greets on them.
+const UNJUDGED_MAX: usize = 1024;
 
 /// The check of one server, through all phases of its life. It is enforced by default.
 #[derive(Debug, Default)]
@@ -26,16 +29,16 @@ pub struct HostCheck(Mutex<Mode>);
 enum Mode {
     #[default]
     Enforced,
-    /// Every caller is admitted, and judged afterwards. So many verdicts are still open.
-    OnTrial { undecided: usize },
-    /// A caller has failed the trial, and the cluster may depend on it.
+    /// Every caller is admitted, and members are judged afterwards. `undecided` verdicts are still open.
+    OnTrial { unjudged: VecDeque<(SocketAddr, CertifiedHosts)>, undecided: usize },
+    /// A member has failed the trial, and the cluster may depend on it.
     Suspended(WrongHost),
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a certificate for {hosts:?} calls the peer URL from {address}; issue one for that address, or set \
-     --peer-skip-client-san-verification"
+    "a certificate for {hosts:?} calls the peer URL from {address}; issue one for that address, give the caller \
+     --set-member-localaddr if it has several, or set --peer-skip-client-san-verification"
 )]
 pub(super) struct WrongHost {
     hosts: Vec<String>,
@@ -45,13 +48,13 @@ pub(super) struct WrongHost {
 impl HostCheck {
     /// Refuses nobody until `end_trial` succeeds.
     pub fn begin_trial(&self) {
-        *self.0.lock() = Mode::OnTrial { undecided: 0 };
+        *self.0.lock() = Mode::OnTrial { unjudged: VecDeque::new(), undecided: 0 };
     }
 
-    /// Enforces the check if every caller so far has passed it.
+    /// Enforces the check if every member so far has passed it.
     pub fn end_trial(&self) {
         let mut mode = self.0.lock();
-        if matches!(*mode, Mode::OnTrial { undecided: 0 }) {
+        if matches!(*mode, Mode::OnTrial { undecided: 0, .. }) {
             *mode = Mode::Enforced;
         }
     }
@@ -68,24 +71,34 @@ impl HostCheck {
         }
     }
 
-    pub(super) async fn admit(self: &Arc<Self>, hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+    pub(super) async fn admit(&self, hosts: CertifiedHosts, from: SocketAddr) -> Result<(), WrongHost> {
         match &mut *self.0.lock() {
             Mode::Enforced => {}
             Mode::Suspended(_) => return Ok(()),
-            Mode::OnTrial { undecided } => {
-                *undecided += 1;
-                // A slow name server must not delay a caller that is admitted anyway.
-                let check = Arc::clone(self);
-                tokio::spawn(async move { check.record(judge_patiently(hosts, address).await) });
+            Mode::OnTrial { unjudged, .. } => {
+                unjudged.push_front((from, hosts));
+                unjudged.truncate(UNJUDGED_MAX);
                 return Ok(());
             }
         }
-        judge(&hosts, address).await
+        judge(&hosts, from.ip()).await
+    }
+
+    /// Lets a connection count for the trial. A stranger's must not, or one call would keep the check off.
+    pub fn note_member(self: &Arc<Self>, from: SocketAddr) {
+        let Mode::OnTrial { unjudged, undecided } = &mut *self.0.lock() else { return };
+        let place = unjudged.iter().position(|(known, _)| *known == from);
+        let Some((_, hosts)) = place.and_then(|place| unjudged.remove(place)) else { return };
+
+        *undecided += 1;
+        // A slow name server must not delay a caller that is admitted anyway.
+        let check = Arc::clone(self);
+        tokio::spawn(async move { check.record(judge_patiently(hosts, from.ip()).await) });
     }
 
     fn record(&self, verdict: Result<(), WrongHost>) {
         let mut mode = self.0.lock();
-        let Mode::OnTrial { undecided } = &mut *mode else { return };
+        let Mode::OnTrial { undecided, .. } = &mut *mode else { return };
         *undecided = undecided.saturating_sub(1);
 
         if let Err(wrong) = verdict {
@@ -132,13 +145,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_trial_does_not_end_before_its_verdicts() {
-        let check = Arc::new(HostCheck::default());
-        check.begin_trial();
-        let hosts = CertifiedHosts { addresses: vec![[192, 0, 2, 7].into()], ..CertifiedHosts::default() };
-        check.admit(hosts, Ipv4Addr::LOCALHOST.into()).await.expect("it is on trial");
+    async fn a_trial_waits_for_the_verdicts_on_members_and_ignores_strangers() {
+        for is_member in [true, false] {
+            let check = Arc::new(HostCheck::default());
+            check.begin_trial();
+            let hosts = CertifiedHosts { addresses: vec![[192, 0, 2, 7].into()], ..CertifiedHosts::default() };
+            let from = (Ipv4Addr::LOCALHOST, 1).into();
+            check.admit(hosts, from).await.expect("it is on trial");
+            if is_member {
+                check.note_member(from);
+            }
 
-        check.end_trial();
-        assert!(!check.is_enforced());
+            check.end_trial();
+            assert_eq!(check.is_enforced(), !is_member);
+        }
     }
 }
