@@ -5,6 +5,7 @@
 //! Three harmless writes come earlier: a missing `lock` file is created, a member records its start in `raft/`, and a
 //! replay that exceeds the memory flushes.
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,14 +14,26 @@ use std::sync::{Arc, Mutex, OnceLock};
 use crate::fs::{Aligned, File, FileSystem, HeldLock, Metadata, OpenMode, Overlay, Volume};
 use crate::locks::lock;
 
-type Repair = Box<dyn FnOnce() -> io::Result<()> + Send>;
+struct Repair {
+    path: PathBuf,
+    on_full: OnFull,
+    change: Box<dyn Fn() -> io::Result<()> + Send>,
+}
+
+/// What becomes of a repair that finds the disk full.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnFull {
+    /// The next `carry_out` goes on with it.
+    Repeat,
+    /// The failure stays, as any other does: a sync is never repeated.
+    Fail,
+}
 
 /// Recorded changes of a file system. Dropping them leaves the disk as it was.
 pub(crate) struct Repairs {
-    /// Each with the path that it concerns, in their order.
-    waiting: Mutex<Vec<(PathBuf, Repair)>>,
+    /// In their order.
+    waiting: Mutex<VecDeque<Repair>>,
     recording: AtomicBool,
-    /// A failure stays: a sync is never repeated.
     outcome: OnceLock<Result<(), (io::ErrorKind, String)>>,
 }
 
@@ -46,13 +59,32 @@ impl Repairs {
         if self.is_recording() {
             return Err(io::Error::other("no file may be created or renamed before the start is accepted"));
         }
-        let outcome = self.outcome.get_or_init(|| {
-            let waiting = std::mem::take(&mut *lock(&self.waiting));
-            waiting.into_iter().try_for_each(|(path, repair)| {
-                repair().map_err(|error| (error.kind(), format!("{}: {error}", path.display())))
-            })
-        });
+
+        if self.outcome.get().is_none() {
+            self.work_off()?;
+        }
+        let outcome = self.outcome.get().expect("the repairs have ended");
         outcome.clone().map_err(|(kind, reason)| io::Error::new(kind, reason))
+    }
+
+    /// Sets the outcome. Errors: a repair waits for space.
+    fn work_off(&self) -> io::Result<()> {
+        let mut waiting = lock(&self.waiting);
+        let mut outcome = Ok(());
+        while let Some(repair) = waiting.pop_front() {
+            let Err(error) = (repair.change)() else { continue };
+            let reason = format!("{}: {error}", repair.path.display());
+            if error.kind() == io::ErrorKind::StorageFull && repair.on_full == OnFull::Repeat {
+                waiting.push_front(repair);
+                return Err(io::Error::new(error.kind(), reason));
+            }
+
+            outcome = Err((error.kind(), reason));
+            waiting.clear();
+        }
+
+        self.outcome.get_or_init(|| outcome);
+        Ok(())
     }
 
     fn is_recording(&self) -> bool {
@@ -63,8 +95,8 @@ impl Repairs {
         self.outcome.get().is_some_and(Result::is_ok)
     }
 
-    fn push(&self, path: &Path, repair: impl FnOnce() -> io::Result<()> + Send + 'static) {
-        lock(&self.waiting).push((path.to_owned(), Box::new(repair)));
+    fn push(&self, path: &Path, on_full: OnFull, change: impl Fn() -> io::Result<()> + Send + 'static) {
+        lock(&self.waiting).push_back(Repair { path: path.to_owned(), on_full, change: Box::new(change) });
     }
 }
 
@@ -87,7 +119,7 @@ impl DeferredFs {
         }
         let fs = Arc::clone(&self.fs);
         let own = path.to_owned();
-        self.repairs.push(path, move || change(&*fs, &own));
+        self.repairs.push(path, OnFull::Fail, move || change(&*fs, &own));
         Ok(())
     }
 }
@@ -173,9 +205,9 @@ impl DeferredFile {
         self.repairs.carry_out().map(|()| &*self.file)
     }
 
-    fn record(&self, change: impl FnOnce(&dyn File) -> io::Result<()> + Send + 'static) {
+    fn record(&self, on_full: OnFull, change: impl Fn(&dyn File) -> io::Result<()> + Send + 'static) {
         let file = Arc::clone(&self.file);
-        self.repairs.push(&self.path, move || change(&*file));
+        self.repairs.push(&self.path, on_full, move || change(&*file));
     }
 
     /// Makes a change, or records it and shows it to readers.
@@ -185,7 +217,7 @@ impl DeferredFile {
         }
         let unchanged = Overlay::new(Arc::clone(&self.file))?;
         change(self.overlay.get_or_init(|| unchanged))?;
-        self.record(change);
+        self.record(OnFull::Repeat, change);
         Ok(())
     }
 }
@@ -225,7 +257,7 @@ impl File for DeferredFile {
         }
         let mut sectors = Aligned::default();
         sectors.fill(data.len(), |sectors| sectors.extend_from_slice(data));
-        self.record(move |file| file.write_direct(offset, &sectors));
+        self.record(OnFull::Repeat, move |file| file.write_direct(offset, &sectors));
         Ok(())
     }
 
@@ -253,7 +285,7 @@ impl File for DeferredFile {
         if !self.repairs.is_recording() {
             return self.repaired()?.sync();
         }
-        self.record(|file| file.sync());
+        self.record(OnFull::Fail, |file| file.sync());
         Ok(())
     }
 

@@ -182,6 +182,29 @@ async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "known fault: a watch with one endpoint cannot resume there before a compaction that came during its stall"]
+async fn known_fault_a_watch_survives_a_compaction_while_its_only_member_is_stalled() {
+    let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
+    let path = volume.path();
+    let fleet = founded_with(path.join("data"), &[]).await;
+    fleet.move_leader(1, &[0, 1, 2]).await;
+    let mut client = fleet.client(0).await;
+    let mut events = client.watch("b", None).await.unwrap();
+
+    let frozen = FrozenVolume::freeze(&path);
+    let first = fleet.client(1).await.put("b", "1", None).await.unwrap().header().unwrap().revision();
+    fleet.put(1, "b", "2").await;
+    fleet.client(1).await.compact(first + 1, None).await.unwrap();
+    while let Ok(Some(_)) = events.message().await {}
+    drop(frozen);
+
+    let resumed = Some(etcd_client::WatchOptions::new().with_start_revision(first));
+    let mut events = eventually(async || client.watch("b", resumed.clone()).await).await;
+    assert!(events.message().await.unwrap().unwrap().created());
+    assert_eq!(events.message().await.unwrap().unwrap().compact_revision(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_replaced_member_yield_to_puts_only_while_the_others_serve() {
     if size(0, 1, 1) == 0 || !volume::fixture::Volume::can_be_made() {
         return skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");

@@ -43,6 +43,8 @@ impl PeerHandler for Membership {
             self.hear_other_cluster(greeting.clone()).await;
         }
 
+        // Before the call counts, so that the trial cannot end without it.
+        self.try_host_of_member(&greeting, &extensions);
         let refusal = if is_newcomer {
             self.peers.settings.identity().refusal_of_outsider(&greeting)
         } else if self.give_way_to_successor(&greeting).await {
@@ -50,10 +52,6 @@ impl PeerHandler for Membership {
         } else {
             self.refusal(&greeting)
         };
-        if refusal.is_none() && !is_newcomer {
-            self.try_host_of_member(&extensions);
-        }
-
         match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),

@@ -121,3 +121,21 @@ fn a_ballast_takes_what_there_is_if_less_is_free_than_the_volume_says() {
     ballast.restore(512 * KIB);
     assert_eq!(ballast.bytes(), 448 * KIB);
 }
+
+#[test]
+fn a_repair_that_finds_neither_space_nor_ballast_is_made_when_space_returns() {
+    let (disk, _ballast, fs) = disk(1024, 0);
+    let fs: Arc<dyn FileSystem> = Arc::new(fs);
+    fs.open(&path("ours"), OpenMode::CreateNew).unwrap();
+    let others = fs.open(&path("others"), OpenMode::CreateNew).unwrap();
+    others.allocate(0, 1024 * KIB).unwrap();
+
+    let write =
+        |fs: Arc<dyn FileSystem>| fs.open(&path("ours"), OpenMode::ReadWrite).unwrap().write_at(0, b"a").unwrap();
+    let ((), repairs) = crate::fs::Repairs::record(&fs, write);
+    assert_eq!(repairs.carry_out().unwrap_err().kind(), ErrorKind::StorageFull);
+
+    others.set_len(0).unwrap();
+    repairs.carry_out().unwrap();
+    assert_eq!(disk.contents(path("ours")).unwrap(), b"a");
+}
