@@ -124,7 +124,11 @@ fn check_dating(catalog: &Catalog, line: Option<LineId>, at: Moment) -> Result<(
     let lines = RestoreRequest { line, ..RestoreRequest::default() }.lines(catalog);
     let mut misdatings = lines.filter_map(|stored| catalog.misdating(stored, now_ms()));
     match misdatings.find(|misdating| misdating.obscures(at) && (line.is_some() || !misdating.is_corrected_at(at))) {
-        Some(misdating) => Err(format!("{misdating}; give a revision in place of the time, or another --line").into()),
+        Some(misdating) => Err(format!(
+            "{misdating}; that time may lie there, or later but before the next full snapshot; \
+             give a revision in place of the time, or another --line"
+        )
+        .into()),
         None => Ok(()),
     }
 }
