@@ -219,8 +219,11 @@ func contest(
 		}
 		return err
 	}
-	for ctx.Err() == nil && hasBoth(ctx) != nil {
-		time.Sleep(second / 20)
+	// etcd may refuse the standby's new token. The caller then begins again.
+	for deadline := time.Now().Add(10 * second); hasBoth(ctx) != nil; time.Sleep(second / 20) {
+		if time.Now().After(deadline) {
+			return nil, errors.New("the standby has not joined")
+		}
 	}
 	// The first renewal of a session is up to half a second away.
 	_, holderErr = client.KeepAliveOnce(ctx, holder.Lease())
