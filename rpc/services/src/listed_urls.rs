@@ -20,7 +20,7 @@ impl ClientRoute {
     pub(super) fn of<'a>(
         reached: Option<&ReachedAddress>,
         own: &[String],
-        others: impl Iterator<Item = &'a String>,
+        mut others: impl Iterator<Item = &'a String>,
     ) -> ClientRoute {
         let direct = |ip: Option<IpAddr>| ClientRoute { host: ip.map(bracketed), ports: None, is_outside: false };
         let Some(ReachedAddress { local, dialled }) = reached else { return direct(Some(Ipv4Addr::LOCALHOST.into())) };
@@ -32,7 +32,8 @@ impl ClientRoute {
             return direct(Some(local_ip).filter(IpAddr::is_loopback));
         };
         // Older Go clients send their first endpoint to every member.
-        if others.filter_map(|url| authority_in(url)).any(|other| other.host() == dialled.host()) {
+        let is_dialled = |url: &String| authority_in(url).is_some_and(|peer| peer.host() == dialled.host());
+        if others.any(is_dialled) && !own.iter().any(is_dialled) {
             return direct(Some(local_ip));
         }
 
@@ -43,10 +44,11 @@ impl ClientRoute {
         };
         let port = dialled.port_u16().unwrap_or(local.port());
         // A client on a member's own host reaches whatever that member does.
-        let peer_ip = own.iter().find_map(|url| host_name(url.split_once("://")?.1).parse::<IpAddr>().ok());
-        let is_other_network =
-            peer_ip.is_some_and(|ip| ip != local_ip && (ip.is_loopback() || !local_ip.is_loopback()));
-        let is_outside = is_other_host || is_other_network || port != local.port();
+        let is_apart = |url: &String| {
+            let peer_ip = url.split_once("://").and_then(|(_, rest)| host_name(rest).parse::<IpAddr>().ok());
+            peer_ip.is_some_and(|ip| ip != local_ip && (ip.is_loopback() || !local_ip.is_loopback()))
+        };
+        let is_outside = is_other_host || own.iter().all(is_apart) || port != local.port();
         ClientRoute { host: Some(dialled.host().to_owned()), ports: Some((local.port(), port)), is_outside }
     }
 
@@ -126,6 +128,14 @@ mod tests {
             let route = ClientRoute::of(Some(&reached), &own, other.iter());
             assert_eq!(route.url_of_other("http://0.0.0.0:7", &other), format!("http://{listed}:7"));
         }
+    }
+
+    #[test]
+    fn containers_that_share_a_host_are_listed_at_that_host() {
+        let reached =
+            ReachedAddress { local: "172.17.0.2:2379".parse().expect("an address"), dialled: "host:12379".into() };
+        let route = ClientRoute::of(Some(&reached), &["http://host:12380".into()], ["http://host:22380".into()].iter());
+        assert_eq!(route.own_url("http://0.0.0.0:2379"), "http://host:12379");
     }
 
     #[test]

@@ -14,7 +14,6 @@ use tracing::{info, warn};
 
 use super::membership::Membership;
 use crate::notes::DirectoryNote;
-use crate::protocol::PeerGreeting;
 use crate::settings::MemberSettings;
 
 const NOTE: DirectoryNote = DirectoryNote(Entry::PeersChecked);
@@ -34,12 +33,8 @@ impl Membership {
         self.peers.settings.host_check().is_some_and(|check| !check.is_enforced())
     }
 
-    pub(super) fn try_host_of_member(&self, greeting: &PeerGreeting, request: &http::Extensions) {
-        if let Some((check, ClientAddress(from))) = self.peers.settings.host_check().zip(request.get())
-            && !check.is_enforced()
-            && greeting.cluster == self.peers.own.cluster
-            && self.peers.store.table().members.contains_key(&greeting.from)
-        {
+    pub(super) fn try_host_of_member(&self, request: &http::Extensions) {
+        if let Some((check, ClientAddress(from))) = self.peers.settings.host_check().zip(request.get()) {
             check.note_member(*from);
         }
     }

@@ -43,14 +43,16 @@ impl PeerHandler for Membership {
             self.hear_other_cluster(greeting.clone()).await;
         }
 
-        // Before the call counts, so that the trial cannot end without it.
-        self.try_host_of_member(&greeting, &extensions);
         let refusal = if is_newcomer {
             self.peers.settings.identity().refusal_of_outsider(&greeting)
         } else if self.give_way_to_successor(&greeting).await {
             Some(PeerRefusal::Stranger)
         } else {
-            self.refusal(&greeting)
+            self.refusal_of_identity(&greeting).or_else(|| {
+                // Before the call counts, so that the trial cannot end without it.
+                self.try_host_of_member(&extensions);
+                self.peers.admit(&greeting)
+            })
         };
         match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
@@ -104,8 +106,12 @@ impl Membership {
     }
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
+        self.refusal_of_identity(greeting).or_else(|| self.peers.admit(greeting))
+    }
+
+    fn refusal_of_identity(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
         let heard = self.peers.known().get(&greeting.from).and_then(|known| Some(known.greeting.as_ref()?.directory));
-        self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
+        self.peers.own.refusal_of(greeting, &self.view().table, heard)
     }
 
     /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.

@@ -156,9 +156,12 @@ pub(super) fn whole_key_pair(
 ) -> Result<Arc<CertifiedKey>, String> {
     let [(flag, path), _] = files;
     let cert = Named { flag, path };
+    // The writer may begin or finish while the pair is read.
+    let is_damaged = || cert.read().map(|text| PemBlocks::parse(&text).is_damaged());
+    let was_damaged = in_use.is_some() && is_damaged()?;
     let pair = key_pair(files, provider)?;
 
-    if in_use.is_some_and(|old| pair.cert.len() < old.cert.len()) && PemBlocks::parse(&cert.read()?).is_damaged() {
+    if in_use.is_some_and(|old| pair.cert.len() < old.cert.len()) && (was_damaged || is_damaged()?) {
         return Err(cert.refuse(DAMAGED));
     }
     Ok(pair)
