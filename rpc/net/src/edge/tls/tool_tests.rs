@@ -108,3 +108,25 @@ fn a_half_written_chain_does_not_replace_the_whole_one() {
     let in_use = load(&whole, None).unwrap();
     assert!(load(whole.split_at(whole.len() - 100).0, Some(&in_use)).unwrap_err().contains("it is damaged"));
 }
+
+#[test]
+fn no_damage_in_front_of_a_block_hides_it() {
+    let authority = kit::pki::Authority::new("ca");
+    let own = authority.server();
+    let mut rng = kit::Rng::new(kit::seed());
+
+    for _ in 0..kit::size(500, 5000, 100_000) {
+        let mut text = format!("{}{}", own.key, own.cert).into_bytes();
+        for _ in 0..=rng.below(4) {
+            let from = rng.below(text.len());
+            let to = text.len().min(from + rng.below(40));
+            let filler = *rng.pick(&["", "\n", "\r", ":", "=", "\u{ff}", "\n-----BEGIN ", "\n-----END "]);
+            text.splice(from..to, filler.bytes());
+        }
+        text.extend(format!("\n{}", authority.pem).bytes());
+
+        let blocks = certificates::PemBlocks::parse(&text);
+        drop(blocks.private_key());
+        assert_eq!(blocks.certificates().last(), Some(&kit::pki::der(&authority.pem)));
+    }
+}
