@@ -60,7 +60,7 @@ impl ClientRoute {
 
     /// Within the members' network, another member has the same host for clients as for its peers.
     pub(super) fn url_of_other(&self, url: &str, peer_urls: &[String]) -> String {
-        let peer = peer_urls.iter().find_map(|url| authority_in(url)).filter(|_| !self.is_outside);
+        let peer = if self.is_outside { None } else { peer_urls.iter().find_map(|url| authority_in(url)) };
         match unspecified(url).zip(peer.as_ref().map(Authority::host).or(self.host.as_deref())) {
             Some(((scheme, port), host)) => format!("{scheme}://{host}:{port}"),
             None => url.to_owned(),

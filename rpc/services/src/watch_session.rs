@@ -82,7 +82,11 @@ impl Session {
 
     /// The answer for a large revision; `None` if its watch no longer waits for it.
     pub(super) fn long_answer(&self, large: LargeRevision) -> Option<LongAnswer> {
-        let asked = self.open.get(&large.id()).filter(|_| large.is_awaited())?;
+        if !large.is_awaited() {
+            return None;
+        }
+
+        let asked = self.open.get(&large.id())?;
         Some(if asked.fragment {
             LongAnswer::in_fragments(large, self.answer)
         } else {
