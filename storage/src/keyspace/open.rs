@@ -9,7 +9,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
@@ -272,8 +271,8 @@ pub(super) fn start(
         trimmed: flushed.next(),
         at_rest: false,
         await_delivery: Box::new(move |revision| block_on(delivering.wait_for(revision))),
-        pass_unwatched: Box::new(move |revision| passing.pass_unwatched(revision)),
-        next_look: Duration::ZERO,
+        deliver_if_small: Box::new(move |shared, revision| passing.deliver_if_small(shared, revision)),
+        space_looks: space::SpaceLooks::default(),
         generation_begun: None,
     };
     if let Some(agreement) = shared.sequencer.agreement() {

@@ -1,4 +1,5 @@
-//! The hub: one thread that takes published changes in order and delivers each to the watches that wait for it.
+//! The hub takes published changes in order and delivers each to the watches that wait for it. The committer does that
+//! itself for a small step (`small_step.rs`), and the hub's thread for all others.
 //!
 //! The hub has a revision of its own: every event up to it is in the queues. A watch gets no event below its `next`. A
 //! watch that falls behind reads stored changes at its client's pace, and rejoins under the hub's lock.
@@ -19,7 +20,7 @@ use crate::watch::deferred::DeferredCalls;
 use crate::watch::events::{EventCache, RevisionEvents};
 use crate::watch::mailbox::Mailbox;
 use crate::watch::registry::WatcherRegistry;
-use crate::watch::{REVISION_BYTES, STEP_BYTES};
+use crate::watch::{REVISION_BYTES, STEP_BYTES, small_step};
 
 /// Messages queued before streams are woken in the middle of a step. With few it is cheaper to wake them once, at its
 /// end.
@@ -170,6 +171,9 @@ impl Hub {
             if !go_on {
                 return self.end();
             }
+
+            // Held until the end after a failure, so that the committer cannot repeat a part of the step.
+            let _viewing = lock(&self.viewing);
             if let Err(error) = self.deliver(shared) {
                 shared.fail(error);
                 return self.end();
@@ -177,18 +181,28 @@ impl Hub {
         }
     }
 
-    /// Moves on to a published revision if no stream is open. Otherwise returns false, and the thread must be woken.
-    pub(crate) fn pass_unwatched(&self, published: Revision) -> bool {
+    /// Delivers up to a published revision, if that takes less than waking the thread. Otherwise returns false, and the
+    /// thread must be woken.
+    pub(crate) fn deliver_if_small(&self, shared: &Shared, published: Revision) -> bool {
         let Ok(_no_step_under_way) = self.viewing.try_lock() else { return false };
-        let Some(mut inner) = self.inner.try_lock().ok().filter(|inner| inner.streams.is_empty()) else { return false };
-        self.advance(&mut inner, published);
+        let Ok(mut inner) = self.inner.try_lock() else { return false };
+        if inner.streams.is_empty() || inner.reached == published {
+            self.advance(&mut inner, published);
+            return true;
+        }
+
+        let view = shared.view();
+        let Some(changes) = small_step::changes_after(inner.reached, &view, &inner.registry) else { return false };
+        if let Err(error) = self.deliver_changes(inner, &changes, HashMap::new(), &view) {
+            shared.fail(error);
+            self.end();
+        }
         true
     }
 
     /// Delivers one step of published changes.
     fn deliver(&self, shared: &Shared) -> Result<(), Error> {
         failpoint!(HubStep, Err);
-        let _viewing = lock(&self.viewing);
         let view = shared.view();
         let from = self.reached().next();
         if view.compacted > from {
@@ -205,14 +219,29 @@ impl Hub {
                 return self.deliver_bulk(&view, bulk);
             }
         }
-        let mut cached = self.events_with_previous(&view, &mut changes)?;
+        let cached = self.events_with_previous(&view, &mut changes)?;
+        self.deliver_changes(self.lock(), &changes, cached, &view)
+    }
+
+    /// Delivers the whole revisions that follow the hub's.
+    fn deliver_changes(
+        &self,
+        mut inner: MutexGuard<'_, HubInner>,
+        changes: &[Arc<Change>],
+        mut cached: HashMap<RevisionPair, EventCache>,
+        view: &View,
+    ) -> Result<(), Error> {
+        // A step that failed may have delivered a part of its changes.
+        if inner.ended {
+            return Ok(());
+        }
+
         // Revisions without a change can only come from a restore that jumped ahead.
         let last = changes.last().map_or(view.current, |change| change.at.main);
         let mut wakes = WakeList::default();
-        let mut inner = self.lock();
         for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
             failpoint!(HubRevision, Err);
-            inner.deliver_revision(revision, &mut cached, &view, &mut wakes)?;
+            inner.deliver_revision(revision, &mut cached, view, &mut wakes)?;
         }
         self.advance(&mut inner, last);
         inner.settle_progress();

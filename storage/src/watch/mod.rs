@@ -20,6 +20,7 @@ mod large_revision;
 mod mailbox;
 mod range_tree;
 mod registry;
+mod small_step;
 mod stream;
 mod watcher_set;
 

@@ -3,6 +3,7 @@
 //! Clients come first. The maintenance thread works in the background, and while nothing is urgent:
 //!
 //! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
+//! - It reads the values that a flush has left in the log into the page cache, in small steps too.
 //! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
 //!
 //! The thread never yields within a step: on busy cores each yield costs it a time slice, and writes then wait for it.
@@ -38,6 +39,9 @@ const DELAY_FROM: f64 = 0.75;
 const DELAY_MAX: Duration = Duration::from_millis(5);
 /// A frame may wait for more commands once this many are queued.
 pub(crate) const GATHER_FROM: usize = 32;
+
+/// One step of reading values into the page cache.
+const READ_BACK_BYTES: u64 = 256 << 10;
 
 static URGENT: AtomicBool = AtomicBool::new(false);
 
@@ -127,6 +131,11 @@ impl Pacer {
     /// True if a frame should wait for more commands: the queue is long and grew by 50 % since the last check.
     pub(crate) fn gathers(before: Option<usize>, queued: usize) -> bool {
         queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
+    }
+
+    /// The bytes that this thread reads back at a time after a flush; `None` if it must not wait for them.
+    pub(crate) fn read_back_bytes() -> Option<u64> {
+        (BACKGROUND.get() && !Pacer::is_urgent()).then_some(READ_BACK_BYTES)
     }
 
     /// The write-back step of this thread; `None` if it uses a plain sync.

@@ -21,6 +21,7 @@ use crate::api::error::Error;
 use crate::api::options::SEGMENT_BYTES;
 use crate::api::types::{Position, Revision, RevisionPair};
 use crate::base::file::errors::InTable;
+use crate::base::file::pacer::Pacer;
 use crate::base::schema::layout::Row;
 use crate::base::{Base, Snapshot};
 use crate::log::{LONG, SegmentPin, ValueFiles, ValuePointer};
@@ -195,7 +196,8 @@ impl Base {
             let Some(((_, first), (number, last))) = of_segment.first().zip(of_segment.last()) else { continue };
             if self.used_files().0.contains_key(&first.segment) {
                 let last_len = part.changes.get(*number).map_or(0, |change| change.data_bytes());
-                self.files.prefetch(*first, usize::try_from(last.offset - first.offset).unwrap_or(0) + last_len);
+                let len = usize::try_from(last.offset - first.offset).unwrap_or(0) + last_len;
+                self.files.prefetch(*first, len, Pacer::read_back_bytes);
             }
         }
     }

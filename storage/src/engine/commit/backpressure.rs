@@ -93,8 +93,10 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
     let current = current_bounds(shared, head, bounds);
     if head.sources.frozen.is_none() {
         Pacer::set_fill(0.0);
-        let is_due =
-            current.reached(active) || is_tight(head) || overstates_data(head) || head.remedy() == Some(Remedy::Flush);
+        let is_due = current.fill(active) >= flush_fill(shared)
+            || is_tight(head)
+            || overstates_data(head)
+            || head.remedy() == Some(Remedy::Flush);
         return if is_due { Memory::FlushIsDue } else { Memory::Free };
     }
 
@@ -108,6 +110,17 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
         None if !shared.sequencer.is_shared() && !bounds.reached(active) => Memory::Free,
         None => Memory::Stuck,
     }
+}
+
+/// The fill at which a part is flushed. Members apply the same changes, and may share a disk or a host. So their ids
+/// lower that fill by up to a quarter, and they flush at different moments.
+fn flush_fill(shared: &Shared) -> f64 {
+    if !shared.sequencer.is_shared() {
+        return 1.0;
+    }
+
+    let [lot, ..] = shared.room.member.0.to_le_bytes();
+    1.0 - f64::from(lot) / f64::from(u8::MAX) / 4.0
 }
 
 /// The limits of `recent` for the data that is stored now, and the space that is available.

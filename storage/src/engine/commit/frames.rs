@@ -24,10 +24,6 @@ use crate::log::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
 use crate::log::{FramePlace, StoredFrame};
 use crate::read::tally::Turnover;
 
-/// While frames arrive, the maintenance thread measures free space this often. Doing so after each frame would cost a
-/// lone put 4 % of its CPU time.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-
 impl Committer {
     /// Encodes a frame for the log. A single node appends and applies it; a member does that when it comes back.
     pub(super) fn commit(&mut self, mut frame: OwnFrame) -> Result<(), Error> {
@@ -148,11 +144,10 @@ impl Committer {
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now);
         });
-        if !(self.pass_unwatched)(self.state.applied.revision) {
+        if !(self.deliver_if_small)(&self.shared, self.state.applied.revision) {
             self.shared.wake_hub();
         }
-        if now >= self.next_look {
-            self.next_look = now + LOOK_INTERVAL;
+        if self.space_looks.is_due(&self.shared, now) {
             self.shared.wake_maintenance();
         }
     }

@@ -29,10 +29,14 @@ use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::corruption;
 use crate::engine::queue::{Events, QueueEnd, WakeFor};
 use crate::engine::shared::Shared;
+use crate::engine::space::SpaceLooks;
 use crate::log::{Log, StoredFrame};
 use crate::recent::Bounds;
 
 pub(crate) use frames::decode;
+
+/// Delivers the events up to a published revision, if they are few. False if the hub's thread has work.
+type SmallDelivery = Box<dyn Fn(&Shared, Revision) -> bool + Send>;
 
 /// The one thread that appends, applies and publishes.
 pub(crate) struct Committer {
@@ -53,10 +57,8 @@ pub(crate) struct Committer {
     pub(crate) at_rest: bool,
     /// Blocks until watches that are up to date have all events up to a revision.
     pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
-    /// Moves the hub on to a published revision if nobody watches. False if the hub has work.
-    pub(crate) pass_unwatched: Box<dyn Fn(Revision) -> bool + Send>,
-    /// The first frame from this time on wakes the maintenance thread.
-    pub(crate) next_look: Duration,
+    pub(crate) deliver_if_small: SmallDelivery,
+    pub(crate) space_looks: SpaceLooks,
     /// The clocks at the first frame of this generation.
     pub(crate) generation_begun: Option<frame_time::ClockReadings>,
 }

@@ -12,6 +12,7 @@ mod disk_state;
 mod disk_use;
 mod forecast;
 mod limits;
+mod looks;
 mod offer;
 
 use std::io;
@@ -35,6 +36,7 @@ pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
 pub(crate) use limits::Limits;
 pub use limits::LogKind;
+pub(crate) use looks::SpaceLooks;
 pub(crate) use offer::offer_space;
 
 /// The volume to measure.

@@ -261,13 +261,22 @@ impl ValueFiles {
         Ok(!retired.is_empty())
     }
 
-    /// Begins to read `len` bytes of frames into the page cache, which the log's writes bypass.
-    pub(crate) fn prefetch(&self, from: ValuePlace, len: usize) {
-        let (offset, stretch) = sectors::stretch_of_data(from.offset, len);
-        // A read of a value reports the error.
-        if let Ok(open) = self.open(from.segment) {
-            open.file.prefetch(offset, stretch as u64);
+    /// Reads `len` bytes of frames into the page cache, which the log's writes bypass. Each step ends before the next
+    /// begins, so that an fsync of the log waits for one step at most. `step_bytes` gives `None` for all the rest.
+    pub(crate) fn prefetch(&self, from: ValuePlace, len: usize, step_bytes: impl Fn() -> Option<u64>) {
+        let (mut offset, stretch) = sectors::stretch_of_data(from.offset, len);
+        let end = offset + stretch as u64;
+        // A read of a value reports any error.
+        let Ok(open) = self.open(from.segment) else { return };
+
+        while let Some(step) = step_bytes().filter(|step| offset + step < end) {
+            open.file.prefetch(offset, step);
+            offset += step;
+            if open.file.read_at(offset - 1, &mut [0]).is_err() {
+                return;
+            }
         }
+        open.file.prefetch(offset, end - offset);
     }
 
     /// A reader of values in pinned segments. It leaves no further file open.

@@ -1,0 +1,49 @@
+//! Finds the steps that the committer delivers itself: few changes for few watches, and nothing from the disk.
+
+use std::sync::Arc;
+
+use crate::api::change::{Change, ChangeKind};
+use crate::api::types::{Revision, RevisionPair};
+use crate::engine::shared::View;
+use crate::watch::registry::WatcherRegistry;
+
+/// A larger frame is a sign of load. The hub's thread then works beside the committer.
+const CHANGES_MAX: usize = 8;
+/// The events of all watches together. Queueing so many takes about as long as waking a thread.
+const EVENTS_MAX: usize = 32;
+
+/// All changes of the view after `reached`; `None` unless they are a small step.
+pub(super) fn changes_after(reached: Revision, view: &View, registry: &WatcherRegistry) -> Option<Vec<Arc<Change>>> {
+    let changes = {
+        let active = view.sources.active.read();
+        let newest = active.changes.iter().rev().take_while(|change| change.at.main > reached);
+        let count = newest.take(CHANGES_MAX + 1).count();
+        active.changes.get(active.changes.len() - count..)?.to_vec()
+    };
+    let is_whole =
+        changes.first()?.at == RevisionPair { main: reached.next(), sub: 0 } && changes.last()?.at.main == view.current;
+    if !is_whole || changes.len() > CHANGES_MAX || view.compacted > reached {
+        return None;
+    }
+
+    let mut events = 0;
+    for change in &changes {
+        let mut wants_previous = false;
+        registry.matching(&change.key, &mut |watchers| {
+            for watcher in watchers.iter().take(EVENTS_MAX + 1) {
+                events += 1;
+                wants_previous |= watcher.prev_kv;
+            }
+        });
+        if events > EVENTS_MAX || (wants_previous && has_previous_on_disk(change, view)) {
+            return None;
+        }
+    }
+    Some(changes)
+}
+
+fn has_previous_on_disk(change: &Change, view: &View) -> bool {
+    let creates = matches!(change.kind, ChangeKind::Put { create, .. } if create == change.at.main);
+    let before = RevisionPair::last_of(Revision(change.at.main.0 - 1));
+    !creates && view.sources.parts().all(|part| part.get(&change.key, before).is_none())
+}
