@@ -7,18 +7,21 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::log::{Colleagues, ReadIndex, Standing};
-use storage::{Error, MemberId, Position};
+use storage::{Clock, Error, MemberId, Position};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::message::PeerMessage;
 use crate::node::{AskedChange, ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
 use crate::store::{OldEntryReader, RaftStore};
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
+use crate::ticker::Ticker;
 
 /// Inputs that may wait. Then messages and reads wait too.
 const INPUTS_MAX: usize = 16_384;
@@ -44,6 +47,8 @@ struct NodeSeat {
     /// The proposals that the thread has yet to handle, in order. The committer withdraws them before it proposes anything
     /// again: their callers may have given up while the disk hung.
     proposals: Mutex<Vec<NodeInput>>,
+    /// Alive while `keep_time` runs.
+    ticker: Mutex<Weak<Mutex<Ticker>>>,
 }
 
 /// The part that the thread and the handles share.
@@ -123,6 +128,7 @@ impl ClusterHandle {
             queued: AtomicUsize::new(0),
             overflow: Mutex::default(),
             proposals: Mutex::default(),
+            ticker: Mutex::default(),
         });
         let reports_to = Arc::downgrade(&seat);
         spawn("raft-writer", move || write_log(&of_writer, &to_write, &reports_to))?;
@@ -160,6 +166,16 @@ impl ClusterHandle {
     /// One tick has passed.
     pub async fn tick(&self) {
         self.give(NodeInput::Tick).await;
+    }
+
+    /// Has the thread tick by itself, once per `period`, until the future is dropped.
+    #[doc(hidden)]
+    pub async fn keep_time(self, clock: Arc<dyn Clock>, period: Duration) {
+        let ticker = Arc::new(Mutex::new(Ticker::new(clock, period)));
+        *self.seat.ticker.lock() = Arc::downgrade(&ticker);
+
+        self.tick().await;
+        std::future::pending::<()>().await;
     }
 
     /// Delivers the message of another member.
@@ -305,6 +321,7 @@ fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl Int
 
 /// Handles the inputs that may wait for the disk, and those that found the node busy.
 fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut batch = Vec::new();
     loop {
         let mut seated = seat.node.lock();
@@ -314,12 +331,31 @@ fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
         batch.append(&mut seat.overflow.lock());
         batch.append(&mut seat.proposals.lock());
-        work_on(&mut seated, batch.drain(..));
-        let has_ended = seated.is_none();
+
+        let ticker = seat.ticker.lock().upgrade();
+        let ticks = ticker.as_ref().map_or(0, |ticker| ticker.lock().take_due());
+        work_on(&mut seated, batch.drain(..).chain((0..ticks).map(|_| NodeInput::Tick)));
+        let Some((node, _)) = &*seated else { return };
+        let timeout = ticker.map(|ticker| ticker.lock().plan(node.ticks_to_sleep()));
         drop(seated);
-        if has_ended || inputs.blocking_recv_many(&mut batch, INPUTS_MAX) == 0 {
+
+        let mut receive = || inputs.poll_recv_many(&mut Context::from_waker(&waker), &mut batch, INPUTS_MAX);
+        let mut received = receive();
+        if received.is_pending() {
+            timeout.map_or_else(std::thread::park, std::thread::park_timeout);
+            received = receive();
+        }
+        if received == Poll::Ready(0) {
             return;
         }
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
     }
 }
 

@@ -22,6 +22,7 @@ mod store;
 mod table;
 #[cfg(test)]
 mod tests;
+mod ticker;
 mod transfer;
 mod verify;
 

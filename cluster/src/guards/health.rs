@@ -140,7 +140,7 @@ pub struct HealthRules {
 }
 
 impl HealthRules {
-    /// Call this once per heartbeat. `election` is the election timeout.
+    /// Call this once per heartbeat, or four times per election timeout while nothing changes. `election` is the election timeout.
     pub fn tick(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Vec<HealthAction> {
         let mut actions = Vec::new();
         let stall = self.stall(now, election, table);

@@ -10,6 +10,7 @@ mod pace;
 mod proposals;
 mod ready;
 mod room;
+mod short_reads;
 mod syncs;
 mod votes;
 
@@ -255,6 +256,24 @@ impl RaftNode {
             && self.store.has_only_cached_frames(unsent.fold(raft.raft_log.applied + 1, u64::min))
     }
 
+    /// The ticks that may come together, at the time of the last. An election, a wait for the leader's disk and the
+    /// removal of files need each tick at its time.
+    pub(crate) fn ticks_to_sleep(&self) -> u32 {
+        let raft = &self.raw.raft;
+        if self.view.standing.leader.is_none() || self.store.has_file_to_free() {
+            return 1;
+        }
+
+        let spare = if !self.leads() {
+            self.settings.election_ticks.saturating_sub(raft.election_elapsed)
+        } else if self.store.has_order() {
+            1
+        } else {
+            (TICKS_PER_HEARTBEAT as usize).saturating_sub(raft.heartbeat_elapsed())
+        };
+        u32::try_from(spare).unwrap_or(u32::MAX).clamp(1, TICKS_PER_HEARTBEAT)
+    }
+
     fn tick(&mut self) -> Result<(), Error> {
         self.ticks += 1;
         self.raw.tick();
@@ -305,10 +324,7 @@ impl RaftNode {
             // A candidate answers nobody until its vote is synced, which could cost the leader its quorum.
             MessageType::MsgTimeoutNow if self.has_write_older_than(1) => {}
             MessageType::MsgPropose => self.take_proposal(message),
-            MessageType::MsgReadIndex => {
-                message.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
-                drop(self.raw.step(message));
-            }
+            MessageType::MsgReadIndex => self.take_read(message),
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if self.is_odd_candidate(&message) => {}
             MessageType::MsgRequestPreVote => self.take_candidate(message),
             MessageType::MsgRequestPreVoteResponse => self.take_pre_vote(message),
@@ -351,6 +367,7 @@ impl RaftNode {
     fn add_notes(&self, message: &mut Message) {
         match message.msg_type {
             MessageType::MsgPropose => self.proposals.stamp(message, self.raw.raft.term),
+            MessageType::MsgReadIndex => notes::set_asked_in(message, self.raw.raft.term),
             MessageType::MsgAppend => notes::set_sent_at(message, self.ticks as u64),
             MessageType::MsgHeartbeat => {
                 notes::set_sent_at(message, self.ticks as u64);

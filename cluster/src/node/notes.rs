@@ -31,6 +31,15 @@ pub(super) fn echo(message: &Message) -> Option<LeaderTick> {
     (message.log_term > 0).then_some(LeaderTick { term: message.log_term, tick: message.index })
 }
 
+/// Questions for a read: the term of the asker, after the read has begun.
+pub(super) fn set_asked_in(message: &mut Message, term: u64) {
+    message.log_term = term;
+}
+
+pub(super) fn asked_in(message: &Message) -> Option<u64> {
+    (message.log_term > 0).then_some(message.log_term)
+}
+
 /// Heartbeats: the term of the entry up to which the receiver is to commit.
 pub(super) fn set_committed_term(message: &mut Message, term: u64) {
     message.log_term = term;

@@ -467,6 +467,11 @@ impl RaftStore {
         index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
     }
 
+    pub(crate) fn has_file_to_free(&self) -> bool {
+        let index = self.index();
+        index.first_needed_place() > index.freed_before
+    }
+
     /// Errors: that of a read for raft.
     pub(crate) fn check_reads(&self) -> Result<(), Error> {
         self.index().failure.clone().map_or(Ok(()), Err)

@@ -2,31 +2,18 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use storage::fs::SimFs;
 use storage::server::MemberDirectory;
-use storage::{Clock, Environment, Options, Position};
+use storage::{Environment, Options, Position};
 
+use super::clock::ManualClock;
 use crate::records::{HardRecord, LogEntry};
 use crate::{MemberTable, RaftStore};
 
 const MIB: u64 = 1 << 20;
 const ENTRIES: u64 = 50;
-
-#[derive(Debug, Default)]
-struct Seconds(AtomicU64);
-
-impl Clock for Seconds {
-    fn monotonic(&self) -> Duration {
-        Duration::from_secs(self.0.load(Ordering::SeqCst))
-    }
-
-    fn wall_ms(&self) -> u64 {
-        1000 * self.0.load(Ordering::SeqCst)
-    }
-}
 
 /// Runs ten ticks in which entries up to `upto` may go. Returns the orders that they gave.
 fn tick(store: &RaftStore, upto: u64) -> usize {
@@ -42,7 +29,7 @@ fn tick(store: &RaftStore, upto: u64) -> usize {
 
 #[test]
 fn an_idle_member_gives_up_its_long_segments_unless_another_member_needs_them() {
-    let clock = Arc::<Seconds>::default();
+    let clock = Arc::<ManualClock>::default();
     let environment = Environment { fs: Arc::new(SimFs::new()), clock: clock.clone(), ..Environment::system() };
     let directory = MemberDirectory::lock(Path::new("/data"), Options::standard(), &environment).unwrap();
     let store = RaftStore::open(directory.open_records().unwrap()).unwrap();
@@ -57,7 +44,7 @@ fn an_idle_member_gives_up_its_long_segments_unless_another_member_needs_them() 
     tick(&store, ENTRIES);
     assert_eq!((store.trimmed(), store.disk_bytes() / MIB), (Position(0), 4 + 16));
 
-    clock.0.store(60, Ordering::SeqCst);
+    clock.advance(Duration::from_secs(60));
     tick(&store, ENTRIES - 1);
     assert_eq!((store.trimmed(), tick(&store, ENTRIES - 1)), (Position(0), 0));
 

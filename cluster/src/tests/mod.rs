@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
 mod bench;
+pub(crate) mod clock;
 mod formats;
 mod grown_log;
 mod network;

@@ -462,3 +462,27 @@ fn a_shared_pause_that_meets_the_leader_first_begins_no_election() {
     bench.pass(12 * ELECTION_TICKS);
     assert_eq!([A, B, C].map(|id| bench.leader_of(id)), [Some(A); 3]);
 }
+
+#[test]
+fn a_read_through_a_follower_needs_no_heartbeat_unless_the_question_lacks_its_term() {
+    let mut bench = Bench::new();
+    bench.propose(A, "written");
+    let read = |bench: &mut Bench| {
+        let (reply, index) = tokio::sync::oneshot::channel();
+        bench.give(B, NodeInput::Read(reply));
+        index
+    };
+
+    bench.holds_back = |message| message.msg_type == MessageType::MsgHeartbeat;
+    assert_eq!(read(&mut bench).try_recv(), Ok(bench.store(A).committed()));
+    assert_eq!(bench.held, []);
+
+    // As 0.6.0 asks.
+    bench.holds_back = |_| true;
+    let mut index = read(&mut bench);
+    let question = raft::prelude::Message { log_term: 0, ..bench.held.pop().unwrap() };
+    bench.give(A, NodeInput::Message(B, crate::PeerMessage::from_raft(question).unwrap()));
+    assert!(bench.held.iter().map(|message| message.msg_type).eq([MessageType::MsgHeartbeat; 2]));
+    bench.release();
+    assert_eq!(index.try_recv(), Ok(bench.store(A).committed()));
+}

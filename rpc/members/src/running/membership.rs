@@ -11,7 +11,6 @@ use cluster::guards::quorum::LeaveDesk;
 use cluster::guards::verdict::Verdict;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
-    TICKS_PER_HEARTBEAT,
 };
 use parking_lot::Mutex;
 use rpc_wire::status;
@@ -19,7 +18,7 @@ use storage::fs::RealFs;
 use storage::log::Standing;
 use storage::{Keyspace, MemberId};
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::{error, info, warn};
 
@@ -220,15 +219,6 @@ impl Membership {
     pub(super) async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
         // `self.handle` has the sender.
         drop(self.view.clone().wait_for(holds).await);
-    }
-
-    pub(crate) async fn tick(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(self.peers.settings.heartbeat / TICKS_PER_HEARTBEAT);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        loop {
-            ticks.tick().await;
-            self.handle.tick().await;
-        }
     }
 
     /// This member's role under a leader, or without one.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster::TICKS_PER_HEARTBEAT;
 use rpc_net::edge::Listener;
+use storage::SystemClock;
 use storage::fs::FileSystem;
 use tokio::task::JoinSet;
 
@@ -16,7 +18,8 @@ pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets:
     let settings = &member.peers.settings;
     let mut tasks = JoinSet::new();
 
-    tasks.spawn(own().tick());
+    tasks
+        .spawn(member.handle.clone().keep_time(Arc::new(SystemClock::new()), settings.heartbeat / TICKS_PER_HEARTBEAT));
     tasks.spawn(own().report());
     tasks.spawn(Arc::clone(&member.peers).probe_all(member.dir.clone()));
     tasks.spawn(own().follow_health_rules());

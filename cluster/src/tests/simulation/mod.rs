@@ -1,7 +1,9 @@
 //! Random lives of clusters: loss, delay, copies, partitions, late and failed syncs, power cuts at writes and syncs, full
 //! volumes, changes of members, members that are outvoted.
 
-use std::collections::BTreeMap;
+mod reads;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +13,7 @@ use storage::log::LocalLog;
 use storage::{LogId, MemberId, Position};
 use tokio::sync::oneshot;
 
+use self::reads::ReadFault;
 use super::network::{SimNetwork, SimPort, SimWriter};
 use crate::guards::verdict::Verdict;
 use crate::node::{AskedChange, NodeInput, RaftNode, TransferStep};
@@ -48,6 +51,9 @@ struct SimCluster<'a> {
     network: SimNetwork,
     /// Each with the position that was committed when it began.
     reads: Vec<(u64, oneshot::Receiver<Position>)>,
+    /// The members whose clocks stand still.
+    timeless: BTreeSet<MemberId>,
+    planted: Option<ReadFault>,
     seen: &'a mut BTreeMap<&'static str, u64>,
 }
 
@@ -137,6 +143,7 @@ impl SimCluster<'_> {
         let mut port = SimPort { id, store, applied, writer, network: &mut self.network, read_error: None };
         let had_room = !port.store.is_out_of_room();
         let starts_over = matches!(input, NodeInput::StartOver(_));
+        self.planted.iter().for_each(|fault| fault.strike(&mut member.node, &input));
         let mut outcome = member.node.handle(input);
         if outcome.is_ok() && self.random.chance(80) {
             outcome = member.node.advance(&mut port);
@@ -192,7 +199,7 @@ impl SimCluster<'_> {
     /// One tick for most members, and two hops for most messages.
     fn round(&mut self, trouble: u64) {
         for id in self.members.keys().copied().collect::<Vec<_>>() {
-            if self.random.chance(85) {
+            if self.random.chance(85) && !self.timeless.contains(&id) {
                 self.give(id, NodeInput::Tick);
             }
             if let Some(member) = self.members.get_mut(&id)
@@ -238,6 +245,12 @@ impl SimCluster<'_> {
         }
     }
 
+    fn read(&mut self, id: MemberId) {
+        let (reply, read) = oneshot::channel();
+        self.reads.push((self.network.last_committed(), read));
+        self.give(id, NodeInput::Read(reply));
+    }
+
     fn act(&mut self) {
         let (id, other) = (self.anyone(), self.anyone());
         let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
@@ -247,11 +260,7 @@ impl SimCluster<'_> {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
                 self.give(id, NodeInput::Propose(frame.into()));
             }
-            30..58 => {
-                let (reply, read) = oneshot::channel();
-                self.reads.push((self.network.last_committed(), read));
-                self.give(id, NodeInput::Read(reply));
-            }
+            30..58 => self.read(id),
             58..74 => {
                 let member = self.members.get_mut(&id).unwrap();
                 member.flushed = member.applied;
@@ -351,17 +360,23 @@ impl SimCluster<'_> {
     }
 }
 
-fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
-    let (mut random, (members, unstarted, network, reads)) = (Prng::new(seed), Default::default());
-    let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
+fn found<'a>(random: Prng, table: &MemberTable, seen: &'a mut BTreeMap<&'static str, u64>) -> SimCluster<'a> {
+    let (members, unstarted, stateless, network, reads, timeless, planted) = Default::default();
+    let last_id = table.members.len() as u64;
     let mut cluster =
-        SimCluster { random, members, last_id, unstarted, stateless: BTreeMap::new(), network, reads, seen };
-    let table = MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new())));
-    for id in table.voters() {
+        SimCluster { random, members, last_id, unstarted, stateless, network, reads, timeless, planted, seen };
+    for id in table.members.keys() {
         let (disk, store) = new_store();
         store.found(Position(0), table.clone()).unwrap();
-        cluster.start(id, (disk, store), 0);
+        cluster.start(*id, (disk, store), 0);
     }
+    cluster
+}
+
+fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
+    let mut random = Prng::new(seed);
+    let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
+    let mut cluster = found(random, &MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new()))), seen);
     for _ in 0..120 {
         cluster.round(trouble);
         cluster.act();

@@ -1,0 +1,58 @@
+//! Lets the Raft thread time its own ticks. While no tick can decide anything, it takes those of a heartbeat together.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::Clock;
+
+/// Counts the ticks that have passed.
+pub(crate) struct Ticker {
+    clock: Arc<dyn Clock>,
+    period: Duration,
+    /// The time of the last tick that was taken.
+    last: Duration,
+    /// The ticks that the thread meant to sleep for.
+    stride: u32,
+}
+
+impl Ticker {
+    pub(crate) fn new(clock: Arc<dyn Clock>, period: Duration) -> Ticker {
+        assert!(!period.is_zero(), "a tick takes time");
+        Ticker { last: clock.monotonic(), clock, period, stride: 1 }
+    }
+
+    /// The time until `stride` ticks have passed.
+    pub(crate) fn plan(&mut self, stride: u32) -> Duration {
+        self.stride = stride;
+        (self.last + self.period * stride).saturating_sub(self.clock.monotonic())
+    }
+
+    /// The ticks that have passed, but no more than were planned: the time that this member hung is no silence of the
+    /// others.
+    pub(crate) fn take_due(&mut self) -> u32 {
+        let passed = self.clock.monotonic().saturating_sub(self.last).as_nanos() / self.period.as_nanos();
+        let passed = u32::try_from(passed).unwrap_or(u32::MAX);
+
+        self.last += self.period * passed;
+        passed.min(self.stride)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::clock::ManualClock;
+
+    #[test]
+    fn ticks_keep_their_beat_and_a_hang_counts_as_one_sleep() {
+        let clock = Arc::new(ManualClock::default());
+        let mut ticker = Ticker::new(clock.clone(), Duration::from_millis(25));
+
+        let sleeps = [(1, 26), (4, 10), (4, 45), (4, 5000), (1, 5000)].map(|(stride, slept_ms)| {
+            let planned_ms = ticker.plan(stride).as_millis();
+            clock.advance(Duration::from_millis(slept_ms));
+            (planned_ms, ticker.take_due())
+        });
+        assert_eq!(sleeps, [(25, 1), (99, 0), (89, 2), (94, 4), (19, 1)]);
+    }
+}
