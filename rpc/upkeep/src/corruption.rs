@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rpc_net::threads::until_beat;
 use rpc_wire::notice::{self, AFTER_DAMAGE_WHILE_RUNNING};
 use storage::Keyspace;
 use tokio::sync::watch;
@@ -35,6 +36,6 @@ pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
         if is_stopped {
             return;
         }
-        is_stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
+        is_stopped = timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rpc_net::threads::until_beat;
 use rpc_state::metrics::Metrics;
 use storage::upkeep::ClockCorrection;
 use storage::{Distribution, Keyspace, SlowWrites};
@@ -13,9 +14,9 @@ use tracing::{error, warn};
 use crate::kept_history::HistoryNotice;
 
 /// The pause between two looks at alarms and compactions.
-const INTERVAL: Duration = Duration::from_millis(200);
-/// Syncs are checked at every fifth look, because reading the metrics visits every stream of watches.
-const LOOKS_PER_SYNC_CHECK: usize = 5;
+const INTERVAL: Duration = Duration::from_millis(250);
+/// Syncs are checked at every fourth look, because reading the metrics visits every stream of watches.
+const LOOKS_PER_SYNC_CHECK: usize = 4;
 /// etcd's threshold for a slow sync.
 const SLOW_SYNC_SECONDS: f64 = 1.0;
 /// Writes that wait so long for flushes between two checks are logged.
@@ -33,7 +34,7 @@ pub async fn run(
     let mut before = Distribution::default();
     let mut waited_before = Duration::ZERO;
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
-        let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
+        let stopped = timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
         if metrics.space.take_defragmentation() {
             kept_history.note_defragmentation(Instant::now());

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_net::threads::on_own_thread;
+use rpc_net::threads::repeat_on_own_thread;
 use storage::fs::FileSystem;
-use tokio::sync::Semaphore;
 
 use super::membership::Membership;
 
@@ -15,8 +14,6 @@ const BYTES_MAX: u64 = 3 << 30;
 /// Stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
 const RESERVE_BYTES: u64 = 2 << 30;
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-
-static LOOKING: Semaphore = Semaphore::const_new(1);
 
 /// The log lowers `free` as it grows, so it ends at half of the room that it began with. The other half is left for new
 /// data, and the log shrinks as that comes.
@@ -29,16 +26,11 @@ fn allowance(free: u64, data_bytes: u64) -> u64 {
 impl Membership {
     /// Follows the free space of this member's volume until the process ends.
     pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
-        loop {
-            let member = Arc::clone(&self);
-            let fs = Arc::clone(&fs);
-            let look = move || {
-                fs.volume(&member.dir).map(|volume| allowance(volume.free, member.keyspace.status().used_bytes))
-            };
-            let bytes = on_own_thread(&LOOKING, look).await.ok().and_then(Result::ok).unwrap_or(0);
-            self.handle.store().keep_for_absent(bytes);
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
+        let look = move || {
+            let free = fs.volume(&self.dir).map_or(0, |volume| volume.free);
+            self.handle.store().keep_for_absent(allowance(free, self.keyspace.status().used_bytes));
+        };
+        repeat_on_own_thread("absence-log", LOOK_INTERVAL, look).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
+use rpc_net::threads::until_beat;
 use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Alarm, AlarmKind, Keyspace};
@@ -84,8 +85,11 @@ impl Membership {
     pub(super) async fn follow_health_rules(self: Arc<Self>) {
         let mut rules = HealthRules::default();
         let mut was_short = false;
+        let mut last_applied = None;
+        let mut is_at_rest = false;
         loop {
-            sleep(self.peers.settings.heartbeat).await;
+            let settings = &self.peers.settings;
+            sleep(until_beat(if is_at_rest { settings.election / 4 } else { settings.heartbeat })).await;
             // Without its directory the member has left Raft for good, so the rules have nothing more to decide.
             if self.keyspace.server().directory_loss().is_some() {
                 return self.set_stall(Some(Stall::NoProgress));
@@ -101,6 +105,8 @@ impl Membership {
 
             let election = self.peers.settings.election;
             let actions = self.with_health_table(|table| {
+                is_at_rest =
+                    last_applied.replace(table.own.applied) == Some(table.own.applied) && table.is_healthy(table.id);
                 // The puts of the others are filling this volume, so their free space must be known soon.
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();

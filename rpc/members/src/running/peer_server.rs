@@ -8,8 +8,8 @@ use axum::body::Body;
 use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
-use rpc_net::edge::origin_of;
-use rpc_net::threads::on_own_thread;
+use rpc_net::edge::{SameTask, WhenWoken, origin_of};
+use rpc_net::threads::{on_own_thread, until_beat};
 use storage::Error;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -56,7 +56,10 @@ impl PeerHandler for Membership {
         };
         match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
-            (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),
+            (None, PeerQuestion::Messages) => {
+                let reader = extensions.get().expect("the edge serves a peer URL");
+                self.listen_and_answer(greeting, packets, reader)
+            }
             (None, PeerQuestion::Rejoin(question)) => {
                 let origin = origin_of("/sternpost.Peer/ChangeMembers", &extensions);
                 packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login, origin).await)).into()
@@ -115,15 +118,15 @@ impl Membership {
     }
 
     /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
-    fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream) -> Body {
+    fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream, reader: &SameTask) -> Body {
         let (answers, waiting) = mpsc::channel(1);
         // An earlier release takes any answer for the end of the stream.
         let wants_signs = greeting.claim.is_some();
 
-        tokio::spawn(async move {
+        reader.spawn(async move {
             let signs = async {
                 while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
-                    sleep(self.peers.patience() / 3).await;
+                    sleep(until_beat(self.peers.patience() / 3)).await;
                     if let Some(refusal) = self.peers.admit(&greeting) {
                         warn!(
                             member = self.peers.label(greeting.from),
@@ -136,7 +139,7 @@ impl Membership {
             };
             let last = tokio::select! {
                 last = self.listen(greeting.clone(), packets) => last,
-                last = signs, if wants_signs => last,
+                last = WhenWoken::new(signs), if wants_signs => last,
             };
             drop(answers.send(packet(&last)).await);
         });

@@ -5,16 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::{Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
-use http::{Request, Uri};
-use hyper::rt::Executor;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use rpc_net::edge::{self, DialledStream};
+use http::uri::{Authority, Scheme};
+use http::{Request, Response, Uri};
+use hyper_util::rt::TokioIo;
+use rpc_net::edge;
 use storage::{Clock, SystemClock};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
@@ -25,47 +23,77 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
+/// A connection of any kind.
+pub(super) trait PeerSocket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerSocket for S {}
+
+/// A peer URL, and how to dial it.
+#[derive(Clone)]
+pub(super) struct PeerAddress {
+    url: String,
+    authority: Authority,
+    trust: PeerTrust,
+    /// The election timeout, and a second at least.
+    pub(super) patience: Duration,
+}
+
+impl PeerAddress {
+    /// The error is one line.
+    pub(super) fn new(url: &str, trust: &PeerTrust, election: Duration) -> Result<PeerAddress, String> {
+        let with_host = if socket_path(url).is_some() { "http://localhost" } else { url };
+        let uri = with_host.parse::<Uri>().map_err(|error| error.to_string())?;
+        let authority = uri.into_parts().authority.ok_or("its URL has no host")?;
+
+        let patience = election.max(Duration::from_secs(1));
+        Ok(PeerAddress { url: url.to_owned(), authority, trust: trust.clone(), patience })
+    }
+
+    /// `connect` encrypts; to the libraries above it the connection is an ordinary one.
+    pub(super) fn request_uri(&self) -> Uri {
+        let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority.clone()).path_and_query(PATH);
+        uri.build().expect("each part is valid")
+    }
+
+    pub(super) fn ping_timeout(&self, lane: Lane) -> Duration {
+        match lane {
+            Lane::Signals => 2 * self.patience,
+            // The ping waits behind the entries, and a slow link is not a dead one.
+            Lane::Entries => 60 * self.patience,
+        }
+    }
+
+    pub(super) async fn connect(&self) -> io::Result<Box<dyn PeerSocket>> {
+        if let Some(path) = socket_path(&self.url) {
+            return Ok(Box::new(UnixStream::connect(path).await?));
+        }
+
+        let uri = self.request_uri();
+        let limit = 2 * self.patience;
+        let stream = open(&uri, self.trust.source, limit).await?;
+        if !self.url.starts_with("https://") {
+            return Ok(Box::new(stream));
+        }
+        Ok(Box::new(timeout(limit, self.trust.shake_hands(host(&uri), stream, b"h2")).await??))
+    }
+}
+
+fn socket_path(url: &str) -> Option<&str> {
+    url.strip_prefix("unix://").or_else(|| url.strip_prefix("unix:"))
+}
+
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
 pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> Result<Channel, String> {
-    channel_on(TokioExecutor::new(), url, trust, election, lane)
-}
-
-/// The same with another place for its tasks.
-pub(super) fn channel_on(
-    tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
-    url: &str,
-    trust: &PeerTrust,
-    election: Duration,
-    lane: Lane,
-) -> Result<Channel, String> {
-    // The connector encrypts; to the library above it the connection is an ordinary one.
-    let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1)).map_err(|error| error.to_string())?;
-    let patience = election.max(Duration::from_secs(1));
-    let ping_timeout = match lane {
-        Lane::Signals => 2 * patience,
-        // The ping waits behind the entries, and a slow link is not a dead one.
-        Lane::Entries => 60 * patience,
-    };
-    let endpoint = endpoint
-        .executor(tasks)
-        .http2_keep_alive_interval(patience)
-        .keep_alive_timeout(ping_timeout)
+    let address = PeerAddress::new(url, trust, election)?;
+    let endpoint = Endpoint::from(address.request_uri())
+        .http2_keep_alive_interval(address.patience)
+        .keep_alive_timeout(address.ping_timeout(lane))
         .keep_alive_while_idle(true);
 
-    let limit = 2 * patience;
-    if url.starts_with("unix") {
-        return Ok(endpoint.connect_lazy());
-    }
-    if !url.starts_with("https://") {
-        let source = trust.source;
-        let connector = move |uri| async move { open(&uri, source, limit).await.map(TokioIo::new) };
-        return Ok(endpoint.connect_with_connector_lazy(tower::service_fn(connector)));
-    }
-    let trust = trust.clone();
-    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| {
-        let trust = trust.clone();
-        async move { open_tls(&uri, &trust, limit).await.map(TokioIo::new) }
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
+        let address = address.clone();
+        async move { address.connect().await.map(TokioIo::new) }
     })))
 }
 
@@ -73,11 +101,6 @@ pub(super) fn channel_on(
 pub(super) async fn open(uri: &Uri, source: Option<IpAddr>, limit: Duration) -> io::Result<TcpStream> {
     edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, source, limit)
         .await
-}
-
-async fn open_tls(uri: &Uri, trust: &PeerTrust, limit: Duration) -> io::Result<DialledStream> {
-    let stream = open(uri, trust.source, limit).await?;
-    timeout(limit, trust.shake_hands(host(uri), stream, b"h2")).await?
 }
 
 pub(super) fn host(uri: &Uri) -> &str {
@@ -96,25 +119,32 @@ pub async fn ask(
     question: &PeerQuestion,
     login: Option<&Login>,
 ) -> Result<(PeerAnswer, PacketStream), DialError> {
-    let mut rest = call(channel, greeting, question, login, stream::empty()).await?;
+    let mut rest = call(channel, greeting, question, login).await?;
     Ok((rest.next(LARGE_BYTES).await?, rest))
 }
 
-/// Sends a question and the packets of `more`; returns when the answer begins.
+/// Sends a question, and returns when the answer begins.
 pub(super) async fn call(
     channel: Channel,
     greeting: PeerGreeting,
     question: &PeerQuestion,
     login: Option<&Login>,
-    more: impl Stream<Item = Vec<u8>> + Send + 'static,
 ) -> Result<PacketStream, DialError> {
+    let request = request(greeting, question, login).map(|first| tonic::body::Body::new(Body::from(first)));
+    let response = channel.oneshot(request).await.map_err(|error| DialError::of_transport(&error))?;
+    answers(response.map(Body::new))
+}
+
+/// A request with its first packet.
+pub(super) fn request(greeting: PeerGreeting, question: &PeerQuestion, login: Option<&Login>) -> Request<Vec<u8>> {
     let request = headers::write(Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE), &greeting, login);
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));
-    let body = Body::from_stream(stream::iter([first]).chain(more).map(|bytes| io::Result::Ok(Bytes::from(bytes))));
-    let request = request.body(tonic::body::Body::new(body)).expect("the headers are constants or base64");
-    let response = channel.oneshot(request).await.map_err(|error| DialError::of_transport(&error))?;
+    request.body(first).expect("the headers are constants or base64")
+}
+
+pub(super) fn answers(response: Response<Body>) -> Result<PacketStream, DialError> {
     if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
         return Err(DialError::UnknownProtocol);
     }
-    Ok(PacketStream::new(Body::new(response.into_body())))
+    Ok(PacketStream::new(response.into_body()))
 }

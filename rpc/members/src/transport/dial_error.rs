@@ -52,3 +52,9 @@ impl From<DialError> for String {
         error.to_string()
     }
 }
+
+impl From<h2::Error> for DialError {
+    fn from(error: h2::Error) -> DialError {
+        DialError::of_transport(&error)
+    }
+}

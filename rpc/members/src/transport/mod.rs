@@ -6,9 +6,10 @@
 //! - Calls use the loaded certificates, so an invalid new file breaks none.
 
 pub(super) mod cluster_clock;
-mod connection_tasks;
 pub mod dial;
 pub mod dial_error;
+mod eager_task;
+mod lane_stream;
 pub mod listener;
 pub(super) mod outsider;
 pub mod peer_probe;

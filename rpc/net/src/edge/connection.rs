@@ -25,13 +25,14 @@ use super::connection_memory::{ConnectionMemory, InputMeter};
 use super::connection_slots::ConnectionPlace;
 use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
-use super::handlers::{Begun, Handlers};
+use super::handlers::{Begun, Handlers, SameTask};
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::origins::authority;
 use super::reply_budget::UnsentReplies;
 use super::sender::ReachedAddress;
 use super::tls::ClientName;
+use super::when_woken::WhenWoken;
 use super::write_buffer::Gathered;
 use crate::meters::RareLine;
 
@@ -93,13 +94,12 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let connection = Connection::new(client, place, protocol);
-    let begun = Begun::default();
-    let builder = builder(&connection.protocol.limits, begun.clone());
-    let mut task = ConnectionTask::new(&connection, stream, begun);
+    let builder = builder(&connection.protocol.limits, connection.begun.clone());
+    let mut task = ConnectionTask::new(&connection, stream);
     let service = service_fn(|request: Request<Incoming>| answer(&connection, request));
     let mut http = pin!(builder.serve_connection_with_upgrades(TokioIo::new(task.stream.clone()), service));
 
-    let mut failure = pin!(connection.failure());
+    let mut failure = WhenWoken::new(connection.failure());
     let mut state = State::Serving;
     loop {
         let next = tokio::select! {
@@ -111,7 +111,7 @@ where
                 }
             },
             () = &mut failure => State::Closed,
-            next = connection.next_state(state) => next,
+            next = WhenWoken::new(connection.next_state(state)) => next,
         };
         if next == State::Closed {
             return;
@@ -143,6 +143,7 @@ struct Connection<'a> {
     input: Arc<InputMeter>,
     unread: Arc<UnreadBodies>,
     websocket: WebsocketSlot,
+    begun: Begun,
 }
 
 impl<'a> Connection<'a> {
@@ -152,6 +153,7 @@ impl<'a> Connection<'a> {
             input: Arc::new(InputMeter::new(protocol.limits.header_bytes_max as usize)),
             unread: Arc::new(UnreadBodies::new(&protocol.limits)),
             websocket: WebsocketSlot::default(),
+            begun: Begun::default(),
             protocol,
             place,
             client,
@@ -213,7 +215,7 @@ struct ConnectionTask<'a, S> {
 }
 
 impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
-    fn new(connection: &'a Connection<'a>, stream: S, begun: Begun) -> ConnectionTask<'a, S> {
+    fn new(connection: &'a Connection<'a>, stream: S) -> ConnectionTask<'a, S> {
         let Connection { protocol, accounts, input, unread, .. } = connection;
         let stream = Gathered::new(MeteredStream {
             stream,
@@ -225,7 +227,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
         });
         let memory =
             accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(input), &protocol.limits));
-        ConnectionTask { connection, memory, stream, handlers: Handlers::new(begun) }
+        ConnectionTask { connection, memory, stream, handlers: Handlers::new(connection.begun.clone()) }
     }
 
     /// One turn of the HTTP library and the requests.
@@ -239,6 +241,10 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
             Some(accounts) => accounts.unsent.account.turn(poll),
             None => poll(),
         };
+
+        if polled.is_ready() && self.connection.protocol.front.serves_members() {
+            self.handlers.poll_last();
+        }
 
         unread.drain_if_due(context);
         place.count_calls(self.handlers.count());
@@ -274,6 +280,9 @@ fn answer(
     let mut request = connection.unread.register(connection.input.follow(request, connection.place.occupant()));
     if let Some(client) = &connection.client {
         request.extensions_mut().insert(client.clone());
+    }
+    if connection.protocol.front.serves_members() {
+        request.extensions_mut().insert(SameTask(connection.begun.clone()));
     }
     // Only this method needs the address, and an extension costs an allocation.
     if let Some(local) = connection.protocol.reached

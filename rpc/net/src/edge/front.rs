@@ -118,6 +118,10 @@ impl Front {
         Front { client: Some(client), ..self }
     }
 
+    pub(super) fn serves_members(&self) -> bool {
+        self.routers.serves_members
+    }
+
     /// The accounts of a new connection; `None` at a peer URL.
     pub(super) fn connection_accounts(&self) -> Option<ConnectionAccounts> {
         self.routers.budgets.as_ref().map(|budgets| ConnectionAccounts {

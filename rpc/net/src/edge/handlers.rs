@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
 use super::turn::Turn;
+use super::when_woken::WakeFlag;
 use super::write_buffer::Gathered;
 
 /// How many times wake-ups may extend a turn before the task yields.
@@ -32,24 +33,48 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
     }
 }
 
+/// An extension of a request at a peer URL. Its handler can give the connection's task further work.
+#[derive(Clone)]
+pub struct SameTask(pub(super) Begun);
+
+impl SameTask {
+    /// Call this within the handler. The work ends with the connection, after a last poll.
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.0.execute(work);
+    }
+}
+
 /// The requests of a connection that are not answered yet. Dropping it ends them.
 pub(super) struct Handlers {
     begun: Begun,
     running: FuturesUnordered<Handler>,
     turn: Arc<Turn>,
     waker: Waker,
+    /// The wake-ups of the HTTP library and its socket.
+    of_connection: WakeFlag,
 }
 
 impl Handlers {
     /// Runs the requests that `begun` collects.
     pub(super) fn new(begun: Begun) -> Handlers {
         let turn = Arc::new(Turn::default());
-        Handlers { begun, running: FuturesUnordered::new(), waker: Waker::from(Arc::clone(&turn)), turn }
+        Handlers {
+            begun,
+            running: FuturesUnordered::new(),
+            waker: Waker::from(Arc::clone(&turn)),
+            turn,
+            of_connection: WakeFlag::new(),
+        }
     }
 
     /// The number of unanswered requests.
     pub(super) fn count(&self) -> usize {
         self.running.len()
+    }
+
+    /// Lets the requests read what arrived just before the connection's end.
+    pub(super) fn poll_last(&mut self) {
+        while let Poll::Ready(Some(())) = self.running.poll_next_unpin(&mut Context::from_waker(&self.waker)) {}
     }
 
     /// Polls the requests and the connection in turn, so that ready replies are written together; then sends the buffer.
@@ -61,10 +86,17 @@ impl Handlers {
     ) -> Poll<C::Output> {
         self.turn.begin(task.waker());
         let context = &mut Context::from_waker(&self.waker);
+        // The caller may have changed the connection, which wakes nobody.
+        let mut must_poll = true;
         for _ in 0..ROUNDS_MAX {
             self.turn.go_on();
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
-            if let Poll::Ready(ended) = connection.as_mut().poll(context) {
+
+            must_poll |= self.of_connection.take(&self.waker);
+            let context = &mut self.of_connection.context();
+            if std::mem::take(&mut must_poll)
+                && let Poll::Ready(ended) = connection.as_mut().poll(context)
+            {
                 // Best effort: a client that misses the last bytes still sees the connection close.
                 let _ = written.send(context);
                 return Poll::Ready(ended);
@@ -74,13 +106,16 @@ impl Handlers {
                 self.running.extend(begun);
                 continue;
             }
-            // After a failed send, one more poll reports the error to the connection.
-            if self.turn.rest() && written.send(context) {
-                return Poll::Pending;
+            if self.turn.rest() {
+                if written.send(context) {
+                    return Poll::Pending;
+                }
+                // One more poll reports the error to the connection.
+                must_poll = true;
             }
         }
         // Send the buffer and yield to other tasks.
-        let _ = written.send(context);
+        let _ = written.send(&mut self.of_connection.context());
         self.turn.pause();
         Poll::Pending
     }

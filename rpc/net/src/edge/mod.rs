@@ -28,12 +28,14 @@ mod tls;
 mod turn;
 mod unix;
 mod unknown;
+mod when_woken;
 mod write_buffer;
 
 pub use descriptors::{connections_max, connections_max_of_guest};
 pub use endpoint::{Address, Endpoint, Serves};
 pub use front::{Admission, Grpc};
 pub use front::{ConnectionBudgets, Doors};
+pub use handlers::SameTask;
 pub use http2::Http2Ban;
 pub use limits::Limits;
 pub use listen::{Listener, bind};
@@ -48,3 +50,4 @@ pub use tls::{
 };
 pub use turn::Turn;
 pub use unknown::Methods;
+pub use when_woken::WhenWoken;

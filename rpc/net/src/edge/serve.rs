@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -19,10 +19,15 @@ use super::front::Doors;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener};
 use super::tls::{self, Tls};
+use super::when_woken::WhenWoken;
 
 /// How long accepting pauses after an error that the next attempt would meet again, such as no file descriptor left.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// rustls reads 4 KiB at a time, which is less than most appends. Clients are too many for such a buffer each;
+/// their reads bypass one of a single byte.
+const PEER_READ_BYTES: usize = 64 << 10;
 
 /// A listener with its share of the places for connections. Clones share both.
 #[derive(Clone)]
@@ -187,6 +192,7 @@ async fn serve_stream<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
+    let stream = BufReader::with_capacity(if protocol.front.serves_members() { PEER_READ_BYTES } else { 1 }, stream);
     let accepted = tokio::select! {
         accepted = Arc::clone(&tls).accept(stream, address, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
         // There is no request to finish yet.
@@ -198,7 +204,7 @@ async fn serve_stream<S>(
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
             tokio::select! {
                 biased;
-                why = tls.until_refused(chain) => warn!(%from, why, "an open connection is closed"),
+                why = WhenWoken::new(tls.until_refused(chain)) => warn!(%from, why, "an open connection is closed"),
                 () = connection::serve(stream, client, place, protocol) => {}
             }
         }

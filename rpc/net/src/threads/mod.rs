@@ -3,12 +3,22 @@
 //! The runtime has few blocking threads, and some reads hold one for seconds. A probe or a handshake queued behind them would make the
 //! server look dead.
 
+mod beat;
+mod spare;
+
 use std::io;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
-/// Runs a blocking call on a new thread, once `places` has a permit. If the future is dropped, the call continues and keeps the permit.
+pub use self::beat::until_beat;
+use self::spare::SpareThreads;
+
+static THREADS: SpareThreads = SpareThreads::new();
+
+/// Runs a blocking call on an idle or a new thread, once `places` has a permit. If the future is dropped, the call continues and keeps the permit.
 /// Errors: no thread could be started.
 pub async fn on_own_thread<T: Send + 'static>(
     places: &'static Semaphore,
@@ -21,6 +31,25 @@ pub async fn on_own_thread<T: Send + 'static>(
         // The caller may be gone.
         let _ = answer.send(call());
     };
-    thread::Builder::new().name("short".to_owned()).spawn(work)?;
+    THREADS.run(Box::new(work))?;
     answered.await.map_err(io::Error::other)
+}
+
+/// Repeats a blocking call on one lasting thread, until the future is dropped. The thread times its pauses itself.
+pub async fn repeat_on_own_thread(name: &str, pause: Duration, call: impl FnMut() + Clone + Send + 'static) {
+    loop {
+        let (_alive, ended) = mpsc::channel::<()>();
+        let mut call = call.clone();
+        let work = move || {
+            call();
+            while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                call();
+            }
+        };
+
+        match thread::Builder::new().name(name.to_owned()).spawn(work) {
+            Ok(_) => std::future::pending().await,
+            Err(_) => tokio::time::sleep(pause).await,
+        }
+    }
 }

@@ -6,20 +6,19 @@ use std::fmt;
 use std::sync::Arc;
 
 use cluster::PeerMessage;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tracing::warn;
 
 use super::Peers;
-use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
-use crate::transport::connection_tasks::{EagerHandle, EagerTasks};
-use crate::transport::dial;
+use crate::protocol::Lane;
 use crate::transport::dial_error::DialError;
+use crate::transport::eager_task::{EagerHandle, EagerTask};
+use crate::transport::lane_stream::{self, LaneTarget};
 
 /// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
 pub(super) const WAITING_MAX: usize = 4096;
@@ -56,13 +55,13 @@ pub(super) struct LaneEntrance {
 struct LaneExit {
     lane: Lane,
     waiting: mpsc::Receiver<PeerMessage>,
-    tasks: Arc<EagerTasks>,
+    task: Arc<EagerTask>,
 }
 
 fn open_lane(lane: Lane, runtime: &Handle) -> (LaneEntrance, LaneExit) {
     let (queue, waiting) = mpsc::channel(WAITING_MAX);
-    let tasks = EagerTasks::new(runtime.clone());
-    (LaneEntrance { queue, connection: tasks.handle() }, LaneExit { lane, waiting, tasks })
+    let task = EagerTask::new(runtime.clone());
+    (LaneEntrance { queue, connection: task.handle() }, LaneExit { lane, waiting, task })
 }
 
 impl LaneEntrance {
@@ -130,43 +129,22 @@ impl Peers {
     async fn run_lane(
         &self,
         to: MemberId,
-        LaneExit { lane, waiting, tasks }: LaneExit,
-    ) -> Result<Infallible, DialError> {
-        tokio::select! {
-            ended = self.send_all(to, lane, waiting, tasks.handle()) => ended,
-            never = tasks.drive() => Ok(never),
-        }
-    }
-
-    async fn send_all(
-        &self,
-        to: MemberId,
-        lane: Lane,
-        waiting: mpsc::Receiver<PeerMessage>,
-        tasks: EagerHandle,
+        LaneExit { lane, waiting, task }: LaneExit,
     ) -> Result<Infallible, DialError> {
         let (url, greeting) = self.address(to)?;
         let sent = self.metrics.peers.sent(to);
-        let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
-            let bytes = messages.iter().map(cluster::packet).reduce(|mut all, mut next| {
-                all.append(&mut next);
-                all
-            });
-            std::future::ready(bytes.inspect(|bytes| sent.inc_by(bytes.len() as u64)))
-        });
-        let channel = dial::channel_on(tasks, &url, &self.settings.trust, self.settings.election, lane)?;
-        let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, None, packets).await?;
+        let packets = stream::unfold(waiting, next_packets);
+        let packets = packets.inspect(move |bytes| sent.inc_by(bytes.len() as u64));
 
-        // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
-        let mut answer = answers.next(LARGE_BYTES).await?;
-        answers.silence_max = Some(dial::silence_max(&self.settings));
-        while matches!(answer, PeerAnswer::Listening) {
-            answer = answers.next(LARGE_BYTES).await?;
-        }
-
-        Err(DialError::Other(match answer {
-            PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
-            _ => "it ended the stream".to_owned(),
-        }))
+        lane_stream::send_all(LaneTarget { url: &url, greeting, lane, settings: &self.settings }, &task, packets).await
     }
+}
+
+/// The next messages of a lane, as one piece.
+async fn next_packets(mut waiting: mpsc::Receiver<PeerMessage>) -> Option<(Vec<u8>, mpsc::Receiver<PeerMessage>)> {
+    let mut bytes = cluster::packet(&waiting.recv().await?);
+    for message in std::iter::from_fn(|| waiting.try_recv().ok()).take(TOGETHER_MAX - 1) {
+        bytes.append(&mut cluster::packet(&message));
+    }
+    Some((bytes, waiting))
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
 use futures_util::future::try_join;
+use rpc_net::threads::until_beat;
 use storage::MemberId;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -57,7 +58,7 @@ impl Peers {
             let committed =
                 members.keys().filter_map(|id| Some(self.known().get(id)?.answer.report.as_ref()?.committed)).max();
             self.metrics.peers.set_committed_elsewhere(committed.unwrap_or(0));
-            sleep(self.settings.election / 2).await;
+            sleep(until_beat(self.settings.election / 2)).await;
         }
     }
 
@@ -130,7 +131,7 @@ impl Peers {
                 }
             }
             self.known().entry(id).or_default().cannot_call = cannot_call;
-            drop(timeout(self.settings.election / 2, wake.notified()).await);
+            drop(timeout(until_beat(self.settings.election / 2), wake.notified()).await);
         }
     }
 

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 
 use axum::body::Body;
 use cluster::packet;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use storage::MemberId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,8 +14,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::Peers;
 use super::link::{LaneEntrance, Lanes, WAITING_MAX};
 use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
-use crate::transport::connection_tasks::EagerHandle;
 use crate::transport::dial;
+use crate::transport::eager_task::EagerHandle;
 
 impl Peers {
     /// The path to a member that collects both lanes, as long as calls to it fail.
@@ -46,7 +46,7 @@ impl Peers {
         let handle = self.handle.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;
         let channel = dial::channel(&url, &self.settings.trust, self.settings.election, lane)?;
-        let mut answers = dial::call(channel, greeting, &PeerQuestion::Collect(lane), None, stream::empty()).await?;
+        let mut answers = dial::call(channel, greeting, &PeerQuestion::Collect(lane), None).await?;
         let received = self.metrics.peers.received(from);
         while let PeerAnswer::Messages(messages) = answers.next(LARGE_BYTES).await? {
             received.inc_by(std::mem::take(&mut answers.received));

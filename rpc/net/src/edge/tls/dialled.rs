@@ -18,6 +18,7 @@ use tracing::warn;
 use super::refusals::reason;
 use super::reload::Tls;
 use super::settings::TlsSettings;
+use crate::edge::WhenWoken;
 
 /// A connection whose reads and writes fail once changed files refuse the other side.
 pub struct DialledStream {
@@ -53,7 +54,7 @@ impl DialledStream {
             warn!(%to, why, "an open connection is closed");
             why
         };
-        Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()), has_answered: false })
+        Ok(DialledStream { stream, verdict: Verdict::Accepted(WhenWoken::new(refusal).boxed()), has_answered: false })
     }
 
     /// The failure of a handshake in plain words. Its kind is `Unsupported` if the two sides share no algorithm.

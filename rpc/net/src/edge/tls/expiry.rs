@@ -8,18 +8,16 @@ use std::time::Duration;
 use certificates::CertificateSummary;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use tokio::sync::Semaphore;
 use tracing::{error, warn};
 
 use super::backup_ca::BackupCa;
 use super::reload::Tls;
-use crate::threads::on_own_thread;
+use crate::threads::repeat_on_own_thread;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 /// The warnings begin this long before an expiry, as in `packaging/alerts.yml`.
 const NOTICE_SECONDS: u64 = 30 * DAY_SECONDS;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-static CHECKING: Semaphore = Semaphore::const_new(1);
 
 /// What a file of certificates serves for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,12 +154,10 @@ impl LoadedCertificates {
         *self.of_backup.lock() = Some(BackupCa::read(path, None));
     }
 
-    async fn refresh_backup_ca(&self) {
+    fn refresh_backup_ca(&self) {
         let Some(file) = self.of_backup.lock().clone() else { return };
-        // Without a thread, the next round tries again.
-        if let Ok(file) = on_own_thread(&CHECKING, move || file.refreshed()).await {
-            *self.of_backup.lock() = Some(file);
-        }
+        let file = file.refreshed();
+        *self.of_backup.lock() = Some(file);
     }
 
     /// All certificates, sorted.
@@ -175,14 +171,15 @@ impl LoadedCertificates {
         all
     }
 
-    /// Logs expiries until the certificates are dropped.
+    /// Logs expiries until the future is dropped.
     pub async fn log_expiries(certificates: Weak<LoadedCertificates>) {
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        let check = move || {
             let Some(certificates) = certificates.upgrade() else { return };
-            certificates.refresh_backup_ca().await;
+            certificates.refresh_backup_ca();
             certificates.log_due();
-        }
+        };
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        repeat_on_own_thread("tls-expiry", CHECK_INTERVAL, check).await;
     }
 
     fn log_due(&self) {

@@ -7,7 +7,7 @@ use certificates::Purpose;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::config::LoadedFiles;
@@ -16,11 +16,10 @@ use super::refusals::reason;
 use super::self_check::SelfCheck;
 use super::self_signed;
 use super::settings::TlsSettings;
-use crate::threads::on_own_thread;
+use crate::threads::repeat_on_own_thread;
 
 /// The pause between two checks of the files; a revoked client stays connected about this long.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-static CHECKING: Semaphore = Semaphore::const_new(1);
 
 /// The TLS configuration, reloaded when its files change.
 #[derive(Debug)]
@@ -102,7 +101,9 @@ impl Tls {
     /// refusing every client would turn a late list into an outage.
     pub(in crate::edge) async fn follow_files(self: Arc<Self>) {
         let mut warned = None;
-        loop {
+        let check = move || {
+            self.current();
+
             let verifier = self.loaded.borrow().verifier.clone();
             let lists = verifier.iter().flat_map(|verifier| &verifier.revoked);
             let overdue = lists.filter_map(|list| list.overdue(UnixTime::now())).max();
@@ -111,11 +112,8 @@ impl Tls {
                 warn!(%next_update, "the list of --{flag} has expired: newer revocations may be missing");
             }
             warned = overdue;
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let tls = Arc::clone(&self);
-            // Without a thread, the next round tries again.
-            let _ = on_own_thread(&CHECKING, move || tls.current()).await;
-        }
+        };
+        repeat_on_own_thread("tls-files", CHECK_INTERVAL, check).await;
     }
 
     /// Waits until changed files refuse a client that was just accepted, and returns the reason.
