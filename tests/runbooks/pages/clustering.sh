@@ -1,78 +1,124 @@
-# docs/operate/clustering.md. Variables add mutual TLS, and the members move from 127.0.0.1N to 10.0.0.N.
-# The page's functions member, stop, healthy and ctl replace those of the stage.
-# shellcheck shell=bash disable=SC2154 # The page sets $all.
+# docs/operate/clustering.md.
+# shellcheck shell=bash disable=SC2154 # The page sets $members.
 
-make_certificates
-export ETCD_CERT_FILE=server.crt ETCD_KEY_FILE=server.key ETCD_TRUSTED_CA_FILE=ca.crt
-export ETCD_PEER_CERT_FILE=peer.crt ETCD_PEER_KEY_FILE=peer.key ETCD_PEER_TRUSTED_CA_FILE=ca.crt
-export ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=client.crt ETCDCTL_KEY=client.key
-hosts=127.0.0.1=10.0.0.
-tls=http://=https://
+# The members share a machine, and each must call from the address in its certificate.
+export ETCD_SET_MEMBER_LOCALADDR=true
+
+# flags NAME: those of the page, without --initial-cluster. This replaces the function of the stage.
+flags() {
+    printed bootstrap NAME="$1" ADDRESS="${ADDRESS[$1]}" | sed 's/^sternpost//; s/\\$//; /--initial-cluster /d' | tr -d '\n'
+}
+
+# start_by BLOCK NAME: starts that member with a block of the page.
+start_by() {
+    block "$1" FLAGS="$(flags "$2") --initial-cluster $PEER_URLS" 2>>"$2.log"
+    echo $! >"$2.pid"
+}
+
+certify() {
+    issue "$1" -subj /CN=member -addext "subjectAltName=IP:${ADDRESS[$1]}"
+}
+
+id_of() {
+    sternpost member list | awk -F ', ' -v name="$1" '$3 == name { print $1 }'
+}
 
 # has_voters N: the cluster has N members, and all have started and vote.
 has_voters() {
-    ctl member list | awk -F ', ' -v n="$1" '$2 == "started" && $NF == "false" { voters++ } END { exit NR != n || voters != n }'
+    sternpost member list | awk -F ', ' -v n="$1" '$2 == "started" && $NF == "false" { voters++ } END { exit NR != n || voters != n }'
 }
 
-block bootstrap $hosts $tls >table
-same "$(grep -c https:// table)" 3
-has_voters 3
+block certificates
+for name in a b c; do
+    block bootstrap NAME=$name ADDRESS="${ADDRESS[$name]}" 2>>$name.log
+    echo $! >$name.pid
+done
+block check
+await has_voters 3
 start_writer
 
-before=$(cat b.pid)
-block restart $hosts
-refused kill -0 "$before"
-etcdctl --endpoints 10.0.0.2:2379 endpoint health
+# The peer port accepts a member's certificate, and no client's.
+curl --silent --cacert ca.crt --cert a.crt --key a.key --output /dev/null https://10.0.0.1:2380/version
+refused curl --silent --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2380/version
 
-before=$(ctl member list | grep 10.0.0.3)
-block replace $hosts $tls
-has_voters 3
-refused test "$(ctl member list | grep 10.0.0.3)" = "$before"
+stop b
+start_by restart b
+at https://10.0.0.2:2379 endpoint health
+
+before=$(id_of c)
+stop c KILL
+rm -r c.sternpost
+block replace OLD_ID="$before" >added
+start_by join c
+block promote NEW_ID="$(awk '/ added / { print $2 }' added)"
+await has_voters 3
+refused test "$(id_of c)" = "$before"
 
 # Moves b, and moves it back.
-id=$(id_at 10.0.0.2)
 for address in 10.0.0.4 10.0.0.2; do
-    ctl member update "$id" --peer-urls https://$address:2380
+    sternpost member update "$(id_of b)" --peer-urls https://$address:2380
     stop b
-    member b $address
-    healthy $address
+    ADDRESS["b"]=$address
+    certify b
+    start sternpost b
+    healthy b
 done
 writer_goes_on
 
-block convert $hosts
+for name in c b; do
+    sternpost member remove "$(id_of $name)"
+    wait "$(cat $name.pid)"
+done
+stop a
+block convert FLAGS="$(flags a)" 2>>a.log
+echo $! >a.pid
+healthy a
 grep 'this member is a single node from now on' a.log
+stop a
+start sternpost a --replicated
+healthy a
+stop a
 test -d a.sternpost/raft
-member a 10.0.0.1 --replicated=false
-healthy 10.0.0.1
+start sternpost a --replicated=false
+healthy a
 stop a
 
-# A running single node grows.
-member a 10.0.0.1
-healthy 10.0.0.1
-ctl member add b --peer-urls https://10.0.0.2:2380
-rm -r b.sternpost
-member b 10.0.0.2 --initial-cluster "${all%,c=*}" --initial-cluster-state existing
+# A running single node grows, by a voter and then by a learner.
+rm -r b.sternpost c.sternpost
+start sternpost a
+healthy a
+sternpost member add b --peer-urls https://10.0.0.2:2380
+start sternpost b --initial-cluster "${PEER_URLS%,c=*}" --initial-cluster-state existing
 await has_voters 2
+sternpost member add c --learner --peer-urls https://10.0.0.3:2380 >added
+start sternpost c --initial-cluster "$(awk -F '"' '/^ETCD_INITIAL_CLUSTER=/ { print $2 }' added)" --initial-cluster-state existing
+block promote NEW_ID="$(awk '/ added / { print $2 }' added)"
+await has_voters 3
 writer_goes_on
 stop_writer
 check_writes
-stop b
-stop a
+for name in c b a; do stop $name; done
 
-block rejoin $hosts
-rm acknowledged
+rm -r {a,b,c}.sternpost acknowledged
+for name in a b c; do start_by rejoin $name; done
+healthy a b c
 start_writer
 stop c
 rm -r c.sternpost
-member c 10.0.0.3 --rejoin --initial-cluster "$all"
-healthy 10.0.0.3 2>/dev/null
+start_by rejoin c
+healthy c
 await has_voters 3
 
-block resize $hosts $tls resize='resize --peer-trusted-ca-file ca.crt --peer-cert-file peer.crt --peer-key-file peer.key'
-all+=,d=https://10.0.0.4:2380,e=https://10.0.0.5:2380
-member d 10.0.0.4 --rejoin --initial-cluster "$all"
-member e 10.0.0.5 --rejoin --initial-cluster "$all"
+block resize
+for name in d e; do
+    certify $name
+    start sternpost $name --rejoin --initial-cluster "$members"
+done
 await has_voters 5
 writer_goes_on
 stop_writer
 check_writes
+
+unset "${!ETCD@}"
+block local
+await has_voters 3
