@@ -152,6 +152,22 @@ start_cluster() {
     healthy a b c
 }
 
+# Two releases
+
+# Puts the programs `old` and `new` on the PATH.
+link_releases() {
+    mkdir programs
+    ln -s "$(command -v released-sternpost)" programs/old
+    ln -s "$(command -v sternpost)" programs/new
+    PATH=$PWD/programs:$PATH
+}
+
+# runs PROGRAM NAME: that member is this program, and serves.
+runs() {
+    at "https://${ADDRESS[$2]}:2379" endpoint health
+    same "$(readlink "/proc/$(cat "$2.pid")/exe")" "$(realpath "programs/$1")"
+}
+
 # The writer
 
 # start_writer [URLS [FLAG...]]: puts new keys below /writer/. The file `acknowledged` gets the key and revision of each.

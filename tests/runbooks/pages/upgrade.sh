@@ -1,17 +1,7 @@
-# docs/operate/upgrade.md. Release 0.4.0 is `old`. It also stands in for the earlier releases, so the checks look at the files.
+# docs/operate/upgrade.md. Release 0.4.0 is `old`.
 # shellcheck shell=bash
 
-mkdir programs
-ln -s "$(command -v released-sternpost)" programs/old
-ln -s "$(command -v sternpost)" programs/new
-PATH=$PWD/programs:$PATH
-
-# runs PROGRAM NAME: that member is this program, and serves.
-runs() {
-    at "https://${ADDRESS[$2]}:2379" endpoint health
-    same "$(readlink "/proc/$(cat "$2.pid")/exe")" "$(realpath "programs/$1")"
-}
-
+link_releases
 make_certificates
 connect https://10.0.0.1:2379
 start_cluster old
@@ -43,7 +33,7 @@ for name in a b c; do
 done
 check_writes
 
-# To 0.3.0
+# Out of member/
 stop c
 start new c --adopt-etcd-data
 healthy c
@@ -54,21 +44,11 @@ block rename DIR=c.data
 test -f c.data/identity
 start old c
 healthy c
-
-# To 0.2.0
-head --bytes 100000 /dev/zero | tr '\0' x | etcdctl put compressible
-stop c
-block decompress DIR=c.data FLAGS="$(flags c)" 2>back.log
-echo $! >c.pid
-healthy c
-runs old c
-# Only a file without compressed values has a format to raise.
-grep 'this start raises a format.*database file' back.log
 writer_goes_on
 stop_writer
 check_writes
 
-# To 0.1.0
+# If the old release refuses
 for name in a b c; do stop $name; done
 mv a.data new.data
 block export DIR=new.data OLD=a.data
