@@ -9,10 +9,10 @@ flags() {
     printed bootstrap NAME="$1" ADDRESS="${ADDRESS[$1]}" | sed 's/^sternpost//; s/\\$//; /--initial-cluster /d' | tr -d '\n'
 }
 
-# start_by BLOCK NAME: starts that member with a block of the page.
-start_by() {
-    block "$1" FLAGS="$(flags "$2") --initial-cluster $PEER_URLS" 2>>"$2.log"
-    echo $! >"$2.pid"
+# as_member NAME block BLOCK: starts that member with a block of the page.
+as_member() {
+    "${@:2}" FLAGS="$(flags "$1") --initial-cluster $PEER_URLS" 2>>"$1.log"
+    echo $! >"$1.pid"
 }
 
 certify() {
@@ -42,14 +42,14 @@ curl --silent --cacert ca.crt --cert a.crt --key a.key --output /dev/null https:
 refused curl --silent --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2380/version
 
 stop b
-start_by restart b
+as_member b block restart
 at https://10.0.0.2:2379 endpoint health
 
 before=$(id_of c)
 stop c KILL
 rm -r c.sternpost
 block replace OLD_ID="$before" >added
-start_by join c
+as_member c block join
 block promote NEW_ID="$(awk '/ added / { print $2 }' added)"
 await has_voters 3
 refused test "$(id_of c)" = "$before"
@@ -70,8 +70,7 @@ for name in c b; do
     wait "$(cat $name.pid)"
 done
 stop a
-block convert FLAGS="$(flags a)" 2>>a.log
-echo $! >a.pid
+as_member a block convert
 healthy a
 grep 'this member is a single node from now on' a.log
 stop a
@@ -100,12 +99,12 @@ check_writes
 for name in c b a; do stop $name; done
 
 rm -r {a,b,c}.sternpost acknowledged
-for name in a b c; do start_by rejoin $name; done
+for name in a b c; do as_member $name block rejoin; done
 healthy a b c
 start_writer
 stop c
 rm -r c.sternpost
-start_by rejoin c
+as_member c block rejoin
 healthy c
 await has_voters 3
 
