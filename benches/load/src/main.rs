@@ -7,6 +7,7 @@ mod cluster;
 mod connection;
 mod drive;
 mod floor;
+mod gaps;
 mod keys;
 mod listed;
 mod pb;
@@ -70,9 +71,9 @@ enum Command {
         listen: std::net::SocketAddr,
     },
     /// The load of a large Kubernetes cluster for 30 minutes, on a schedule, with a verdict.
-    Cluster(cluster::Arguments),
+    Cluster(Box<cluster::Arguments>),
     /// Runs the same work against Sternpost and etcd in turn, and appends what was measured to a file.
-    Bench(bench::Arguments),
+    Bench(Box<bench::Arguments>),
     /// Renders what was measured as a table.
     Table(bench::table::Arguments),
 }

@@ -1,7 +1,6 @@
 //! What a process has used, as `/proc` tells it.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 
 /// The use of one process up to a moment; all zero where it cannot be read.
@@ -49,11 +48,20 @@ pub(crate) fn own_micros() -> u64 {
     cpu_times(&fs::read_to_string("/proc/self/stat").unwrap_or_default()).take(2).sum()
 }
 
-/// The name of a thread, and its CPU time so far.
+/// The CPU time of the children that this process has waited for, in microseconds.
+pub(crate) fn ended_children_micros() -> u64 {
+    cpu_times(&fs::read_to_string("/proc/self/stat").unwrap_or_default()).skip(2).take(2).sum()
+}
+
+/// The name of a thread, and its use so far.
 #[derive(Clone, Debug)]
 pub(crate) struct ThreadUsage {
     pub(crate) name: String,
     pub(crate) cpu_micros: u64,
+    /// How often it has slept.
+    pub(crate) wake_ups: u64,
+    /// How often it has left a core: to sleep, or because it was preempted.
+    pub(crate) runs: u64,
 }
 
 /// The running threads of a process, by their ids.
@@ -61,7 +69,12 @@ pub(crate) fn threads(pid: u32) -> BTreeMap<u32, ThreadUsage> {
     let read = |thread: fs::DirEntry| {
         let stat = fs::read_to_string(thread.path().join("stat")).ok()?;
         let (id, name) = stat.rsplit_once(')')?.0.split_once(" (")?;
-        Some((id.parse().ok()?, ThreadUsage { name: name.to_owned(), cpu_micros: cpu_times(&stat).take(2).sum() }))
+        let cpu_micros = cpu_times(&stat).take(2).sum();
+
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        let wake_ups = number_after(&status, "voluntary_ctxt_switches:");
+        let runs = wake_ups + number_after(&status, "nonvoluntary_ctxt_switches:");
+        Some((id.parse().ok()?, ThreadUsage { name: name.to_owned(), cpu_micros, wake_ups, runs }))
     };
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
 }
@@ -69,7 +82,7 @@ pub(crate) fn threads(pid: u32) -> BTreeMap<u32, ThreadUsage> {
 /// Counts how often the threads of a process slept and woke. A thread that ends counts up to the last `look`.
 pub(crate) struct WakeUps {
     pid: u32,
-    by_thread: BTreeMap<OsString, u64>,
+    by_thread: BTreeMap<u32, u64>,
     before: u64,
 }
 
@@ -82,11 +95,7 @@ impl WakeUps {
     }
 
     pub(crate) fn look(&mut self) {
-        for thread in fs::read_dir(format!("/proc/{}/task", self.pid)).into_iter().flatten().flatten() {
-            if let Ok(status) = fs::read_to_string(thread.path().join("status")) {
-                self.by_thread.insert(thread.file_name(), number_after(&status, "voluntary_ctxt_switches:"));
-            }
-        }
+        self.by_thread.extend(threads(self.pid).into_iter().map(|(id, thread)| (id, thread.wake_ups)));
     }
 
     /// Up to the last `look`.

@@ -19,8 +19,6 @@ pub(crate) struct Phase {
     pub(crate) latencies: Latencies,
     /// What the requests carried.
     pub(crate) items: u64,
-    /// Requests that were answered with an error; they are in nothing else.
-    pub(crate) failed: u64,
 }
 
 /// Makes one request after the other.
@@ -64,7 +62,6 @@ impl Shared {
                 phase.items += done.items;
             }
             Err(failure) => {
-                phase.failed += 1;
                 self.error.lock().map_err(|_| "a client panicked")?.get_or_insert_with(|| failure.to_string());
             }
         }
@@ -74,7 +71,7 @@ impl Shared {
 
 impl Phase {
     fn new() -> Result<Phase, Failure> {
-        Ok(Phase { latencies: latencies()?, items: 0, failed: 0 })
+        Ok(Phase { latencies: latencies()?, items: 0 })
     }
 
     /// Requests that were answered well.

@@ -125,12 +125,16 @@ impl Place {
 
     /// Bytes that reached the disk so far, after what was on its way has got there. Without a known disk: what the process sent.
     pub(crate) fn written(&self, pid: Option<u32>) -> Result<u64, Failure> {
-        let Some(device) = self.device.as_ref().or(self.shared_disk.as_ref()) else {
-            return Ok(pid.map(process::Usage::of).unwrap_or_default().written);
-        };
-        self.sync()?;
-        let name = device.trim_start_matches("/dev/").to_owned();
-        Ok(process::sectors_written(&name) * 512)
+        if self.counts_disk() {
+            self.sync()?;
+        }
+        Ok(self.written_without_sync().unwrap_or_else(|| pid.map(process::Usage::of).unwrap_or_default().written))
+    }
+
+    /// Bytes that reached the disk so far, if the disk is known.
+    pub(crate) fn written_without_sync(&self) -> Option<u64> {
+        let device = self.device.as_ref().or(self.shared_disk.as_ref())?;
+        Some(process::sectors_written(device.trim_start_matches("/dev/")) * 512)
     }
 
     /// Bytes that the files whose names end like these take, anywhere in it.

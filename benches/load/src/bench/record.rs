@@ -16,6 +16,9 @@ pub(crate) struct Record {
     /// When the command began; all that it measured has the same.
     pub(crate) run: String,
     pub(crate) commit: String,
+    /// How the server `sternpost` was built, from `BENCH_BUILD`: `benches/run publish` says `plain` or `profile-guided`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) build: Option<String>,
     pub(crate) machine: String,
     pub(crate) row: String,
     pub(crate) server: String,
@@ -40,6 +43,7 @@ impl Record {
         Ok(Record {
             run: run.map_or_else(machine::date, |run| Ok(run.to_owned()))?,
             commit: machine::commit()?,
+            build: std::env::var("BENCH_BUILD").ok(),
             machine: machine::machine(),
             row: String::new(),
             server: String::new(),

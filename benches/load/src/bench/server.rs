@@ -229,6 +229,18 @@ impl Server {
         self.url(&self.address)
     }
 
+    /// Host and port for peers.
+    pub(crate) fn peer_address(&self) -> &str {
+        self.peer_url.split_once("://").expect("the URL has a scheme").1
+    }
+
+    /// Turns Sternpost's daily scrub off from the next start on. It begins after a minute, and would distort a short run.
+    pub(crate) fn disable_scrub(&mut self) {
+        if self.kind.is_sternpost() {
+            self.last_flags.push("--scrub-interval=0".to_owned());
+        }
+    }
+
     fn url(&self, address: &str) -> String {
         format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
     }

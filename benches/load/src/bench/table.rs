@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Failure;
 use crate::bench::record::{self, Record};
-use crate::bench::table_lines::{Line, SECTIONS};
+use crate::bench::table_lines::{Line, SECTIONS, Section};
 
 const BEGIN: &str = "<!-- measured -->";
 const END: &str = "<!-- end of measured -->";
@@ -43,6 +43,23 @@ struct Measured<'a> {
     figures: BTreeMap<(&'a str, &'a str), Summary>,
     /// The servers with a round that has no figures. The median of their other rounds would flatter them.
     failed: BTreeSet<&'a str>,
+}
+
+/// What was measured, and where.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RowOrigin {
+    program: String,
+    machine: String,
+}
+
+impl RowOrigin {
+    fn of(record: &Record) -> RowOrigin {
+        let program = match &record.build {
+            Some(build) => format!("Commit {}, {build} build", record.commit),
+            None => format!("Commit {}", record.commit),
+        };
+        RowOrigin { program, machine: record.machine.clone() }
+    }
 }
 
 /// Prints the table, or writes the tables into their pages.
@@ -115,13 +132,29 @@ fn whole_table(records: &[Record]) -> String {
         }
     }
 
-    let shown = SECTIONS.iter().flat_map(|section| newest_rounds(records, section.row));
-    let origins: BTreeSet<String> =
-        shown.map(|Record { commit, machine, .. }| format!("Commit {commit} on {machine}.\n")).collect();
-    format!("{text}\n{}", String::from_iter(origins))
+    text += "\n";
+    for (origin, sections) in by_origin(records, SECTIONS.iter()) {
+        let rows = Vec::from_iter(sections.iter().map(|section| format!("`{}`", section.row)));
+        text += &format!("- {}, on {}: {}.\n", origin.program, origin.machine, rows.join(", "));
+    }
+    text
 }
 
-/// The headlines, each with the direction that is better.
+/// Groups the sections that have results.
+fn by_origin<'a>(
+    records: &[Record],
+    sections: impl Iterator<Item = &'a Section>,
+) -> BTreeMap<RowOrigin, Vec<&'a Section>> {
+    let mut groups: BTreeMap<RowOrigin, Vec<&Section>> = BTreeMap::new();
+    for section in sections {
+        for origin in BTreeSet::from_iter(newest_rounds(records, section.row).into_iter().map(RowOrigin::of)) {
+            groups.entry(origin).or_default().push(section);
+        }
+    }
+    groups
+}
+
+/// The headlines, each with the direction that is better. Their commits and builds follow if they differ.
 fn front_table(records: &[Record]) -> String {
     let mut text = String::from("| work | figure | better | Sternpost | etcd |\n|---|---|---|--:|--:|\n");
     for section in SECTIONS {
@@ -135,6 +168,16 @@ fn front_table(records: &[Record]) -> String {
             let better = if is_better(figure, 1.0, 0.0) { "higher" } else { "lower" };
             let title = std::mem::take(&mut title);
             text += &format!("| {title} | {heading} | {better} | {ours} | {etcd} |\n");
+        }
+    }
+
+    let shown = SECTIONS.iter().filter(|section| section.lines.iter().any(|line| line.is_headline));
+    let origins = by_origin(records, shown);
+    if origins.len() > 1 {
+        text += "\n";
+        for (origin, sections) in origins {
+            let titles = Vec::from_iter(sections.iter().map(|section| section.title));
+            text += &format!("- {}: {}.\n", origin.program, titles.join("; "));
         }
     }
     text
@@ -306,11 +349,12 @@ mod tests {
     #[test]
     fn each_published_figure_has_three_rounds_of_one_commit() {
         let records = record::read(&published().results).unwrap();
-        let commits: BTreeSet<&str> = records.iter().map(|record| record.commit.as_str()).collect();
-        assert!(commits.len() == 1 && commits.iter().all(|commit| !commit.ends_with('+')), "{commits:?}");
-
         for section in SECTIONS {
             let rounds = newest_rounds(&records, section.row);
+            let origins = BTreeSet::from_iter(rounds.iter().copied().map(RowOrigin::of));
+            assert_eq!(origins.len(), 1, "{}", section.row);
+            assert!(rounds.iter().all(|record| record.build.is_some() && !record.commit.ends_with('+')));
+
             let of = |server: &str| rounds.iter().filter(|record| record.server == server).count();
             assert!(rounds.iter().all(|record| of(&record.server) >= 3), "{}", section.row);
 
@@ -329,6 +373,18 @@ mod tests {
 
         records.push(round("etcd", None));
         assert!(whole_table(&records).contains("| objects/s | 30 [20–90] | failed |  |  |"));
+    }
+
+    #[test]
+    fn both_tables_name_the_build_of_each_row() {
+        let records = [("tls-put", "plain"), ("large", "profile-guided")].map(|(row, build)| Record {
+            row: row.to_owned(),
+            build: Some(build.to_owned()),
+            ..round("sternpost", Some(1.0))
+        });
+
+        assert!(whole_table(&records).contains("- Commit c, plain build, on m: `tls-put`.\n"));
+        assert!(front_table(&records).contains("- Commit c, profile-guided build: one node with 1 GB of pods.\n"));
     }
 
     #[test]

@@ -9,12 +9,15 @@ use tokio::task::JoinSet;
 use crate::Failure;
 use crate::cluster::link::{Link, Member};
 use crate::cluster::objects::{Resource, first_version};
+use crate::cluster::renewals::KEEP_ALIVE;
 use crate::cluster::run::Run;
 use crate::cluster::writes::{EVENTS_PER_LEASE, grant};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::samples::{Identity, START_S, Sample};
 use crate::worker::{RANGE, TXN, op};
+
+const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 
 /// Values share a transaction up to this size. etcd trims its WAL only every 10,000 entries, however large they are.
 const BYTES_MAX: usize = 16 << 10;
@@ -37,6 +40,16 @@ pub(super) async fn all(run: &Rc<Run>) -> Result<(), Failure> {
     concurrently(batches(0..run.plan.events, EVENTS_PER_LEASE).map(|events| put_events(Rc::clone(run), events)))
         .await?;
     println!("  filled in {:.1?}", began.elapsed());
+    Ok(())
+}
+
+/// Restarts the TTLs of the fill's events, so that they expire at the same times of the run after a slow or a fast setup.
+pub(super) async fn renew_leases(run: &Run) -> Result<(), Failure> {
+    let link = Link::new(&run.members, 0);
+    let listed: pb::LeaseLeasesResponse = run.call(&link, LEASES, &pb::LeaseLeasesRequest {}).await?.reply;
+    for lease in listed.leases {
+        run.call::<()>(&link, KEEP_ALIVE, &pb::LeaseKeepAliveRequest { id: lease.id }).await?;
+    }
     Ok(())
 }
 

@@ -15,6 +15,7 @@ mod renewals;
 mod results;
 mod run;
 mod schedule;
+mod steady;
 mod store;
 mod tally;
 mod timeline;
@@ -22,6 +23,7 @@ mod upkeep;
 mod usage;
 mod verdict;
 mod watches;
+mod windows;
 mod writes;
 
 use std::path::PathBuf;
@@ -37,6 +39,8 @@ use overload::OverloadOptions;
 use plan::{ApiserverOptions, Plan, Profile, Scales};
 use results::{OpenRound, ResultOptions};
 use run::Run;
+use schedule::Arrivals;
+use steady::{SteadyOptions, SteadyRun};
 use store::Store;
 use timeline::TimelineFile;
 use usage::UsageLog;
@@ -54,6 +58,8 @@ pub(crate) struct Arguments {
     apiservers: ApiserverOptions,
     #[command(flatten)]
     overload: OverloadOptions,
+    #[command(flatten)]
+    steady: SteadyOptions,
     /// Starts these servers in turn: sternpost, plain, before, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["endpoint", "server_pid", "data_dir"])]
     servers: Vec<Kind>,
@@ -63,7 +69,7 @@ pub(crate) struct Arguments {
     /// The process of that store, to report its CPU time and memory.
     #[arg(long)]
     server_pid: Option<u32>,
-    /// Decides the ids in the objects, and which of them are read.
+    /// Decides the ids in the objects, which of them are read, and the gaps of --steady.
     #[arg(long, default_value_t = 0)]
     seed: u64,
     /// Starts three members. A follower is stopped at minute 22, and the leader is killed at minute 26.
@@ -167,21 +173,20 @@ async fn judge(
 
     let mut watchers = Watchers::begin(&run);
     watches::await_creation(&run).await?;
+    let mut steady = SteadyRun::prepare(&arguments.steady, &run, &store).await?;
+    let arrivals = steady.as_ref().map_or(Arrivals::Even, SteadyRun::arrivals);
     let mut usage = UsageLog::new(&store);
     let written_before = store.written_bytes()?;
     let generator_before = process::own_micros();
 
     run.begin();
-    let load = async {
-        let acts = async {
-            upkeep::acts(&run, &mut store, &mut watchers).await?;
-            overload::apply(&run, arguments.overload).await?;
-            run.end();
-            Ok(())
-        };
-        tokio::try_join!(schedule::keep(&run), upkeep::compactions(&run), usage.record(&run), acts)
+    let acts = async {
+        match &mut steady {
+            Some(steady) => steady.measure(&run, &mut store, &mut watchers).await,
+            None => follow_timetable(&run, &mut store, &mut watchers, arguments.overload).await,
+        }
     };
-    let mut outcome = load.await.map(drop);
+    let mut outcome = tokio::try_join!(schedule::keep(&run, arrivals), usage.record(&run), acts).map(drop);
     let lasted = run.elapsed();
     let generator_micros = process::own_micros() - generator_before;
     outcome = outcome.and(usage.look(&run).await);
@@ -194,6 +199,10 @@ async fn judge(
 
     verdict::print_figures(&run, lasted, generator_micros);
     usage.print(&run, lasted);
+    let figures = match steady {
+        Some(steady) => steady.report(&run),
+        None => results::timetable_figures(&run.tally.borrow(), &usage),
+    };
     let mut conditions = verdict::conditions(&run, &usage, &outcome);
     conditions.extend(overload::conditions(&run, &usage));
     let passed = verdict::print(&conditions, arguments.judge);
@@ -203,9 +212,25 @@ async fn judge(
         file.append(&tally.timeline.csv(&store.name, &tally.phases))?;
     }
     if let Some(round) = round {
-        round.append(&run, &usage, &outcome)?;
+        round.append(&run, &usage, figures, &outcome)?;
     }
     drop(run);
     store.stop_all().await?;
     Ok((!passed).then(|| store.name.clone()))
+}
+
+/// Carries out the upkeep of the 30 minutes and any overload, and ends the run.
+async fn follow_timetable(
+    run: &Rc<Run>,
+    store: &mut Store<'_>,
+    watchers: &mut Watchers,
+    overload: OverloadOptions,
+) -> Result<(), Failure> {
+    let acts = async {
+        upkeep::acts(run, store, watchers).await?;
+        overload::apply(run, overload).await?;
+        run.end();
+        Ok(())
+    };
+    tokio::try_join!(upkeep::compactions(run), acts).map(drop)
 }

@@ -11,7 +11,7 @@ use crate::cluster::writes::GRANT;
 use crate::connection::Connection;
 use crate::pb::etcdserverpb as pb;
 
-const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 pub(super) const LEASES: usize = 10;
 const TTL_S: i64 = 6;

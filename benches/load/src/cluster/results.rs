@@ -42,11 +42,16 @@ impl ResultOptions {
 
 impl OpenRound {
     /// A run that has ended early has no figures: they would lack its slowest writes. Neither has one with wrong events.
-    pub(super) fn append(&self, run: &Run, usage: &UsageLog, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+    pub(super) fn append(
+        &self,
+        run: &Run,
+        usage: &UsageLog,
+        figures: Figures,
+        outcome: &Result<(), Failure>,
+    ) -> Result<(), Failure> {
         match (outcome, lost_and_invented_events(run)) {
             (Err(failure), _) => self.append_failure(&failure.to_string()),
             (Ok(()), (0, 0)) => {
-                let figures = figures(&run.tally.borrow(), usage);
                 let record = Record { figures, bytes_by: usage.counts_by.to_owned(), ..self.record.clone() };
                 record::append(&self.results, &record)
             }
@@ -61,7 +66,8 @@ impl OpenRound {
     }
 }
 
-fn figures(tally: &Tally, usage: &UsageLog) -> Figures {
+/// The figures of the 30 minutes, with all acts.
+pub(super) fn timetable_figures(tally: &Tally, usage: &UsageLog) -> Figures {
     let judged = tally.sum(|phase| !phase.is_judged_apart());
     let writes = tally.sum(|_| true).writes.len().max(1) as f64;
 

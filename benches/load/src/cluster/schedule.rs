@@ -11,13 +11,26 @@ use crate::cluster::overload::OPEN_PER_APISERVER;
 use crate::cluster::plan::{Plan, WRITES_PER_POD};
 use crate::cluster::run::Run;
 use crate::cluster::{reads, writes};
+use crate::gaps::random_gap;
 
 /// The time between two writes that replace one pod.
 const POD_STEP: Duration = Duration::from_secs(1);
+/// From this time on, the load has its full rate.
+pub(super) const RAMP_UP: Duration = POD_STEP.saturating_mul(WRITES_PER_POD - 1);
 /// The keys of each resource are listed this often, in seconds.
 const KEY_LIST_PERIOD_S: f64 = 60.0;
 /// With more open requests the run ends, before the load generator runs out of memory.
 const OPEN_MAX: usize = 200_000;
+
+/// How the requests of one kind follow each other.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Arrivals {
+    Even,
+    /// With exponential gaps, as from independent clients. Lists of keys stay periodic, and end before the measured acts.
+    Random {
+        key_lists_until: Duration,
+    },
+}
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -29,18 +42,35 @@ enum Action {
     ListKeys(Option<Resource>),
 }
 
+impl Action {
+    /// Where the action's random gaps begin. The writes of a pod share theirs, and so stay `POD_STEP` apart.
+    fn first_draw(self) -> u64 {
+        let series = match self {
+            Action::Write(Resource::Pods) => 1,
+            Action::Write(Resource::Nodes) => 2,
+            Action::Write(Resource::Leases) => 3,
+            Action::Event => 4,
+            Action::Get => 5,
+            Action::ReadRevision => 6,
+            Action::ListKeys(_) => 7,
+        };
+        series << 48
+    }
+}
+
 /// One kind of request at a steady rate.
 struct Beat {
     action: Action,
     per_second: f64,
-    first: Duration,
+    /// The time of the next request, without an overload.
+    due: Duration,
     /// The requests that have begun.
     turn: u64,
 }
 
 impl Beat {
     fn all(plan: &Plan) -> Vec<Beat> {
-        let beat = |action, per_second, first| Beat { action, per_second, first, turn: 0 };
+        let beat = |action, per_second, due| Beat { action, per_second, due, turn: 0 };
         let mut beats = vec![
             beat(Action::Write(Resource::Leases), plan.lease_rate, Duration::ZERO),
             beat(Action::Write(Resource::Nodes), plan.node_rate, Duration::ZERO),
@@ -59,13 +89,28 @@ impl Beat {
 
     /// The planned time of the next request, from the start of the run.
     fn next(&self, run: &Run) -> Duration {
-        let usual = self.first + Duration::from_secs_f64(self.turn as f64 / self.per_second);
-        run.overload.get().map_or(usual, |overload| overload.hasten(usual))
+        run.overload.get().map_or(self.due, |overload| overload.hasten(self.due))
+    }
+
+    fn advance(&mut self, arrivals: Arrivals) {
+        let mean = Duration::from_secs_f64(1.0 / self.per_second);
+        self.due += match (arrivals, self.action) {
+            (Arrivals::Even, _) | (_, Action::ListKeys(_)) => mean,
+            (Arrivals::Random { .. }, action) => random_gap(action.first_draw() + self.turn, mean),
+        };
+        self.turn += 1;
+    }
+
+    fn has_ended(&self, arrivals: Arrivals) -> bool {
+        match (arrivals, self.action) {
+            (Arrivals::Random { key_lists_until }, Action::ListKeys(_)) => self.due >= key_lists_until,
+            _ => false,
+        }
     }
 }
 
 /// Begins requests until the run is over, and waits for their answers. Errors: the first wrong or missing answer.
-pub(super) async fn keep(run: &Rc<Run>) -> Result<(), Failure> {
+pub(super) async fn keep(run: &Rc<Run>, arrivals: Arrivals) -> Result<(), Failure> {
     let mut beats = Beat::all(&run.plan);
     let mut open: JoinSet<Result<(), Failure>> = JoinSet::new();
     while run.reaches(beats.iter().map(|beat| beat.next(run)).min().unwrap_or_default()).await {
@@ -73,6 +118,7 @@ pub(super) async fn keep(run: &Rc<Run>) -> Result<(), Failure> {
             ended??;
         }
 
+        beats.retain(|beat| !beat.has_ended(arrivals));
         let now = run.elapsed();
         // Decided once for all kinds of request, so that dropping keeps their mix.
         let is_full = open.len() >= OPEN_PER_APISERVER * run.plan.apiservers;
@@ -85,7 +131,7 @@ pub(super) async fn keep(run: &Rc<Run>) -> Result<(), Failure> {
                 } else {
                     open.spawn_local(request(Rc::clone(run), beat.action, beat.turn, run.began() + planned));
                 }
-                beat.turn += 1;
+                beat.advance(arrivals);
             }
         }
         if open.len() > OPEN_MAX {

@@ -10,11 +10,12 @@ use tokio::time::sleep;
 use crate::Failure;
 use crate::bench::certificates::Certificates;
 use crate::bench::place::Place;
-use crate::bench::server::{Kind, Server};
+use crate::bench::server::{Kind, Server, free_address};
 use crate::cluster::Arguments;
 use crate::cluster::link::Member;
 use crate::cluster::run::{LAST_PAUSE, PATIENCE};
 use crate::pb::etcdserverpb as pb;
+use crate::process::{self, Usage};
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
@@ -24,8 +25,10 @@ pub(super) struct Store<'a> {
     /// The process of each member, as far as it is known.
     pub(super) pids: Rc<[Cell<Option<u32>>]>,
     pub(super) directories: Vec<PathBuf>,
+    /// Where each Sternpost of a steady run serves its metrics.
+    pub(super) metrics_addresses: Vec<String>,
     servers: Vec<Server>,
-    place: Option<&'a Place>,
+    pub(super) place: Option<&'a Place>,
 }
 
 impl<'a> Store<'a> {
@@ -40,6 +43,7 @@ impl<'a> Store<'a> {
             members: arguments.endpoint.split(',').map(|endpoint| Member::new(endpoint.to_owned(), None)).collect(),
             pids: arguments.server_pid.iter().map(|pid| Cell::new(Some(*pid))).collect(),
             directories: directories.clone(),
+            metrics_addresses: Vec::new(),
             servers: Vec::new(),
             place: None,
         })
@@ -53,11 +57,18 @@ impl<'a> Store<'a> {
         place: &'a Place,
     ) -> Result<Store<'a>, Failure> {
         let tls = arguments.tls.then(|| Certificates::make(&place.path())).transpose()?;
-        let prepare = |name: &str| {
+        let mut metrics_addresses = Vec::new();
+        let mut prepare = |name: &str| {
             let mut server = Server::new(kind, &arguments.binaries, &place.path().join(name), &[])?;
             server.tls.clone_from(&tls);
             server.last_flags =
                 [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
+            if arguments.steady.is_chosen() && kind.is_sternpost() {
+                let address = free_address()?;
+                server.last_flags.push(format!("--listen-metrics-urls=http://{address}"));
+                metrics_addresses.push(address);
+                server.disable_scrub();
+            }
             Ok::<Server, Failure>(server)
         };
         let mut servers = Vec::new();
@@ -70,11 +81,19 @@ impl<'a> Store<'a> {
         }
 
         let client = tls.map(|tls| tls.client);
+        let member = |server: &Server| Member::new(server.endpoint(), client.clone());
+        if arguments.members {
+            // The first member serves the list and the snapshot, so it must have the same role in each run: follower.
+            let leader = find_leader(&Vec::from_iter(servers.iter().map(member))).await?;
+            servers.rotate_left(leader + 1);
+        }
+
         Ok(Store {
             name: format!("{}, {}", kind.name(), if arguments.members { "three members" } else { "one node" }),
-            members: servers.iter().map(|server| Member::new(server.endpoint(), client.clone())).collect(),
+            members: servers.iter().map(member).collect(),
             pids: servers.iter().map(|server| Cell::new(server.pid())).collect(),
             directories: vec![place.path()],
+            metrics_addresses,
             servers,
             place: Some(place),
         })
@@ -88,6 +107,21 @@ impl<'a> Store<'a> {
     /// The bytes that have reached the store's disk, if that is known.
     pub(super) fn written_bytes(&self) -> Result<Option<u64>, Failure> {
         self.place.filter(|place| place.counts_disk()).map(|place| place.written(None)).transpose()
+    }
+
+    /// The same without a sync of the file system, which would delay requests.
+    pub(super) fn written_bytes_without_sync(&self) -> Option<u64> {
+        self.place?.written_without_sync()
+    }
+
+    /// The CPU time of the running servers and of all ended child processes, so that a difference spans a restart.
+    pub(super) fn cpu_time(&self) -> Duration {
+        let running: u64 = self.servers.iter().filter_map(Server::pid).map(|pid| Usage::of(pid).cpu_micros).sum();
+        Duration::from_micros(running + process::ended_children_micros())
+    }
+
+    pub(super) fn peer_addresses(&self) -> impl Iterator<Item = &str> {
+        self.servers.iter().map(Server::peer_address)
     }
 
     /// How written bytes are counted.
@@ -104,16 +138,7 @@ impl<'a> Store<'a> {
 
     /// The index of the leader.
     pub(super) async fn leader(&self) -> Result<usize, Failure> {
-        let began = Instant::now();
-        while began.elapsed() < PATIENCE {
-            for (index, member) in self.members.iter().enumerate() {
-                if is_leader(member).await.map_err(|failure| format!("the status of {}: {failure}", member.endpoint))? {
-                    return Ok(index);
-                }
-            }
-            sleep(LAST_PAUSE).await;
-        }
-        Err(format!("there is no leader after {PATIENCE:?}").into())
+        find_leader(&self.members).await
     }
 
     pub(super) async fn stop(&mut self, member: usize) -> Result<(), Failure> {
@@ -144,6 +169,19 @@ impl<'a> Store<'a> {
     fn server(&mut self, member: usize) -> Result<&mut Server, Failure> {
         Ok(self.servers.get_mut(member).ok_or("there is no such member")?)
     }
+}
+
+async fn find_leader(members: &[Member]) -> Result<usize, Failure> {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
+        for (index, member) in members.iter().enumerate() {
+            if is_leader(member).await.map_err(|failure| format!("the status of {}: {failure}", member.endpoint))? {
+                return Ok(index);
+            }
+        }
+        sleep(LAST_PAUSE).await;
+    }
+    Err(format!("there is no leader after {PATIENCE:?}").into())
 }
 
 async fn is_leader(member: &Member) -> Result<bool, Failure> {

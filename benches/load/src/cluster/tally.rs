@@ -7,6 +7,7 @@ use tonic::Code;
 
 use crate::cluster::phase::{Phase, PhaseLog};
 use crate::cluster::timeline::Timeline;
+use crate::cluster::windows::LatencyWindows;
 use crate::report::{Latencies, latencies, record};
 
 /// A longer pause of the writes is logged.
@@ -41,6 +42,7 @@ pub(super) struct Pause {
 pub(super) struct Tally {
     pub(super) phases: PhaseLog,
     pub(super) by_phase: BTreeMap<Phase, WriteLatencies>,
+    pub(super) windows: LatencyWindows,
     pub(super) timeline: Timeline,
     pub(super) reads: Latencies,
     pub(super) key_lists: Latencies,
@@ -75,6 +77,7 @@ impl Tally {
         Tally {
             phases: PhaseLog::default(),
             by_phase: BTreeMap::new(),
+            windows: LatencyWindows::default(),
             timeline: Timeline::new(Instant::now()),
             reads: empty(),
             key_lists: empty(),
@@ -127,6 +130,9 @@ impl Tally {
         record(&mut self.by_phase.entry(self.phases.of_request(planned, acknowledged)).or_default().writes, latency);
         record(&mut self.timeline.at(planned).writes, latency);
         self.timeline.at(acknowledged).acknowledged += 1;
+        if let Some(window) = self.windows.at(planned) {
+            record(&mut window.writes, latency);
+        }
 
         let since = std::mem::replace(&mut self.silent_since, acknowledged);
         let lasted = acknowledged.saturating_duration_since(since);
@@ -142,6 +148,9 @@ impl Tally {
         let phase = self.phases.of_request(planned, planned + latency);
         record(&mut self.by_phase.entry(phase).or_default().events, latency);
         record(&mut self.timeline.at(planned).events, latency);
+        if let Some(window) = self.windows.at(planned) {
+            record(&mut window.events, latency);
+        }
     }
 
     /// An overloaded store may shed load. True if a failed attempt is such a refusal, which is then counted.
@@ -205,6 +214,19 @@ mod tests {
         let expected = "\"a, b\",0,steady,0,0.10,0.10,0.10,0.20,0.00\n\"a, b\",1,list,1,,,,,0.00\n";
         assert_eq!(tally.timeline.csv("a, b", &tally.phases), expected);
         assert_eq!([0..1, 0..2].map(|seconds| tally.timeline.rate(seconds)), [0.0, 0.5]);
+    }
+
+    #[test]
+    fn a_window_has_the_writes_that_were_planned_in_it_however_late_their_answers() {
+        let (mut tally, at) = begin();
+        let first = tally.windows.open(at(1));
+        tally.windows.close(first, at(3));
+        let second = tally.windows.open(at(4));
+
+        for planned in 0..5 {
+            write(&mut tally, at(planned), at(9));
+        }
+        assert_eq!([first, second].map(|window| tally.windows.latencies(window).writes.len()), [2, 1]);
     }
 
     #[test]

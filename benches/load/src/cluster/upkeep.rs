@@ -70,14 +70,14 @@ async fn bring_back(run: &Run, store: &mut Store<'_>, member: usize, name: &str)
     Ok(())
 }
 
-fn set_presence(run: &Run, member: usize, presence: Presence) {
+pub(super) fn set_presence(run: &Run, member: usize, presence: Presence) {
     if let Some(member) = run.members.get(member) {
         member.presence.set(presence);
     }
 }
 
 /// Reads a snapshot, and answers its length.
-async fn snapshot(run: &Run) -> Result<u64, Failure> {
+pub(super) async fn snapshot(run: &Run) -> Result<u64, Failure> {
     let mut connection = Link::new(&run.members, 0).connect().await.1?;
     let mut replies = timeout(PATIENCE, connection.begin(SNAPSHOT, &pb::SnapshotRequest {})).await??;
     let mut bytes = 0;
@@ -90,16 +90,27 @@ async fn snapshot(run: &Run) -> Result<u64, Failure> {
 /// Compacts the fill and waits for its sweep, which would otherwise be charged to the writes of the run.
 pub(super) async fn sweep_fill(run: &Run, store: &Store<'_>) -> Result<(), Failure> {
     let began = Instant::now();
-    let request = pb::CompactionRequest { revision: run.revision.get(), physical: true };
+    compact_physically(run, run.revision.get()).await?;
+
+    store.await_wal_purge().await;
+    println!("  swept in {:.1?}", began.elapsed());
+    Ok(())
+}
+
+/// Compacts, and waits for the sweeps of all members.
+pub(super) async fn compact_physically(run: &Run, revision: i64) -> Result<(), Failure> {
+    let request = pb::CompactionRequest { revision, physical: true };
     // Each member waits only for its own sweep.
     for turn in 0..run.members.len() as u64 {
         let link = Link::new(&run.members, turn);
         run.insist_for(LONG_PATIENCE, &link, COMPACT, async |connection| compact(connection, &request).await).await?;
     }
-
-    store.await_wal_purge().await;
-    println!("  swept in {:.1?}", began.elapsed());
     Ok(())
+}
+
+/// The newest revision that all watches have reached, and `limit` at most.
+pub(super) fn delivered_up_to(run: &Run, limit: i64) -> i64 {
+    ledgers(run).map(|ledger| ledger.borrow().delivered).fold(limit, i64::min)
 }
 
 /// Compacts in each period, to the revision of one period before.
@@ -110,7 +121,7 @@ pub(super) async fn compactions(run: &Run) -> Result<(), Failure> {
     let mut next = period;
     while run.reaches(next).await {
         // With short minutes, a list or a watch can be a whole period behind without being slow.
-        let revision = ledgers(run).map(|ledger| ledger.borrow().delivered).fold(earlier, i64::min);
+        let revision = delivered_up_to(run, earlier);
         earlier = run.revision.get();
         let request = pb::CompactionRequest { revision, physical: false };
         let compacted = run.insist(&link, COMPACT, async |connection| compact(connection, &request).await);

@@ -90,6 +90,15 @@ impl UsageLog {
         Ok(())
     }
 
+    /// Looks at the store during `work`, and at its end. Errors: a data directory cannot be read.
+    pub(super) async fn record_during(&mut self, run: &Run, work: impl Future) -> Result<(), Failure> {
+        tokio::select! {
+            recorded = self.record(run) => recorded?,
+            _ = work => {}
+        }
+        self.look(run).await
+    }
+
     /// Looks at the store once. Errors: a data directory cannot be read.
     pub(super) async fn look(&mut self, run: &Run) -> Result<(), Failure> {
         let pids = known(&self.pids);
@@ -190,6 +199,18 @@ impl UsageLog {
     /// The largest heap of one server.
     pub(super) fn heap_kib_max(&self) -> u64 {
         self.processes.values().map(|process| process.heap_kib_max).max().unwrap_or(0)
+    }
+
+    /// The growth of a counter, summed over all threads of the same name.
+    pub(super) fn by_thread_name(&self, counter: impl Fn(&ThreadUsage) -> u64) -> BTreeMap<&str, u64> {
+        let mut sums = BTreeMap::new();
+        for process in self.processes.values() {
+            for (id, thread) in &process.last.threads {
+                let before = process.first.threads.get(id).map_or(0, &counter);
+                *sums.entry(thread.name.as_str()).or_default() += counter(thread).saturating_sub(before);
+            }
+        }
+        sums
     }
 
     fn of_member(&self, member: usize) -> impl Iterator<Item = &Process> {

@@ -91,6 +91,14 @@ pub(super) const GROUPS: &[Group] = &[
             work: |cell| Box::pin(watch::fan_out(cell, 1000, 100)),
         }],
     ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "watch-delay",
+            about: "the delay of events with the same watches, at 50 puts a second",
+            work: |cell| Box::pin(watch::fan_out(cell, 1000, 50)),
+        }],
+    ),
     Group {
         name: "big",
         servers: BOTH,
@@ -169,6 +177,14 @@ pub(super) const GROUPS: &[Group] = &[
             name: "idle-apiserver",
             about: "the cost of an hour under an idle kube-apiserver, extrapolated from 3 minutes",
             work: |cell| Box::pin(idle::hour_under_apiserver(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "idle-members",
+            about: "wake-ups and CPU time of three members with mutual TLS and without clients",
+            work: |cell| Box::pin(idle::members(cell)),
         }],
     ),
     alone(

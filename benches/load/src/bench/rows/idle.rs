@@ -1,13 +1,15 @@
-//! The cost of idle clients: watch streams without events, and an apiserver without users.
+//! The cost of idling: watch streams without events, an apiserver without users, and members without clients.
 
 use std::time::{Duration, Instant};
 
-use tokio::time::{interval, timeout};
+use tokio::time::{interval, sleep, timeout};
 
 use crate::Failure;
 use crate::bench::apiserver::Apiserver;
 use crate::bench::cell::{Cell, Size};
+use crate::bench::certificates::Certificates;
 use crate::bench::figures::{Figures, note};
+use crate::bench::rows::members::{cpu_micros, found};
 use crate::bench::server::Server;
 use crate::connection::{Connection, Replies, Requests};
 use crate::drive::workers;
@@ -33,6 +35,8 @@ const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
 const SETTLING: Duration = Duration::from_secs(30);
 const OBSERVED: Duration = Duration::from_secs(180);
 const HOUR: Duration = Duration::from_secs(3600);
+/// Between two readings of the threads of idle members.
+const SAMPLE_PERIOD: Duration = Duration::from_millis(250);
 
 /// Two servers take lone puts at the same time, so that noise hits both: one beside many idle streams, the other beside one.
 /// The usual figures are those of the first. Errors: a stream was not open to the end.
@@ -122,6 +126,35 @@ pub(crate) async fn hour_under_apiserver(cell: &mut Cell<'_>) -> Result<Figures,
     note(&mut figures, "written_mb_per_hour", written as f64 / 1e6 * per_hour);
     note(&mut figures, "resident_mib", after.resident_kib as f64 / 1024.0);
     note(&mut figures, "heap_mib", after.heap_kib as f64 / 1024.0);
+    Ok(figures)
+}
+
+/// The use of three members together, with mutual TLS and without a client.
+pub(crate) async fn members(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let tls = Certificates::make(&cell.place.path())?;
+    let prepare = |member: &mut Server| {
+        member.tls = Some(tls.clone());
+        member.disable_scrub();
+    };
+    let [second, third] = found(cell, &cell.place.path(), prepare).await?;
+    let members = [&cell.server, &second, &third];
+    sleep(cell.warm_up()).await;
+
+    let mut wake_ups = Vec::from_iter(members.iter().filter_map(|member| member.pid()).map(WakeUps::from_now));
+    let cpu_before = cpu_micros(&members);
+    let began = Instant::now();
+    while began.elapsed() < cell.measured {
+        sleep(SAMPLE_PERIOD).await;
+        wake_ups.iter_mut().for_each(WakeUps::look);
+    }
+    let observed = began.elapsed();
+    let cpu_s = cpu_micros(&members).saturating_sub(cpu_before) as f64 / 1e6;
+    let count: u64 = wake_ups.iter().map(WakeUps::count).sum();
+
+    let mut figures = Figures::new();
+    note(&mut figures, "observed_s", observed.as_secs_f64());
+    note(&mut figures, "cpu_s_per_hour", cpu_s * HOUR.div_duration_f64(observed));
+    note(&mut figures, "wake_ups_per_s", count as f64 / observed.as_secs_f64());
     Ok(figures)
 }
 

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::task::JoinSet;
+use tokio::time::interval;
+
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note};
 use crate::bench::heap::with_heap_peak;
-use crate::bench::phases::{Client, Drive};
 use crate::bench::rows::read::read_all;
 use crate::beside::compact_now;
 use crate::connection::Connection;
@@ -13,7 +15,7 @@ use crate::drive::connect;
 use crate::keys::value;
 use crate::pb::etcdserverpb as pb;
 use crate::samples::POD_BYTES;
-use crate::worker::{Done, PUT, Work};
+use crate::worker::{PUT, Work};
 use crate::{Common, Failure};
 
 /// Room for old versions, for the copy of a defrag, and for the free space that Sternpost insists on.
@@ -28,16 +30,40 @@ const KEYS_PER_GB: u64 = 1_000_000_000 / POD_BYTES as u64;
 const UPDATED_ONE_IN: u64 = 10;
 /// As an apiserver lists.
 const PAGE: i64 = 10_000;
-const OTHER_PUTS_PER_SECOND: u64 = 50;
+const OTHER_PUT_PERIOD: Duration = Duration::from_millis(20);
 
 /// Puts one small key outside the keys of the row.
-struct OtherClient(Connection);
+struct OtherClient {
+    connection: Connection,
+    puts: JoinSet<OtherPut>,
+}
 
-impl Client for OtherClient {
-    async fn once(&mut self, turn: u64) -> Result<Done, Failure> {
+struct OtherPut {
+    waited: Duration,
+    has_failed: bool,
+}
+
+impl OtherClient {
+    /// Sends each put on time until `work` ends. Puts that waited for each other would measure this client's backlog.
+    async fn put_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        let mut periods = interval(OTHER_PUT_PERIOD);
+        loop {
+            tokio::select! {
+                done = &mut work => return done,
+                planned = periods.tick() => self.begin_put(planned.into_std()),
+            }
+        }
+    }
+
+    fn begin_put(&mut self, planned: Instant) {
+        let turn = self.puts.len() as u64;
         let put = pb::PutRequest { key: b"/other".into(), value: value(turn, 256), ..Default::default() };
-        self.0.call::<()>(PUT, &put).await?;
-        Ok(Done { items: 1, complete: true })
+        let mut connection = self.connection.clone();
+        self.puts.spawn(async move {
+            let has_failed = connection.call::<()>(PUT, &put).await.is_err();
+            OtherPut { waited: planned.elapsed(), has_failed }
+        });
     }
 }
 
@@ -87,21 +113,21 @@ impl Steps {
         name: &str,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let other = OtherClient(Connection::open(&cell.server.endpoint(), None).await?);
-        let drive = Drive::begin(vec![other], OTHER_PUTS_PER_SECOND, 0, 1)?;
+        let connection = Connection::open(&cell.server.endpoint(), None).await?;
+        let mut other = OtherClient { connection, puts: JoinSet::new() };
         let began = Instant::now();
-        let (done, heap_mib) = with_heap_peak(cell.server.pid(), work).await;
+        let (done, heap_mib) = other.put_during(with_heap_peak(cell.server.pid(), work)).await;
         let seconds = began.elapsed().as_secs_f64();
-        let (phases, _) = drive.end().await?;
+        let puts = other.puts.join_all().await;
         let done = done.map_err(|failure| format!("{name}: {failure}"))?;
-        let puts = phases.first().ok_or("no phase was asked for")?;
-        let longest_put_ms = puts.latencies.max() as f64 / 1000.0;
+        let longest_put_ms = puts.iter().map(|put| put.waited).max().unwrap_or_default().as_secs_f64() * 1000.0;
         println!("  {name}: {seconds:.1} s");
 
         self.add(name, "s_per_gb", seconds / self.gigabytes, |all, own| all + own);
         self.add(name, "heap_mib", heap_mib, f64::max);
         self.add(name, "longest_put_ms", longest_put_ms, f64::max);
-        *self.figures.entry("failed_puts".to_owned()).or_default() += puts.failed as f64;
+        *self.figures.entry("failed_puts".to_owned()).or_default() +=
+            puts.iter().filter(|put| put.has_failed).count() as f64;
         Ok(done)
     }
 

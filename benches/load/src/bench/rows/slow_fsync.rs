@@ -16,7 +16,7 @@ use crate::bench::late_syncs::with_late_syncs;
 use crate::bench::rows::members::{cpu_micros, found, status, take_leader};
 use crate::bench::server::Server;
 use crate::connection::Connection;
-use crate::keys::mix;
+use crate::gaps::random_gap;
 use crate::report::{Latencies, latencies, quantile_ms, record};
 use crate::worker::{Order, Work, Worker};
 use crate::{Common, Failure};
@@ -170,28 +170,5 @@ impl Arrivals {
             }
         }
         Ok(all)
-    }
-}
-
-/// The gap before a request of independent clients. Even gaps would fall into step with the fsyncs.
-fn random_gap(turn: u64, mean: Duration) -> Duration {
-    // Mixed twice, because one mix of the turn picks the key.
-    let above_zero = (mix(mix(turn)) as f64 + 1.0) / u64::MAX as f64;
-    mean.mul_f64(above_zero.ln().abs())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn gaps_are_exponential_with_the_given_mean() {
-        let mean = Duration::from_millis(10);
-        let gaps = Vec::from_iter((0..100_000).map(|turn| random_gap(turn, mean)));
-
-        let drawn_mean = gaps.iter().sum::<Duration>() / 100_000;
-        assert!(drawn_mean.abs_diff(mean) < mean / 50, "{drawn_mean:?}");
-        let above_mean = gaps.iter().filter(|gap| **gap > mean).count();
-        assert!((36_000..37_600).contains(&above_mean), "{above_mean} is not 1/e of all");
     }
 }

@@ -1,0 +1,207 @@
+//! `--steady`: measures the load without upkeep, and then each act by itself.
+//!
+//! A shortened timetable overweights its acts, and a slow act adds writes to one server's run. Here the seed alone decides
+//! which writes are measured, so all servers get the same ones.
+
+mod acts;
+mod calm;
+mod flushes;
+mod peer_traffic;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::Failure;
+use crate::bench::figures::{Figures, note, note_latencies};
+use crate::cluster::fill;
+use crate::cluster::run::Run;
+use crate::cluster::schedule::{Arrivals, RAMP_UP};
+use crate::cluster::store::Store;
+use crate::cluster::usage::UsageLog;
+use crate::cluster::watches::Watchers;
+use crate::cluster::windows::WindowId;
+use crate::report::quantile_ms;
+use acts::Act;
+use flushes::FlushCounts;
+use peer_traffic::PeerTraffic;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SteadyOptions {
+    /// Replaces the 30 minutes: measures so many seconds with random gaps, and without upkeep or a scrub.
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        requires = "servers",
+        conflicts_with_all = ["endpoint", "overload", "scale_time"],
+        value_parser = clap::value_parser!(u64).range(1..=86_400),
+    )]
+    steady: Option<u64>,
+    /// Then measures these acts, one at a time, while the load goes on.
+    #[arg(long, value_delimiter = ',', requires = "steady")]
+    acts: Vec<Act>,
+    /// The run fails unless each Sternpost flushes so often in the steady phase. A short run needs 0.
+    #[arg(long, default_value_t = 2, requires = "steady")]
+    min_flushes: u64,
+    /// The clock starts when no bare fsync has taken longer than this for 3 s.
+    #[arg(long, default_value_t = 25, requires = "steady")]
+    calm_ms: u64,
+}
+
+impl SteadyOptions {
+    pub(super) fn is_chosen(&self) -> bool {
+        self.steady.is_some()
+    }
+}
+
+/// The measurement of one store.
+pub(super) struct SteadyRun<'a> {
+    options: &'a SteadyOptions,
+    length: Duration,
+    figures: Figures,
+    /// Known once the steady phase is over.
+    phase: Option<SteadyPhase>,
+    act_windows: Vec<(Act, WindowId)>,
+}
+
+/// What the store has used in the steady phase.
+struct SteadyPhase {
+    window: WindowId,
+    usage: UsageLog,
+    peer_segments: Option<u64>,
+}
+
+impl<'a> SteadyRun<'a> {
+    /// Waits until the clock may start. `None` without `--steady`. Errors: the disk does not calm down.
+    pub(super) async fn prepare(
+        options: &'a SteadyOptions,
+        run: &Run,
+        store: &Store<'_>,
+    ) -> Result<Option<SteadyRun<'a>>, Failure> {
+        let Some(length) = options.steady.map(Duration::from_secs) else { return Ok(None) };
+        let place = store.place.ok_or("--steady needs --servers")?;
+
+        // Twice, so that no lease expires during a long wait.
+        fill::renew_leases(run).await?;
+        place.sync()?;
+        let calm = calm::wait(&place.path(), Duration::from_millis(options.calm_ms)).await?;
+        fill::renew_leases(run).await?;
+
+        let mut figures = Figures::new();
+        note(&mut figures, "seconds", length.as_secs_f64());
+        note(&mut figures, "calm_wait_s", calm.waited.as_secs_f64());
+        note(&mut figures, "fsync_ms", calm.median_fsync_ms);
+        Ok(Some(SteadyRun { options, length, figures, phase: None, act_windows: Vec::new() }))
+    }
+
+    pub(super) fn arrivals(&self) -> Arrivals {
+        Arrivals::Random { key_lists_until: RAMP_UP + self.length }
+    }
+
+    /// Measures beside the schedule, and ends the run. Errors: too few flushes; a new leader; an act has failed.
+    pub(super) async fn measure(
+        &mut self,
+        run: &Rc<Run>,
+        store: &mut Store<'_>,
+        watchers: &mut Watchers,
+    ) -> Result<(), Failure> {
+        let phase = self.measure_phase(run, store).await?;
+        let steady_cores = Duration::from_micros(phase.usage.cpu_micros()).div_duration_f64(self.length);
+        self.phase = Some(phase);
+
+        for &act in &self.options.acts {
+            let cost = act.measure(run, store, watchers).await?;
+            cost.note(&mut self.figures, steady_cores);
+            self.act_windows.push((act, cost.window));
+        }
+
+        run.end();
+        Ok(())
+    }
+
+    async fn measure_phase(&mut self, run: &Run, store: &Store<'_>) -> Result<SteadyPhase, Failure> {
+        let end = RAMP_UP + self.length;
+        let window = run.tally.borrow_mut().windows.open(run.began() + RAMP_UP);
+        run.tally.borrow_mut().windows.close(window, run.began() + end);
+        let leader = store.leader().await?;
+
+        run.reaches(RAMP_UP).await;
+        let mut usage = UsageLog::new(store);
+        let written_before = store.written_bytes_without_sync();
+        let traffic_before = PeerTraffic::read(store).await?;
+        let flushes_before = FlushCounts::read(store).await?;
+
+        usage.record_during(run, run.reaches(end)).await?;
+        usage.written_to_disk =
+            store.written_bytes_without_sync().zip(written_before).map(|(now, before)| now - before);
+        let traffic = PeerTraffic::read(store).await?;
+        let flushes = FlushCounts::read(store).await?;
+
+        if store.leader().await? != leader {
+            return Err("the leader has changed in the steady phase".into());
+        }
+        if let Some(fewest) = flushes.check_since(&flushes_before, self.options.min_flushes)? {
+            note(&mut self.figures, "flushes", fewest as f64);
+        }
+
+        let tally = run.tally.borrow();
+        note(&mut self.figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
+        note(&mut self.figures, "late_p50_ms", quantile_ms(&tally.lateness, 0.5));
+        note(&mut self.figures, "late_p99_ms", quantile_ms(&tally.lateness, 0.99));
+        let peer_segments = traffic.zip(traffic_before).map(|(now, before)| now.segments_since(&before));
+        Ok(SteadyPhase { window, usage, peer_segments })
+    }
+
+    /// Prints and returns the figures. All requests must have their answers by now.
+    pub(super) fn report(self, run: &Run) -> Figures {
+        let mut figures = self.figures;
+        let Some(phase) = self.phase else { return figures };
+        let tally = run.tally.borrow();
+
+        let latencies = tally.windows.latencies(phase.window);
+        note_latencies(&mut figures, "", &latencies.writes);
+        note_latencies(&mut figures, "event_", &latencies.events);
+        note(&mut figures, "failed_attempts", tally.errors as f64);
+        phase.note_costs(&mut figures, latencies.writes.len());
+
+        for (act, window) in self.act_windows {
+            act.note_writes(&mut figures, &tally.windows.latencies(window).writes);
+        }
+
+        println!("  the steady phase, with costs per write, and the acts:");
+        for (name, value) in &figures {
+            println!("    {name:<26} {value:>10.2}");
+        }
+        phase.print_threads(latencies.writes.len());
+        figures
+    }
+}
+
+impl SteadyPhase {
+    fn note_costs(&self, figures: &mut Figures, writes: u64) {
+        let per_write = |count: u64| count as f64 / writes.max(1) as f64;
+        let runs = self.usage.by_thread_name(|thread| thread.runs);
+        let wake_ups = self.usage.by_thread_name(|thread| thread.wake_ups);
+
+        note(figures, "writes", writes as f64);
+        note(figures, "cpu_us", per_write(self.usage.cpu_micros()));
+        note(figures, "written_bytes", per_write(self.usage.written_bytes()));
+        note(figures, "thread_runs", per_write(runs.values().sum()));
+        note(figures, "wake_ups", per_write(wake_ups.values().sum()));
+        note(figures, "heap_mib", self.usage.heap_kib_max() as f64 / 1024.0);
+        if let Some(segments) = self.peer_segments {
+            note(figures, "peer_messages", per_write(segments));
+        }
+    }
+
+    fn print_threads(&self, writes: u64) {
+        let per_write = |count: u64| count as f64 / writes.max(1) as f64;
+        let runs = self.usage.by_thread_name(|thread| thread.runs);
+        let micros = self.usage.by_thread_name(|thread| thread.cpu_micros);
+
+        for ((name, runs), micros) in runs.into_iter().zip(micros.into_values()) {
+            if runs > 0 {
+                println!("    thread {name:<19} {:>10.2} runs, {:.0} µs", per_write(runs), per_write(micros));
+            }
+        }
+    }
+}
