@@ -138,9 +138,10 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.loop_gib.is_some() && !place.has_own_disk() {
         return Err("--loop-gib needs root".into());
     }
+    let run_name = arguments.results.run_name()?;
     let mut failed = Vec::new();
     for &kind in &arguments.servers {
-        let round = arguments.results.begin(kind)?;
+        let round = arguments.results.begin(kind, &run_name)?;
         place.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
         let judged = match Store::start(kind, arguments, plan.quota_bytes, &place).await {
             Ok(store) => judge(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,

@@ -31,11 +31,16 @@ pub(super) struct OpenRound {
 }
 
 impl ResultOptions {
+    /// The name that all servers of this command share: the tables show only the newest run of a row.
+    pub(super) fn run_name(&self) -> Result<String, Failure> {
+        Ok(Record::of_run(self.run.as_deref())?.run)
+    }
+
     /// `None` without a row. Errors: the results cannot be written.
-    pub(super) fn begin(&self, kind: Kind) -> Result<Option<OpenRound>, Failure> {
+    pub(super) fn begin(&self, kind: Kind, run_name: &str) -> Result<Option<OpenRound>, Failure> {
         let Some((row, results)) = self.row.clone().zip(self.results.clone()) else { return Ok(None) };
         record::open(&results)?;
-        let record = Record { row, server: kind.name().to_owned(), ..Record::of_run(self.run.as_deref())? };
+        let record = Record { row, server: kind.name().to_owned(), ..Record::of_run(Some(run_name))? };
         Ok(Some(OpenRound { record, results }))
     }
 }
