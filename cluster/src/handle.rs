@@ -270,7 +270,10 @@ impl ClusterHandle {
         if !is_idle || !seated.as_ref().is_some_and(|(node, _)| node.needs_no_disk(&input)) {
             return Some(input);
         }
-        work_on(&mut seated, [input]);
+
+        // The ticks that have passed before a message are no silence after it.
+        let ticks = self.seat.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
+        work_on(&mut seated, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
         None
     }
 }
@@ -334,7 +337,7 @@ fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
 
         let ticker = seat.ticker.lock().upgrade();
         let ticks = ticker.as_ref().map_or(0, |ticker| ticker.lock().take_due());
-        work_on(&mut seated, batch.drain(..).chain((0..ticks).map(|_| NodeInput::Tick)));
+        work_on(&mut seated, (0..ticks).map(|_| NodeInput::Tick).chain(batch.drain(..)));
         let Some((node, _)) = &*seated else { return };
         let timeout = ticker.map(|ticker| ticker.lock().plan(node.ticks_to_sleep()));
         drop(seated);

@@ -30,11 +30,22 @@ impl Ticker {
     /// The ticks that have passed, but no more than were planned: the time that this member hung is no silence of the
     /// others.
     pub(crate) fn take_due(&mut self) -> u32 {
-        let passed = self.clock.monotonic().saturating_sub(self.last).as_nanos() / self.period.as_nanos();
-        let passed = u32::try_from(passed).unwrap_or(u32::MAX);
-
+        let passed = self.passed();
         self.last += self.period * passed;
         passed.min(self.stride)
+    }
+
+    /// The ticks that have passed while the thread sleeps. Its last one may need the disk, and is left to it.
+    pub(crate) fn take_early(&mut self) -> u32 {
+        let early = self.passed().min(self.stride - 1);
+        self.last += self.period * early;
+        self.stride -= early;
+        early
+    }
+
+    fn passed(&self) -> u32 {
+        let passed = self.clock.monotonic().saturating_sub(self.last).as_nanos() / self.period.as_nanos();
+        u32::try_from(passed).unwrap_or(u32::MAX)
     }
 }
 
@@ -54,5 +65,12 @@ mod tests {
             (planned_ms, ticker.take_due())
         });
         assert_eq!(sleeps, [(25, 1), (99, 0), (89, 2), (94, 4), (19, 1)]);
+
+        ticker.plan(4);
+        let early = [10, 40, 5000].map(|passed_ms| {
+            clock.advance(Duration::from_millis(passed_ms));
+            ticker.take_early()
+        });
+        assert_eq!((early, ticker.take_due()), ([0, 2, 1], 1));
     }
 }

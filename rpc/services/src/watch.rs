@@ -52,7 +52,8 @@ impl Watch for WatchService {
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
         let origin = origin_of("/etcdserverpb.Watch/Watch", request.extensions());
-        let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials, origin });
+        let stream =
+            Arc::new(ClientWatches { stream: context.keyspace.server().watch_stream(), context, credentials, origin });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
         Ok(message_stream::reply_in_parts(self.context.while_led(request, Node::end_of_stream, running).into_inner()))

@@ -1,11 +1,14 @@
 //! The calls that only a server makes on a keyspace.
 
+use std::sync::atomic::Ordering;
+
 use crate::api::error::Error;
 use crate::apply::time::ClockCorrection;
 use crate::engine::shared::Shared;
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::keyspace::Keyspace;
 use crate::log::DirectoryLoss;
+use crate::watch::WatchStream;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
 /// methods of [`Keyspace`].
@@ -25,6 +28,13 @@ impl ServerHandle<'_> {
     /// One that has not begun after a second is dropped if its outcome was polled and then dropped.
     pub fn time_out_as_server(self) {
         self.0.inner.shared.write_timeouts.serve_clients();
+    }
+
+    /// As [`Keyspace::watch_stream`]. From now on, the committer may run the wakers of watches, so none may block.
+    #[doc(hidden)]
+    pub fn watch_stream(self) -> WatchStream {
+        self.0.inner.hub.wakers_never_block.store(true, Ordering::Relaxed);
+        self.0.watch_stream()
     }
 
     /// Says whether the server could delete files on the volume. A put that lacks space there waits meanwhile. True if

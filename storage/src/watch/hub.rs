@@ -5,6 +5,7 @@
 //! watch that falls behind reads stored changes at its client's pace, and rejoins under the hub's lock.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
@@ -31,6 +32,8 @@ const WAKE_AFTER: usize = 4096;
 pub(crate) struct Hub {
     /// Held while the hub has a view.
     pub(crate) viewing: Mutex<()>,
+    /// Set by a server. The waker of a library's caller may wait for a write, so it must not run on the committer.
+    pub(crate) wakers_never_block: AtomicBool,
     inner: Mutex<HubInner>,
     /// Streams that were dropped, for the next holder of the lock to forget.
     closed: Mutex<Vec<Arc<Mailbox>>>,
@@ -64,6 +67,7 @@ impl Hub {
         };
         Hub {
             viewing: Mutex::default(),
+            wakers_never_block: AtomicBool::new(false),
             inner: Mutex::new(inner),
             closed: Mutex::default(),
             reached: watch::Sender::new((reached, false)),
@@ -186,9 +190,13 @@ impl Hub {
     pub(crate) fn deliver_if_small(&self, shared: &Shared, published: Revision) -> bool {
         let Ok(_no_step_under_way) = self.viewing.try_lock() else { return false };
         let Ok(mut inner) = self.inner.try_lock() else { return false };
+        self.forget_closed(&mut inner);
         if inner.streams.is_empty() || inner.reached == published {
             self.advance(&mut inner, published);
             return true;
+        }
+        if !self.wakers_never_block.load(Ordering::Relaxed) {
+            return false;
         }
 
         let view = shared.view();

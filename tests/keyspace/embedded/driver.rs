@@ -171,7 +171,8 @@ impl Driver for Embedded {
 
     fn watch_open(&mut self) -> usize {
         self.opened += 1;
-        self.streams.insert(self.opened, Opened { stream: self.keyspace.watch_stream(), ready: VecDeque::new() });
+        self.streams
+            .insert(self.opened, Opened { stream: self.keyspace.server().watch_stream(), ready: VecDeque::new() });
         self.opened
     }
 

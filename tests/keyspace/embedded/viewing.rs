@@ -17,7 +17,10 @@ pub struct Viewer {
 impl Viewer {
     /// A stream without watches.
     pub fn new(keyspace: &Keyspace) -> Viewer {
-        Viewer { stream: keyspace.watch_stream(), asked: VecDeque::new(), live: BTreeMap::new() }
+        // The committer delivers small steps only for a server.
+        let stream =
+            if keyspace.revision().0 % 2 == 0 { keyspace.server().watch_stream() } else { keyspace.watch_stream() };
+        Viewer { stream, asked: VecDeque::new(), live: BTreeMap::new() }
     }
 
     /// Opens a watch, which is already in the record.

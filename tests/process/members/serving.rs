@@ -156,3 +156,16 @@ async fn a_command_passes_over_an_endpoint_without_a_leader() {
     let shown = tokio::task::block_in_place(|| sound.run(&format!("show /a -o raw --endpoints {leaderless}")));
     assert_eq!(shown.unwrap(), "of the node");
 }
+
+#[tokio::test]
+async fn a_member_serves_with_a_heartbeat_of_several_seconds() {
+    let server = kit::support::server::Server::start(&[
+        "--replicated",
+        "--listen-peer-urls=http://127.0.0.1:0",
+        "--heartbeat-interval=2500",
+        "--election-timeout=12500",
+    ])
+    .await;
+    let reply = server.client().await.put("a", "1", None).await.unwrap();
+    assert_eq!(reply.header().unwrap().revision(), 2);
+}

@@ -26,9 +26,11 @@ fn allowance(free: u64, data_bytes: u64) -> u64 {
 impl Membership {
     /// Follows the free space of this member's volume until the process ends.
     pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
+        let member = Arc::downgrade(&self);
         let look = move || {
-            let free = fs.volume(&self.dir).map_or(0, |volume| volume.free);
-            self.handle.store().keep_for_absent(allowance(free, self.keyspace.status().used_bytes));
+            let Some(member) = member.upgrade() else { return };
+            let free = fs.volume(&member.dir).map_or(0, |volume| volume.free);
+            member.handle.store().keep_for_absent(allowance(free, member.keyspace.status().used_bytes));
         };
         repeat_on_own_thread("absence-log", LOOK_INTERVAL, look).await;
     }

@@ -46,7 +46,7 @@ impl Membership {
     /// Tells the others of the tokens in use, which would otherwise expire there, or be lost in their restarts.
     pub(crate) async fn share_used_tokens(self: Arc<Self>) {
         loop {
-            sleep(until_beat((self.tokens.ttl() / 3).clamp(self.peers.settings.heartbeat, SHARE_INTERVAL))).await;
+            sleep(until_beat((self.tokens.ttl() / 3).max(self.peers.settings.heartbeat).min(SHARE_INTERVAL))).await;
             let used = self.tokens.take_used();
             join_all(self.others().into_iter().map(|id| self.tell_of_tokens(id, &used))).await;
         }

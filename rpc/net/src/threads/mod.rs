@@ -39,17 +39,19 @@ pub async fn on_own_thread<T: Send + 'static>(
 pub async fn repeat_on_own_thread(name: &str, pause: Duration, call: impl FnMut() + Clone + Send + 'static) {
     loop {
         let (_alive, ended) = mpsc::channel::<()>();
+        let (running, failed) = oneshot::channel::<()>();
         let mut call = call.clone();
         let work = move || {
+            let _running = running;
             call();
             while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 call();
             }
         };
 
-        match thread::Builder::new().name(name.to_owned()).spawn(work) {
-            Ok(_) => std::future::pending().await,
-            Err(_) => tokio::time::sleep(pause).await,
-        }
+        // A thread that cannot start, or that panics, drops `running`.
+        drop(thread::Builder::new().name(name.to_owned()).spawn(work));
+        drop(failed.await);
+        tokio::time::sleep(pause).await;
     }
 }

@@ -101,7 +101,7 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
     }
 
     let fill = current.fill(active);
-    Pacer::set_fill(fill);
+    Pacer::set_fill(if head.disk.puts_lack_space() { 1.0 } else { fill });
     match Pacer::frame_delay(fill) {
         Some(Duration::ZERO) => Memory::Free,
         Some(delay) => Memory::NearlyFull(delay),

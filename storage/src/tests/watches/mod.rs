@@ -4,4 +4,5 @@ use super::*;
 
 mod catching_up;
 mod large_events;
+mod small_steps;
 mod watching;
