@@ -81,7 +81,7 @@ pub fn one_key(key: impl Into<Bytes>) -> pb::Keys {
 
 /// The calls of one user. A stream that is dropped before its end is reset, and after many resets HTTP/2 closes the
 /// connection: a call that is made for each key reads its answer to the end.
-pub struct PastClient {
+pub struct ApiClient {
     transport: Transport,
     pub token: Option<AsciiMetadataValue>,
     /// Name and password, for the time when the token has ended.
@@ -91,14 +91,14 @@ pub struct PastClient {
     reply_bytes_max: usize,
 }
 
-impl PastClient {
-    pub fn new<S>(service: S) -> PastClient
+impl ApiClient {
+    pub fn new<S>(service: S) -> ApiClient
     where
         S: tower::Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + Sync + 'static,
         S::Error: Into<tower::BoxError>,
         S::Future: Send + 'static,
     {
-        PastClient {
+        ApiClient {
             transport: Transport::new(service.map_err(|error| status::of_transport(error.into()))),
             token: None,
             login: None,
@@ -292,7 +292,7 @@ async fn only_reply<R>(mut replies: Streaming<R>) -> Result<R, Status> {
 
 /// Reads a key's changes in whole pages of growing size, so that it can be dropped at any point.
 pub(super) struct BackwardWalk<'a> {
-    client: &'a PastClient,
+    client: &'a ApiClient,
     /// `None` after the last page.
     request: Option<pb::VersionsRequest>,
     page: std::vec::IntoIter<pb::Change>,

@@ -24,7 +24,7 @@ use super::client::READS_AT_ONCE;
 use super::findings::detached;
 use super::relations::{ObjectFacts, has_status};
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
@@ -68,7 +68,7 @@ struct DeletionStart {
 struct PlannedDeletions(HashMap<Bytes, Vec<pb::Moment>>);
 
 /// Gives each object that comes back its version from before the deletion.
-pub(super) async fn rewind(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
     let deletions = PlannedDeletions::of(scope, &plan.steps);
     let revived = plan.steps.iter_mut().filter(|step| step.revives.is_some());
     let (mut containers, mut contents): (Vec<_>, Vec<_>) = revived.partition(|step| is_container(scope, &step.key));
@@ -143,7 +143,7 @@ impl PlannedDeletions {
 }
 
 async fn find(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     step: &UndoStep,
     deletions: &[pb::Moment],
@@ -188,7 +188,7 @@ fn doubt_about(step: &UndoStep, versions: &[PastVersion]) -> Option<String> {
 
 /// The versions of the step's life, newest first, down to one that cannot belong to its deletion.
 async fn last_versions(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     step: &UndoStep,
     kept_upto: i64,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::key_place::{Ephemeral, KeyPlace};
 use super::relations::{ObjectFacts, UndoAction};
 use super::undo_command::{TARGET_BYTES_MAX, plain_start};
-use super::{KeySelection, PastClient, PastError, pb};
+use super::{ApiClient, KeySelection, PastError, pb};
 
 const GROUPS_MAX: usize = 1000;
 /// The names that a group keeps, and the characters of each text.
@@ -89,7 +89,7 @@ struct DeletionTally<'a> {
 impl Deletions {
     /// Both revisions are included. A `from` of 0 means the floor.
     pub async fn find(
-        client: &PastClient,
+        client: &ApiClient,
         selection: &KeySelection,
         from: i64,
         upto: i64,

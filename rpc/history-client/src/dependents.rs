@@ -11,13 +11,13 @@ use super::opaque;
 use super::relations::{ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::scope::Dependents;
 use super::selection::containing;
-use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
 const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
 
 /// Adds steps or warnings.
-pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
     let registry = &scope.selection.registry;
     let revived = plan.steps.iter().filter(|step| step.revives.is_some() && step.facts.is_of_apiserver());
     let namespaces: HashSet<_> = revived.filter_map(|step| Some(registry.parse(&step.key)?.namespace)).collect();
@@ -120,7 +120,7 @@ struct LostObjects {
 
 /// Warns of data whose values are not kept.
 async fn lost_objects(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     nearby: &KeySelection,
     plan: &mut UndoPlan,

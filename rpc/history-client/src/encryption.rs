@@ -14,7 +14,7 @@ use tonic::Status;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
 
 /// The key of a value; `None` for plaintext.
 type Encryption = Option<EncryptionKey>;
@@ -31,7 +31,7 @@ struct ResourceKeys {
 }
 
 pub(super) async fn leave_stale_out(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -73,7 +73,7 @@ impl ResourceKeys {
     }
 
     /// Reads the newest living value, and the others only if it leaves a planned key unconfirmed.
-    async fn read_living(&mut self, client: &PastClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
+    async fn read_living(&mut self, client: &ApiClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
         let now = scope.now;
         let mut newest = None;
         let mut listing = client.living(keys.clone(), now).await?;
@@ -99,7 +99,7 @@ impl ResourceKeys {
     /// Without a living value, the one that was deleted last may show a rotation since the planned ones.
     async fn read_last_deleted(
         &mut self,
-        client: &PastClient,
+        client: &ApiClient,
         keys: &pb::Keys,
         scope: &UndoScope,
     ) -> Result<(), Status> {

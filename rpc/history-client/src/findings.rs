@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::left_out::{LeftOutReason, LossReason};
 use super::relations::{ObjectFacts, UndoAction};
-use super::{KeySelection, PastClient, PastError, UndoKind, UndoScope, last_values, pb};
+use super::{ApiClient, KeySelection, PastError, UndoKind, UndoScope, last_values, pb};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
@@ -32,7 +32,7 @@ pub(super) fn detached(bytes: &[u8]) -> Bytes {
 
 /// Visits each key of `selection` at most once. That may be another selection than the scope's.
 pub(super) async fn each(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
     mut visit: impl FnMut(KeyFinding),
@@ -44,7 +44,7 @@ pub(super) async fn each(
 }
 
 async fn each_difference(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
@@ -74,7 +74,7 @@ async fn each_difference(
 
 /// The keys that existed at the moment and were written since, but that a gap hides from the differences.
 async fn hidden_keys(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
     seen: &HashSet<Bytes>,

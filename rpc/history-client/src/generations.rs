@@ -8,11 +8,11 @@ use rpc_state::registry::NAMESPACES;
 
 use super::relations::ObjectFacts;
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoKind, UndoScope, pb};
+use super::{ApiClient, PastError, UndoKind, UndoScope, pb};
 
 /// Prepares the values of deleted and terminating objects, which are in key order.
 /// An object loses the marks of its deletion, and its generation goes above every later one.
-pub(super) async fn revive(client: &PastClient, scope: &UndoScope, steps: &mut [UndoStep]) -> Result<(), PastError> {
+pub(super) async fn revive(client: &ApiClient, scope: &UndoScope, steps: &mut [UndoStep]) -> Result<(), PastError> {
     let needs_edit =
         |step: &UndoStep| step.revives.is_some() && (step.highest_generation > 0 || step.facts.is_terminating);
     let mut steps: Vec<&mut UndoStep> = steps.iter_mut().filter(|step| needs_edit(step)).collect();
@@ -41,7 +41,7 @@ pub(super) async fn revive(client: &PastClient, scope: &UndoScope, steps: &mut [
 
 /// The highest generation of each key after `scope.to`, from one stream.
 async fn highest_since(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     keys: &[Bytes],
 ) -> Result<HashMap<Bytes, i64>, PastError> {

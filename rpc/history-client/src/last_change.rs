@@ -6,7 +6,7 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use super::last_values::deletion_began;
 use super::relations::ObjectFacts;
 use super::when::When;
-use super::{ChangeStory, Dependents, KeySelection, PastClient, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
+use super::{ApiClient, ChangeStory, Dependents, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
 
 /// The last change of a key, apart from the status of an object and the bookkeeping of controllers.
 #[derive(Debug)]
@@ -35,11 +35,7 @@ pub enum LastChangeKind {
 
 impl LastChange {
     /// For one key, or a namespace. `None` if it has no history.
-    pub async fn find(
-        client: &PastClient,
-        selection: &KeySelection,
-        now: i64,
-    ) -> Result<Option<LastChange>, PastError> {
+    pub async fn find(client: &ApiClient, selection: &KeySelection, now: i64) -> Result<Option<LastChange>, PastError> {
         let key = selection.named_key().expect("the caller has named one key").clone();
         let mut changes = client.back_from(key.clone(), now);
         let mut oldest = None;
@@ -75,7 +71,7 @@ impl LastChange {
     }
 
     /// For a deletion, also a stopped one, the revision before it began. Its dependents and contents were deleted after that.
-    pub async fn before_deletion(&self, client: &PastClient, selection: &KeySelection) -> Result<i64, PastError> {
+    pub async fn before_deletion(&self, client: &ApiClient, selection: &KeySelection) -> Result<i64, PastError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
         let deleted = self.moment.revision;
         let Some(newest) = &self.newest else { return Ok(deleted - 1) };
@@ -94,7 +90,7 @@ impl LastChange {
     /// An opaque object hides its `deletionTimestamp`. A plan for its whole life tells which writes the deletion made.
     async fn first_skipped_write(
         &self,
-        client: &PastClient,
+        client: &ApiClient,
         selection: &KeySelection,
         created: i64,
     ) -> Result<Option<i64>, PastError> {

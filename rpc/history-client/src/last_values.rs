@@ -13,7 +13,7 @@ use super::left_out::{LeftOutReason, LossReason};
 use super::opaque::OpaqueOwners;
 use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::teardowns::Teardowns;
-use super::{KeySelection, PastClient, PastError, UndoScope, pb};
+use super::{ApiClient, KeySelection, PastError, UndoScope, pb};
 
 /// The last deletion of a key, which may still be under way.
 struct LastDeletion {
@@ -43,7 +43,7 @@ struct EndedLife {
 }
 
 struct DeletionSurvey<'a> {
-    client: &'a PastClient,
+    client: &'a ApiClient,
     scope: &'a UndoScope,
     selection: &'a KeySelection,
     last: BTreeMap<Bytes, LastDeletion>,
@@ -54,7 +54,7 @@ struct DeletionSurvey<'a> {
 }
 
 pub(super) async fn each(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
@@ -272,7 +272,7 @@ impl DeletionSurvey<'_> {
 }
 
 /// The revision that marked an object as terminating, which it is at `upto`; `upto` if no earlier version is kept.
-pub(super) async fn deletion_began(client: &PastClient, key: &Bytes, upto: i64) -> Result<i64, PastError> {
+pub(super) async fn deletion_began(client: &ApiClient, key: &Bytes, upto: i64) -> Result<i64, PastError> {
     let mut began = upto;
     let mut versions = client.back_from(key.clone(), upto);
     while let Some(version) = versions.next().await?.and_then(|change| change.after) {

@@ -17,7 +17,7 @@ use super::client::READS_AT_ONCE;
 use super::relations::ObjectFacts;
 use super::steps::UndoStep;
 use super::writing::guarded_put;
-use super::{KeySelection, PastClient, PastError, SuggestedRetry, UndoPlan};
+use super::{ApiClient, KeySelection, PastError, SuggestedRetry, UndoPlan};
 
 /// The time that the collector gets to see the objects.
 const DELAY: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ impl UndoPlan {
 
     /// Waits, and gives the written objects their owners. Returns the revision of the last write, or 0 without one.
     /// It may be repeated, and may follow a write that was cancelled: it looks at each object first.
-    pub async fn add_owners(&mut self, client: &PastClient) -> Result<i64, PastError> {
+    pub async fn add_owners(&mut self, client: &ApiClient) -> Result<i64, PastError> {
         if !self.has_late_owners() {
             return Ok(0);
         }
@@ -106,13 +106,13 @@ impl UndoPlan {
     }
 }
 
-async fn add_to_one(client: &PastClient, step: &mut UndoStep, to: i64) -> Result<i64, PastError> {
+async fn add_to_one(client: &ApiClient, step: &mut UndoStep, to: i64) -> Result<i64, PastError> {
     let revision = write_owners(client, step, to).await?;
     step.late_owners = None;
     Ok(revision)
 }
 
-async fn write_owners(client: &PastClient, step: &UndoStep, to: i64) -> Result<i64, PastError> {
+async fn write_owners(client: &ApiClient, step: &UndoStep, to: i64) -> Result<i64, PastError> {
     let whole = step.value.as_ref().expect("only a put has owners");
     let key = escaped_line(&step.key);
     for _ in 0..ATTEMPTS_MAX {

@@ -17,7 +17,7 @@ use rpc_wire::status;
 use super::left_out::LeftOutReason;
 use super::selection::containing;
 use super::steps::{UndoStage, UndoStep};
-use super::{KubeRegistry, PastClient, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, KubeRegistry, PastError, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";
 
@@ -27,7 +27,7 @@ struct PossibleOwners(HashMap<String, i64>);
 
 impl PossibleOwners {
     /// Those of the plan, and the living ones: an earlier undo may have restored an owner.
-    async fn find(client: &PastClient, scope: &UndoScope, plan: &UndoPlan) -> Result<PossibleOwners, PastError> {
+    async fn find(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<PossibleOwners, PastError> {
         let registry = &scope.selection.registry;
         let mut owners = PossibleOwners::default();
         for step in &plan.steps {
@@ -61,7 +61,7 @@ impl PossibleOwners {
 }
 
 /// Moves the rollouts that must wait into their own stage.
-pub(super) async fn defer(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn defer(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
     let registry = &scope.selection.registry;
     let mut rollouts = opaque_rollouts(registry, &plan.steps);
     if rollouts.is_empty() {
@@ -119,7 +119,7 @@ fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Byte
 
 impl UndoPlan {
     /// Drops the rollouts among the next `count` steps that exist by now. False if there are none.
-    pub(super) async fn skip_made_again(&mut self, client: &PastClient, count: usize) -> Result<bool, PastError> {
+    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, PastError> {
         let mut keys: Vec<(Bytes, i64)> = Vec::new();
         for step in self.steps.iter().skip(self.written).take(count) {
             if step.stage == UndoStage::Rollout && step.guard == 0 {

@@ -38,7 +38,7 @@ mod verification;
 pub mod when;
 mod writing;
 
-pub use client::{PastClient, PastError, one_key};
+pub use client::{ApiClient, PastError, one_key};
 pub use deletions::{DeletedGroup, Deletions};
 pub use last_change::{LastChange, LastChangeKind};
 pub use naming::TypedName;

@@ -15,12 +15,12 @@ use storage::{Keyspace, Options};
 use tonic::body::Body;
 use tower::ServiceExt;
 
-use super::PastClient;
+use super::ApiClient;
 use super::pb::history_server::HistoryServer;
 
-impl PastClient {
+impl ApiClient {
     /// A client that only reads. `options` are those of the keyspace.
-    pub fn of_keyspace(keyspace: Keyspace, options: &Options) -> PastClient {
+    pub fn of_keyspace(keyspace: Keyspace, options: &Options) -> ApiClient {
         let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
         let node = Node::Single(Arc::new(SingleNode::new(keyspace.clone(), tokens, cluster::MemberRow::default())));
         let config = ServiceConfig {
@@ -41,6 +41,6 @@ impl PastClient {
         let service = HistoryServer::new(HistoryService(Context::new(keyspace, config)));
         let with_pieces =
             |reply: http::Response<Body>| raw_reply::unwrap(reply.map(axum::body::Body::new)).map(Body::new);
-        PastClient::new(ServiceExt::<http::Request<Body>>::map_response(service, with_pieces))
+        ApiClient::new(ServiceExt::<http::Request<Body>>::map_response(service, with_pieces))
     }
 }

@@ -7,7 +7,7 @@ use objects::{ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 
 use super::selection::containing;
-use super::{KeySelection, PastClient, PastError};
+use super::{ApiClient, KeySelection, PastError};
 
 /// A hint names this many namespaces.
 const HINTED_MAX: usize = 5;
@@ -27,7 +27,7 @@ pub struct TypedName<'a> {
 
 impl TypedName<'_> {
     /// Takes the word for a key if that key has a history, and otherwise for objects.
-    pub async fn find(&self, client: &PastClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
+    pub async fn find(&self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
         let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
         let (kind, name) = match (self.word.split_once('/'), self.name) {
             (Some(_), Some(name)) => {
@@ -77,7 +77,7 @@ impl TypedName<'_> {
 
     async fn object(
         &self,
-        client: &PastClient,
+        client: &ApiClient,
         registry: KubeRegistry,
         kind: &str,
         name: &str,
@@ -123,7 +123,7 @@ impl TypedName<'_> {
     /// `None` if no object anywhere has the type.
     async fn objects_of_type(
         &self,
-        client: &PastClient,
+        client: &ApiClient,
         registry: KubeRegistry,
     ) -> Result<Option<KeySelection>, PastError> {
         // One key of each folder; one in the namespace if there is any.
@@ -181,7 +181,7 @@ fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
 
 /// True if kubectl's TYPE means the object's type. The definition of a custom resource, deleted or not, has further names.
 async fn has_type(
-    client: &PastClient,
+    client: &ApiClient,
     registry: &KubeRegistry,
     object: ObjectKey<'_>,
     kind: &str,

@@ -8,13 +8,13 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use super::bookkeeping::is_bookkeeping;
 use super::relations::ObjectFacts;
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoPlan};
+use super::{ApiClient, PastError, UndoPlan};
 
 impl UndoPlan {
     /// Renews the next `count` steps. Returns the first key that has changed in another way, escaped.
     pub(super) async fn follow_controllers(
         &mut self,
-        client: &PastClient,
+        client: &ApiClient,
         count: usize,
     ) -> Result<Option<String>, PastError> {
         for step in self.steps.iter_mut().skip(self.written).take(count) {

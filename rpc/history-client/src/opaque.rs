@@ -9,7 +9,7 @@ use super::deletion_start::{LEAD_MS, SPAN_MS};
 use super::left_out::LeftOutReason;
 use super::relations::{ObjectFacts, OwnerLink, last_change};
 use super::steps::UndoStep;
-use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
 
 /// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.
 pub(super) struct OpaqueOwners<T>(HashMap<String, Vec<(Bytes, T)>>);
@@ -50,7 +50,7 @@ pub(super) fn identify_owners(registry: &KubeRegistry, steps: &mut [UndoStep], l
 
 /// Of some opaque keys that are missing, those that may have been deleted with an object that comes back.
 pub(super) async fn possible_dependents(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     nearby: &KeySelection,
     plan: &UndoPlan,
@@ -82,7 +82,7 @@ pub(super) async fn possible_dependents(
 
 /// Names each living, opaque namespace that was written as its objects were deleted. It may still be terminating.
 pub(super) async fn name_doubtful_namespaces(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -114,7 +114,7 @@ pub(super) async fn name_doubtful_namespaces(
 
 /// Drops the objects that seem to be made anew, but that an earlier undo has restored.
 pub(super) async fn forget_restored(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -134,7 +134,7 @@ pub(super) async fn forget_restored(
 
 /// True if a write has the bytes of an earlier one. Only an undo does that: an apiserver gives each object its own uid,
 /// and each encryption its own nonce.
-async fn repeats_earlier_version(client: &PastClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
+async fn repeats_earlier_version(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
     let mut versions = client.back_from(key.clone(), revision);
     let written = match versions.next().await {
         // The write is older than the history.

@@ -12,7 +12,7 @@ use rpc_wire::pb::etcdserverpb::TxnResponse;
 use super::client::READS_AT_ONCE;
 use super::steps::{UndoPlan, UndoStep};
 use super::writing::guarded_put;
-use super::{KeySelection, KubeRegistry, PastClient, PastError};
+use super::{ApiClient, KeySelection, KubeRegistry, PastError};
 
 impl UndoPlan {
     /// Adds the remedy to the message of an undo that ends before its rewrites do. A second undo does not make up for them.
@@ -37,7 +37,7 @@ fn sharing_a_revision<'a>(registry: &KubeRegistry, steps: impl Iterator<Item = &
 
 /// Repeats each put that shares its revision with another of its type. An object that was written since is left alone.
 pub(super) async fn repeat_shared(
-    client: &PastClient,
+    client: &ApiClient,
     registry: &KubeRegistry,
     steps: &[&UndoStep],
     mut progress: impl FnMut(usize, usize),

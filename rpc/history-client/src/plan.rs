@@ -16,7 +16,7 @@ use super::scope::{UndoKind, UndoScope};
 use super::steps::{UndoPlan, UndoStage, UndoStep};
 use super::writing::HEAD_START;
 use super::{
-    Dependents, PastClient, PastError, deletion_start, dependents, encryption, generations, is_secret, late_owners,
+    ApiClient, Dependents, PastError, deletion_start, dependents, encryption, generations, is_secret, late_owners,
     late_rollouts, opaque, pb, services,
 };
 
@@ -42,13 +42,13 @@ impl UndoStage {
 }
 
 impl UndoPlan {
-    pub async fn new(client: &PastClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
+    pub async fn new(client: &ApiClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
         UndoPlan::with_progress(client, scope, |_| {}).await
     }
 
     /// Tells `progress` how many keys it has compared.
     pub async fn with_progress(
-        client: &PastClient,
+        client: &ApiClient,
         scope: &UndoScope,
         mut progress: impl FnMut(usize),
     ) -> Result<UndoPlan, PastError> {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::key_place::KeyPlace;
-use super::{KeySelection, PastClient, PastError, pb};
+use super::{ApiClient, KeySelection, PastError, pb};
 
 /// The search goes back at most this many revisions, and ends after this many changes. Most are those of leases.
 const REVISIONS_MAX: i64 = 20_000;
@@ -23,7 +23,7 @@ pub struct RecentChange {
 
 /// At most `limit` keys, newest first, without events and leases.
 pub async fn recent_changes(
-    client: &PastClient,
+    client: &ApiClient,
     selection: &KeySelection,
     limit: usize,
 ) -> Result<Vec<RecentChange>, PastError> {

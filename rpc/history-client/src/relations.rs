@@ -15,7 +15,7 @@ use super::left_out::LeftOutReason;
 use super::opaque::{OpaqueOwners, identify_owners};
 use super::selection::containing;
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 /// What an undo does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -208,7 +208,7 @@ impl ObjectFacts {
 /// Leaves out objects whose namespace, definition or owners are gone and do not come back. Orders the others behind their
 /// owners: the garbage collector deletes an object that arrives one transaction early.
 pub(super) async fn leave_orphans_out(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -318,14 +318,14 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
 }
 
 /// True if a key was deleted or is terminating. A key that never existed is not gone.
-async fn is_gone(client: &PastClient, key: &Bytes, now: i64) -> Result<bool, PastError> {
+async fn is_gone(client: &ApiClient, key: &Bytes, now: i64) -> Result<bool, PastError> {
     let last = last_change(client, key, now).await?;
     Ok(last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)))
 }
 
 /// The last change of a namespace or a definition. A user may lack the right to it, and still undo what it contains.
 pub(super) async fn last_change(
-    client: &PastClient,
+    client: &ApiClient,
     key: &Bytes,
     now: i64,
 ) -> Result<Option<super::pb::Change>, PastError> {
@@ -337,7 +337,7 @@ pub(super) async fn last_change(
 
 /// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.
 pub(super) async fn living_owners(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     links: &[(Bytes, OwnerLink)],
 ) -> Result<HashMap<String, i64>, PastError> {
@@ -362,7 +362,7 @@ pub(super) async fn living_owners(
 
 /// Leaves out the deletion of each new volume whose claim stays.
 pub(super) async fn spare_claimed_volumes(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -390,7 +390,7 @@ pub(super) async fn spare_claimed_volumes(
 
 /// Warns of each volume, restored or claimed again, that was to be deleted with its claim.
 pub(super) async fn warn_of_volumes(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -416,7 +416,7 @@ pub(super) async fn warn_of_volumes(
 impl UndoScope {
     /// The last revision at which the selection was whole, if it is deleted and `to` misses its life. `None` also for
     /// a sealed namespace or definition, whose last version is from the end of its deletion.
-    pub async fn before_deletion(&self, client: &PastClient) -> Result<Option<i64>, PastError> {
+    pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, PastError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);
         let mut whole = None;

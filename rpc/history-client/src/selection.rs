@@ -6,7 +6,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
 use super::key_place::Ephemeral;
-use super::{PastClient, PastError, one_key, pb, when};
+use super::{ApiClient, PastError, one_key, pb, when};
 
 /// A set of keys. The server gets `keys`, and `has` sorts its answer out.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl KeySelection {
     }
 
     /// True if any of the keys has a history.
-    pub async fn is_known(&self, client: &PastClient) -> Result<bool, PastError> {
+    pub async fn is_known(&self, client: &ApiClient) -> Result<bool, PastError> {
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
             if self.has(&found.key) {

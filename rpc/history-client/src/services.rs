@@ -16,7 +16,7 @@ use super::findings::detached;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
 use super::steps::UndoStep;
-use super::{PastClient, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 const SERVICES: &str = "services/specs";
 
@@ -65,7 +65,7 @@ pub(super) struct CheckedServices {
 
 /// With `force` the plan only warns.
 pub(super) async fn withhold_clashes(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
@@ -114,7 +114,7 @@ pub(super) async fn withhold_clashes(
 
 impl UndoPlan {
     /// Fails if a Service that was written since the plan holds an address that one of the `next` steps gains.
-    pub(super) async fn check_addresses_again(&self, client: &PastClient, next: &[UndoStep]) -> Result<(), PastError> {
+    pub(super) async fn check_addresses_again(&self, client: &ApiClient, next: &[UndoStep]) -> Result<(), PastError> {
         let Some(checked) = &self.checked_services else { return Ok(()) };
         let mut wanted = HashMap::new();
         for step in next.iter().filter(|step| step.key.starts_with(&checked.prefix)) {
@@ -166,7 +166,7 @@ impl PlannedService {
 
 /// The living Services outside the plan that hold one of its addresses.
 async fn other_holders(
-    client: &PastClient,
+    client: &ApiClient,
     scope: &UndoScope,
     services: &[PlannedService],
 ) -> Result<HashMap<ServiceAddress, Bytes>, Status> {

@@ -25,16 +25,16 @@ use tower::service_fn;
 
 use super::client::ChangeReader;
 use super::when::When;
-use super::{PastClient, pb};
+use super::{ApiClient, pb};
 
 type Changes = BoxStream<'static, Result<pb::Change, Status>>;
 
 /// The two sources of one history.
 pub struct Splice {
-    past: PastClient,
+    past: ApiClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
-    live: PastClient,
+    live: ApiClient,
     /// The revision that was last reported as the present. A store that was restored may be below the backup's end.
     now: AtomicI64,
     /// A span of time counts back from here, as it did for the download.
@@ -42,9 +42,9 @@ pub struct Splice {
 }
 
 impl Splice {
-    pub fn client(past: PastClient, end: pb::Moment, live: PastClient, begun_ms: u64) -> PastClient {
+    pub fn client(past: ApiClient, end: pb::Moment, live: ApiClient, begun_ms: u64) -> ApiClient {
         let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0), begun_ms });
-        PastClient::new(service_fn(move |call| {
+        ApiClient::new(service_fn(move |call| {
             let splice = Arc::clone(&splice);
             async move { Ok::<_, Infallible>(splice.answer(call).await) }
         }))
@@ -65,7 +65,7 @@ impl Splice {
         revision == 0 || revision > self.end.revision || revision == self.now.load(Ordering::Relaxed)
     }
 
-    fn source(&self, revision: i64) -> &PastClient {
+    fn source(&self, revision: i64) -> &ApiClient {
         if self.is_live(revision) { &self.live } else { &self.past }
     }
 
@@ -184,7 +184,7 @@ async fn next_difference([old, new]: &mut [RangeSide; 2]) -> Result<Option<pb::C
 }
 
 async fn changes(
-    client: &PastClient,
+    client: &ApiClient,
     path: &'static str,
     request: impl Message + Clone + 'static,
 ) -> Result<Changes, Status> {

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::pb::top_member::State;
-use super::{PastClient, pb};
+use super::{ApiClient, pb};
 
-impl PastClient {
+impl ApiClient {
     pub async fn top(&self, request: pb::TopRequest) -> Result<pb::TopResponse, Status> {
         self.call("/sternpost.v1.Activity/Top", request).await
     }

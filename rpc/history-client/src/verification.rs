@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::bookkeeping::{is_aggregated, is_bookkeeping, is_taint, manual_taints};
 use super::relations::{ObjectFacts, has_status};
 use super::steps::UndoStep;
-use super::{KeySelection, KubeRegistry, PastClient, PastError, SuggestedRetry, UndoPlan, own_revisions, pb};
+use super::{ApiClient, KeySelection, KubeRegistry, PastError, SuggestedRetry, UndoPlan, own_revisions, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
 /// An opaque object may be terminating, and the controller of namespaces waits 5 seconds before it acts.
@@ -141,13 +141,13 @@ impl<'a> UndoCheck<'a> {
 
     /// Makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
     /// `progress` gets the number of rewritten objects, and their total.
-    pub async fn rewrite(&self, client: &PastClient, progress: impl FnMut(usize, usize)) -> Result<(), PastError> {
+    pub async fn rewrite(&self, client: &ApiClient, progress: impl FnMut(usize, usize)) -> Result<(), PastError> {
         let steps: Vec<&UndoStep> = self.objects.iter().map(|object| object.step).collect();
         own_revisions::repeat_shared(client, self.registry, &steps, progress).await
     }
 
     /// Follows `rewrite`. Returns the objects that have not held.
-    pub async fn watch(mut self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
+    pub async fn watch(mut self, client: &ApiClient) -> Result<Vec<Relapse>, PastError> {
         let began = Instant::now();
         let mut end = began + self.time();
         let mut found = 0;
@@ -171,7 +171,7 @@ impl<'a> UndoCheck<'a> {
     }
 
     /// Lists the keys of each type, and reads only the values that have changed.
-    async fn look(&mut self, client: &PastClient) -> Result<(), PastError> {
+    async fn look(&mut self, client: &ApiClient) -> Result<(), PastError> {
         let registry = self.registry;
         let is_same_type = |one: &WatchedObject<'_>, next: &WatchedObject<'_>| {
             registry.folder(&one.step.key) == registry.folder(&next.step.key)
@@ -190,7 +190,7 @@ impl<'a> UndoCheck<'a> {
 }
 
 /// 0 for a missing key.
-async fn mod_revisions(client: &PastClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, PastError> {
+async fn mod_revisions(client: &ApiClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, PastError> {
     let mut revisions = vec![0; objects.len()];
     let Some((first, last)) = objects.first().zip(objects.last()) else { return Ok(revisions) };
     let range_end = if objects.len() == 1 { Bytes::new() } else { [last.step.key.as_ref(), &[0]].concat().into() };

@@ -9,7 +9,7 @@ use rpc_wire::status;
 
 use super::families::FamilyRank;
 use super::steps::{UndoPlan, UndoStage, UndoStep};
-use super::{PastClient, PastError};
+use super::{ApiClient, PastError};
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
@@ -27,14 +27,14 @@ pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
     /// Writes the steps until a transaction fails. Returns the revision of the last one.
-    pub async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
+    pub async fn write(&mut self, client: &ApiClient) -> Result<i64, PastError> {
         self.write_with_progress(client, |_| {}).await
     }
 
     /// Tells `progress` how many keys it has written. A caller that cancels it must call `add_owners`.
     pub async fn write_with_progress(
         &mut self,
-        client: &PastClient,
+        client: &ApiClient,
         progress: impl FnMut(usize),
     ) -> Result<i64, PastError> {
         // The objects that are written get their owners after a failure too.
@@ -43,7 +43,7 @@ impl UndoPlan {
         Ok(steps?.max(owners?))
     }
 
-    async fn write_steps(&mut self, client: &PastClient, mut progress: impl FnMut(usize)) -> Result<i64, PastError> {
+    async fn write_steps(&mut self, client: &ApiClient, mut progress: impl FnMut(usize)) -> Result<i64, PastError> {
         let mut revision = 0;
         let mut keys_max = TXN_KEYS;
         let mut attempts = 0;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rpc_history_client::{KeySelection, PastClient, PastError, pb};
+use rpc_history_client::{ApiClient, KeySelection, PastError, pb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ struct ActivityMark {
 
 /// The marks, and the revision from which on they are complete. Events and leases would cover all others, and are left out.
 pub(super) async fn marks(
-    client: &PastClient,
+    client: &ApiClient,
     parts: &[KeySelection],
     window: ActivityWindow,
 ) -> Result<Value, PastError> {

@@ -2,7 +2,7 @@
 
 use rpc_auth::Credentials;
 use rpc_history_client::when::When;
-use rpc_history_client::{KeySelection, PastClient, PastError, pb};
+use rpc_history_client::{ApiClient, KeySelection, PastError, pb};
 use rpc_net::memory::MemoryAccount;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde::Deserialize;
@@ -101,7 +101,7 @@ pub(super) enum PageCall {
 /// One call of one browser.
 pub(super) struct PageVisit<'a> {
     pub(super) server: &'a PageServer,
-    pub(super) client: PastClient,
+    pub(super) client: ApiClient,
     pub(super) credentials: Credentials,
     pub(super) memory: &'a MemoryAccount,
 }

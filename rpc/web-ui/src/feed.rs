@@ -7,7 +7,7 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_history_client::when::When;
 use rpc_history_client::{
-    DeletedGroup, Deletions, HistoryExtent, KeySelection, PastClient, PastError, RecentChange, SuggestedUndo,
+    ApiClient, DeletedGroup, Deletions, HistoryExtent, KeySelection, PastError, RecentChange, SuggestedUndo,
     UndoTarget, pb, recent_changes, top_json,
 };
 use serde::Deserialize;
@@ -38,7 +38,7 @@ pub(super) struct TopQuery {
     sizes: bool,
 }
 
-pub(super) async fn top(client: &PastClient, query: TopQuery) -> Result<Value, PastError> {
+pub(super) async fn top(client: &ApiClient, query: TopQuery) -> Result<Value, PastError> {
     let by = pb::TopGrouping::from_str_name(&query.by.to_uppercase());
     let order = pb::TopOrder::from_str_name(&query.order.to_uppercase());
     let request = pb::TopRequest {
@@ -66,7 +66,7 @@ fn add_ids<'a>(rows: Option<&mut Value>, keys: impl Iterator<Item = &'a Bytes>) 
 }
 
 pub(super) async fn changes(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     parts: &[KeySelection],
     limit: usize,
@@ -91,7 +91,7 @@ fn change(change: &RecentChange) -> Value {
 
 /// The groups come newest first. `since` is the moment that the search has really reached.
 pub(super) async fn deletions(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     parts: &[KeySelection],
     ago_ms: u64,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use objects::escaped_line;
 use rpc_history_client::when::When;
-use rpc_history_client::{ChangeStory, Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
+use rpc_history_client::{ApiClient, ChangeStory, Dependents, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
 use serde_json::{Value, json};
 
 use super::json_forms::moment;
@@ -18,7 +18,7 @@ const LATER_FIELDS_MAX: usize = 8;
 const VERSIONS_MAX: u64 = 2000;
 
 pub(super) async fn restore(
-    client: PastClient,
+    client: ApiClient,
     turn: PageTurn,
     veiled: bool,
     key: Bytes,
@@ -64,7 +64,7 @@ pub(super) async fn restore(
 
 /// The edits and deletions that a return to the revision `to` undoes beside the first change, newest first.
 async fn later_changes(
-    client: &PastClient,
+    client: &ApiClient,
     turn: &PageTurn,
     key: &Bytes,
     to: i64,
@@ -163,7 +163,7 @@ mod tests {
     #[tokio::test]
     async fn a_restore_is_planned_off_the_serving_threads() {
         let (planner, planners) = mpsc::channel();
-        let client = PastClient::new(service_fn(move |call: http::Request<Body>| {
+        let client = ApiClient::new(service_fn(move |call: http::Request<Body>| {
             // The plan compares the differences where it asks for them.
             if call.uri().path().ends_with("/Differences") {
                 planner.send(thread::current().id()).expect("the test waits");

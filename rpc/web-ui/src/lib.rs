@@ -27,7 +27,7 @@ use futures_util::StreamExt;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
 use http::{Method, Request, StatusCode};
 use rpc_auth::Credentials;
-use rpc_history_client::{PastClient, PastError};
+use rpc_history_client::{ApiClient, PastError};
 use rpc_members::Node;
 use rpc_net::edge::{ClientAddress, ClientName, Grpc, authority, host_name};
 use rpc_net::memory::MemoryAccount;
@@ -161,10 +161,10 @@ fn code_of(error: &PastError) -> StatusCode {
 }
 
 /// A client within this process, with the token and the certificate of the browser.
-fn client(grpc: Grpc, browser: &Request<Body>) -> PastClient {
+fn client(grpc: Grpc, browser: &Request<Body>) -> ApiClient {
     let name = browser.extensions().get::<ClientName>().cloned();
     let address = browser.extensions().get().map(|ClientAddress(address)| *address);
-    let mut client = PastClient::new(tower::service_fn(move |call: Request<tonic::body::Body>| {
+    let mut client = ApiClient::new(tower::service_fn(move |call: Request<tonic::body::Body>| {
         let grpc = grpc.clone();
         let mut call = call.map(Body::new);
         if let Some(name) = &name {

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::escaped_line;
-use rpc_history_client::{KeySelection, KubeRegistry, PastClient, PastError, pb, resource_name};
+use rpc_history_client::{ApiClient, KeySelection, KubeRegistry, PastError, pb, resource_name};
 use rpc_wire::status;
 use serde_json::{Value, json};
 
@@ -39,11 +39,11 @@ fn is_full(names: &[pb::Name]) -> bool {
     names.len() == NAMES_MAX || names.iter().map(|name| name.path.len()).sum::<usize>() > NAMES_BYTES
 }
 
-async fn read_level(client: &PastClient, request: pb::LevelRequest) -> Result<pb::LevelResponse, tonic::Status> {
+async fn read_level(client: &ApiClient, request: pb::LevelRequest) -> Result<pb::LevelResponse, tonic::Status> {
     client.call("/sternpost.v1.History/Level", request).await
 }
 
-pub(super) async fn level(client: &PastClient, turn: PageTurn, request: pb::LevelRequest) -> Result<Value, PastError> {
+pub(super) async fn level(client: &ApiClient, turn: PageTurn, request: pb::LevelRequest) -> Result<Value, PastError> {
     let folder_len = folder_len(&request.prefix);
     listing(&turn, &read_level(client, request).await?, |path| level_label(path, folder_len))
 }
@@ -76,14 +76,14 @@ pub(super) struct NameSearch {
 impl NameSearch {
     pub(super) async fn run(
         &self,
-        client: &PastClient,
+        client: &ApiClient,
         turn: PageTurn,
         parts: Vec<KeySelection>,
     ) -> Result<Value, PastError> {
         listing(&turn, &self.hits(client, parts).await?, |path| escaped_line(path))
     }
 
-    async fn hits(&self, client: &PastClient, parts: Vec<KeySelection>) -> Result<pb::LevelResponse, PastError> {
+    async fn hits(&self, client: &ApiClient, parts: Vec<KeySelection>) -> Result<pb::LevelResponse, PastError> {
         let mut names = Vec::new();
         let ranges = parts.iter().flat_map(|part| self.ranges(&part.keys).into_iter().map(move |keys| (part, keys)));
         for (part, keys) in ranges.collect::<Vec<_>>() {
@@ -166,7 +166,7 @@ impl NameSearch {
 
 /// The key of a namespace, and a folder for each type of its objects.
 pub(super) async fn namespace(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     parts: &[KeySelection],
     revision: i64,
@@ -199,7 +199,7 @@ fn type_of(path: &[u8]) -> &[u8] {
 }
 
 /// The names of a namespace at any time since the floor, without counts.
-async fn places_of_namespace(client: &PastClient, parts: &[KeySelection]) -> Result<Vec<pb::Name>, PastError> {
+async fn places_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Result<Vec<pb::Name>, PastError> {
     let mut places = Vec::<pb::Name>::new();
     for part in parts {
         let mut known = client.known(part.keys.clone()).await?;
@@ -226,7 +226,7 @@ async fn places_of_namespace(client: &PastClient, parts: &[KeySelection]) -> Res
 
 /// Adds up the names that belong to a place.
 async fn counted(
-    client: &PastClient,
+    client: &ApiClient,
     mut request: pb::LevelRequest,
     mut place: pb::Name,
 ) -> Result<pb::Name, tonic::Status> {

@@ -3,7 +3,7 @@
 use objects::escaped_line;
 use rpc_history_client::when::When;
 use rpc_history_client::{
-    Dependents, HistoryExtent, KeySelection, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb,
+    ApiClient, Dependents, HistoryExtent, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, pb,
 };
 use rpc_net::memory::MemoryAccount;
 use serde::Deserialize;
@@ -34,7 +34,7 @@ pub(super) struct NamespaceRestore {
 }
 
 impl NamespaceRestore {
-    pub(super) async fn answer(self, client: PastClient, turn: PageTurn) -> Result<Value, PastError> {
+    pub(super) async fn answer(self, client: ApiClient, turn: PageTurn) -> Result<Value, PastError> {
         let scope = self.scope(&client).await?;
         let to = pb::ResolveRequest {
             when: Some(When::Revision(scope.to)),
@@ -65,7 +65,7 @@ impl NamespaceRestore {
         writing.await.map_err(|error| error.to_string())?
     }
 
-    async fn scope(&self, client: &PastClient) -> Result<UndoScope, PastError> {
+    async fn scope(&self, client: &ApiClient) -> Result<UndoScope, PastError> {
         let now =
             client.resolve(pb::ResolveRequest { when: self.shown.map(When::Revision), ..Default::default() }).await?;
         let mut scope = UndoScope {
@@ -88,7 +88,7 @@ impl NamespaceRestore {
 }
 
 /// Reserves the memory of a plan: all its values, and the work on the two costliest.
-async fn reserve_for_plan(client: &PastClient, turn: &PageTurn, scope: &UndoScope) -> Result<MemoryAccount, PastError> {
+async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope) -> Result<MemoryAccount, PastError> {
     let too_large =
         || PastError::from("this plan is too large for the web UI: `sternpost undo -n` writes it".to_owned());
     let keys = &scope.selection.keys;
@@ -147,7 +147,7 @@ pub(super) fn with_next_step(error: PastError) -> PastError {
     }
 }
 
-async fn write(client: &PastClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, PastError> {
+async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, PastError> {
     let keys = plan.steps.len();
     let error = match plan.write(client).await {
         Ok(revision) => return Ok(revision),

@@ -2,7 +2,7 @@
 
 use objects::escaped_line;
 use rpc_history_client::when::When;
-use rpc_history_client::{PastClient, PastError, pb};
+use rpc_history_client::{ApiClient, PastError, pb};
 use rpc_members::{Attendee, Presence};
 use rpc_services::problems::{HealthFacts, HealthProblem, condition, member_state};
 use rpc_state::backup::BackupStatus;
@@ -61,7 +61,7 @@ fn member(member: &Attendee, facts: &HealthFacts<'_>) -> Value {
     })
 }
 
-pub(super) async fn status(server: &PageServer, client: &PastClient, when: Option<When>) -> Result<Value, PastError> {
+pub(super) async fn status(server: &PageServer, client: &ApiClient, when: Option<When>) -> Result<Value, PastError> {
     let history = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await?;
     let store: etcd::StatusResponse = client.call("/etcdserverpb.Maintenance/Status", etcd::StatusRequest {}).await?;
     Ok(json!({

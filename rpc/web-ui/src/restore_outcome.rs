@@ -1,6 +1,6 @@
 //! Checks a written restore as `sternpost undo` does, and names the keys for which it falls short.
 
-use rpc_history_client::{KeySelection, PastClient, PastError, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
+use rpc_history_client::{ApiClient, KeySelection, PastError, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
 use serde_json::{Value, json};
 
 use super::work::PageTurn;
@@ -13,7 +13,7 @@ const LINE_LETTERS_MAX: usize = 500;
 /// The answer to a restore that was written up to `revision`. It comes after the watch of the objects.
 pub(super) async fn outcome(
     turn: &PageTurn,
-    client: PastClient,
+    client: ApiClient,
     plan: UndoPlan,
     selection: KeySelection,
     revision: i64,

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
-use rpc_history_client::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, one_key, pb, resource_name};
+use rpc_history_client::{ApiClient, ChangeStory, KeySelection, KubeRegistry, PastError, one_key, pb, resource_name};
 use serde_json::{Value, json};
 
 use super::json_forms::moment;
@@ -49,7 +49,7 @@ pub(super) fn selection(key: Bytes) -> KeySelection {
 }
 
 pub(super) async fn value(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     veiled: bool,
     key: Bytes,
@@ -81,7 +81,7 @@ fn object_name(key: &[u8]) -> Option<String> {
 
 /// A value for the clipboard or a file: an object as YAML, and any other value as it is stored.
 pub(super) async fn export(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     veiled: bool,
     key: Bytes,
@@ -160,7 +160,7 @@ impl VersionPage {
 }
 
 pub(super) async fn versions(
-    client: &PastClient,
+    client: &ApiClient,
     turn: PageTurn,
     style: VersionStyle,
     key: Bytes,

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use archive::{ArchiveError, Bucket, Catalog, LineId};
-use rpc_history_client::PastClient;
+use rpc_history_client::ApiClient;
 use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
 
 /// The id of the server's cluster in hex; `None` if the server does not tell it.
-pub(super) async fn cluster_of(live: &PastClient) -> Option<String> {
+pub(super) async fn cluster_of(live: &ApiClient) -> Option<String> {
     let reply: MemberListResponse =
         live.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default()).await.ok()?;
     Some(format!("{:x}", reply.header?.cluster_id))

@@ -3,7 +3,7 @@
 use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestorePlan, RestoreRequest};
 use clap::Args;
 use rpc_history_client::when::{self, When};
-use rpc_history_client::{KubeRegistry, PastClient, Splice, pb};
+use rpc_history_client::{ApiClient, KubeRegistry, Splice, pb};
 use storage::{Environment, Keyspace, Options};
 
 use super::source::{BackupSource, LINE_HELP, ProgressLines, SourceFlags, explain};
@@ -36,13 +36,13 @@ pub(crate) struct PastNeed {
 
 /// The history of the server, after that of a backup if one is named.
 pub(crate) struct JoinedPast {
-    pub(crate) client: PastClient,
+    pub(crate) client: ApiClient,
     /// The server's oldest revision, if changes between the backup's end and that revision are in neither.
     pub(crate) hole_end: Option<i64>,
 }
 
 /// Without `--backup` it returns the server's client.
-pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: PastClient) -> Result<JoinedPast, CommandError> {
+pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: ApiClient) -> Result<JoinedPast, CommandError> {
     let Some(url) = flags.backup.clone() else {
         return Ok(JoinedPast { client: live, hole_end: None });
     };
@@ -71,7 +71,7 @@ pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: PastClient) ->
 
 /// The history in a backup.
 struct RestoredPast {
-    client: PastClient,
+    client: ApiClient,
     /// Its last revision, and the last time at which that was the store's revision.
     end: pb::Moment,
     /// False if the command needs no later changes, although the backup has some.
@@ -131,7 +131,7 @@ fn check_owner(
     Ok(())
 }
 
-fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<PastClient, ArchiveError> {
+fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
     let place = reader.temporary_directory()?;
     let dir = place.path().join("data");
     let environment = Environment::system();
@@ -145,7 +145,7 @@ fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<
     options.tuning.by_turns = true;
     let keyspace = Keyspace::open(&dir, options.clone(), environment)?;
     keyspace.give_turn();
-    Ok(PastClient::of_keyspace(keyspace, &options))
+    Ok(ApiClient::of_keyspace(keyspace, &options))
 }
 
 /// True for the keys that the command may ask about: the selected ones, and the objects that those may depend on.

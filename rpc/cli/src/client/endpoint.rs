@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use rpc_history_client::{PastClient, PastError};
+use rpc_history_client::{ApiClient, PastError};
 use rpc_wire::pb::etcdserverpb::{
     AuthenticateRequest, MemberListRequest, MemberListResponse, StatusRequest, StatusResponse,
 };
@@ -40,7 +40,7 @@ pub(super) struct ChosenEndpoint {
 pub(super) async fn connect(
     connection: &Connection,
     failed: Option<&str>,
-) -> Result<(PastClient, ChosenEndpoint), CommandError> {
+) -> Result<(ApiClient, ChosenEndpoint), CommandError> {
     let mut targets = connection.targets()?;
     try_last(&mut targets, failed);
     let login = connection.login.request()?;
@@ -58,7 +58,7 @@ pub(super) async fn connect(
     }
 
     let (channel, endpoint) = choose(targets).await?;
-    let mut client = PastClient::new(channel);
+    let mut client = ApiClient::new(channel);
     client.token = token;
     Ok((client, endpoint))
 }
@@ -68,10 +68,10 @@ pub(super) async fn connect(
 async fn log_in(
     mut targets: Vec<Target>,
     login: &AuthenticateRequest,
-) -> Result<(PastClient, ChosenEndpoint), CommandError> {
+) -> Result<(ApiClient, ChosenEndpoint), CommandError> {
     loop {
         let (channel, endpoint) = choose(targets.clone()).await?;
-        let mut client = PastClient::new(channel);
+        let mut client = ApiClient::new(channel);
         let outcome = client.log_in(login.clone()).await;
 
         targets.retain(|target| target.name != endpoint.name);
@@ -85,7 +85,7 @@ async fn log_in(
     }
 }
 
-async fn has_stopped(client: &PastClient) -> bool {
+async fn has_stopped(client: &ApiClient) -> bool {
     let call = client.call("/etcdserverpb.Maintenance/Status", StatusRequest {});
     let answer: Result<StatusResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
     answer.is_err_and(|refusal| refusal.source().is_some() || refusal.message() == status::stopped().message())
@@ -128,7 +128,7 @@ async fn choose(targets: Vec<Target>) -> Result<(Channel, ChosenEndpoint), Comma
 
 /// Its status would tell too, but may need a login.
 async fn is_learner_of_etcd(channel: Channel) -> bool {
-    let client = PastClient::new(channel);
+    let client = ApiClient::new(channel);
     let call = client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
     let answer: Result<MemberListResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
     answer.is_err_and(|refusal| refusal.message() == LEARNER_REFUSAL)

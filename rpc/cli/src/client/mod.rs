@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use prost::Message;
-use rpc_history_client::{PastClient, PastError, pb};
+use rpc_history_client::{ApiClient, PastError, pb};
 use rpc_wire::pb::etcdserverpb::{
     Member, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse, ResponseHeader, StatusRequest,
     StatusResponse,
@@ -42,9 +42,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// A restarted server gives each lease its TTL again, which may be 2 s. `lease keep-alive` must be back by then.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The connection of one command. It also has the calls of `PastClient`, which have no deadline.
+/// The connection of one command. It also has the calls of `ApiClient`, which have no deadline.
 pub(crate) struct Client {
-    pub(crate) calls: PastClient,
+    pub(crate) calls: ApiClient,
     connection: Connection,
     endpoint: ChosenEndpoint,
     /// Set from a failure until the next answer.
@@ -88,9 +88,9 @@ pub(crate) async fn within<R>(limit: Duration, call: impl Future<Output = Result
 }
 
 impl Deref for Client {
-    type Target = PastClient;
+    type Target = ApiClient;
 
-    fn deref(&self) -> &PastClient {
+    fn deref(&self) -> &ApiClient {
         &self.calls
     }
 }

@@ -1,7 +1,7 @@
 //! The arguments that the commands of the history share: the keys, the place of the past, and how values print.
 
 use clap::Args;
-use rpc_history_client::{KeySelection, KubeRegistry, PastClient, TypedName, when};
+use rpc_history_client::{ApiClient, KeySelection, KubeRegistry, TypedName, when};
 
 use crate::arguments::{WithSources, chosen_prefix, spelt};
 use crate::client::{Connection, HEADING};
@@ -112,7 +112,7 @@ impl<'a> KeyChoice<'a> {
         })
     }
 
-    pub(super) async fn select(self, client: &PastClient, etcd_prefix: &str) -> Result<KeySelection, CommandError> {
+    pub(super) async fn select(self, client: &ApiClient, etcd_prefix: &str) -> Result<KeySelection, CommandError> {
         let KeyChoice { name, all_namespaces, may_have_vanished, .. } = self;
         let registry = KubeRegistry::new(etcd_prefix);
         match (self.key, self.namespace) {
