@@ -14,6 +14,7 @@ const METADATA: u32 = 1;
 const GENERATION: u32 = 7;
 const IDENTITY: [(u32, &str); 2] = [(5, "uid"), (8, "creationTimestamp")];
 const OWNERS: (u32, &str) = (13, "ownerReferences");
+const MANAGERS: (u32, &str) = (17, "managedFields");
 const DELETION: [(u32, &str); 2] = [(9, "deletionTimestamp"), (10, "deletionGracePeriodSeconds")];
 /// `Namespace.status`, and its `phase`.
 const NAMESPACE_STATUS: u32 = 3;
@@ -41,12 +42,17 @@ pub fn edited(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
 
 /// The object without its `ownerReferences`. `None` if it cannot be read.
 pub fn without_owners(stored: &[u8]) -> Option<Vec<u8>> {
-    with_owners(&unframed(stored)?, None)
+    with_list(&unframed(stored)?, OWNERS, None)
 }
 
 /// The object with the `ownerReferences` of another. `None` if one cannot be read, or they differ in their encoding.
 pub fn with_owners_of(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> {
-    with_owners(&unframed(stored)?, Some(&unframed(other)?))
+    with_list(&unframed(stored)?, OWNERS, Some(&unframed(other)?))
+}
+
+/// Like `with_owners_of`, for `managedFields`.
+pub fn with_managers_of(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> {
+    with_list(&unframed(stored)?, MANAGERS, Some(&unframed(other)?))
 }
 
 /// A namespace with the status of one that is not being deleted. `None` if it cannot be read.
@@ -64,26 +70,27 @@ pub fn active_namespace(stored: &[u8]) -> Option<Vec<u8>> {
     Some([MAGIC, &envelope.with(&[(OBJECT, &object)])].concat())
 }
 
-fn with_owners(stored: &[u8], other: Option<&[u8]>) -> Option<Vec<u8>> {
-    let (number, name) = OWNERS;
+/// Replaces a list of the metadata by that of another object, or removes it.
+fn with_list(stored: &[u8], field: (u32, &str), other: Option<&[u8]>) -> Option<Vec<u8>> {
+    let (number, name) = field;
     let Some(envelope) = stored.strip_prefix(MAGIC) else {
         let object = ObjectText::parse(str::from_utf8(stored).ok()?)?;
-        let owners = match other {
+        let list = match other {
             Some(other) => ObjectText::parse(str::from_utf8(other).ok()?)?.inner("metadata")?.get(name),
             None => None,
         };
-        let metadata = object.inner("metadata")?.with(&[(name, owners)]);
+        let metadata = object.inner("metadata")?.with(&[(name, list)]);
         return Some((object.with(&[("metadata", Some(&metadata))]) + "\n").into_bytes());
     };
     let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
     let envelope = WireMessage::parse(envelope, allowance)?;
     let object = envelope.inner(OBJECT, allowance)?;
-    let mut owners = Vec::<u8>::new();
+    let mut list = Vec::<u8>::new();
     if let Some(other) = other {
         let other = WireMessage::parse(other.strip_prefix(MAGIC)?, allowance)?.inner(OBJECT, allowance)?;
-        owners.extend(other.inner(METADATA, allowance)?.all(number).flat_map(|field| field.encoded));
+        list.extend(other.inner(METADATA, allowance)?.all(number).flat_map(|field| field.encoded));
     }
-    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&[(number, &owners)]));
+    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&[(number, &list)]));
     let object = bytes_field(OBJECT, &object.with(&[(METADATA, &metadata)]));
     Some([MAGIC, &envelope.with(&[(OBJECT, &object)])].concat())
 }

@@ -5,6 +5,7 @@ mod authors;
 mod changes;
 mod decode;
 mod edit;
+mod encode;
 mod encryption;
 mod frame;
 mod json;
@@ -26,3 +27,10 @@ pub use encryption::EncryptionKey;
 pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_json_text, escaped_line, escaped_text};
 pub use value::{ReadableValue, has_kubernetes_magic};
+
+/// For Sternpost's undo alone: no stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::edit::with_managers_of;
+    pub use crate::encode::{encoded_like, exact_tree};
+}

@@ -52,7 +52,9 @@ impl ReadableValue {
 
     fn of_content(stored: &[u8]) -> ReadableValue {
         let mut allowance = Allowance::for_tree(stored);
-        if let Some(object) = decode::object(stored, &mut allowance).filter(|_| !allowance.was_exceeded) {
+        if let Some(object) =
+            decode::object(stored, decode::Fidelity::Readable, &mut allowance).filter(|_| !allowance.was_exceeded)
+        {
             return ReadableValue::Object(object);
         }
         let Some(text) = str::from_utf8(stored).ok().filter(|_| !allowance.was_exceeded) else {

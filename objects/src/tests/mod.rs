@@ -36,6 +36,19 @@ fn lines(old: &ReadableValue, new: &ReadableValue) -> Vec<String> {
     ValueChanges::between(Some(old), new).fields.iter().flat_map(FieldChange::lines).collect()
 }
 
+fn encoded_again(stored: &[u8]) -> Vec<u8> {
+    internal::encoded_like(&internal::exact_tree(stored).unwrap(), stored).unwrap()
+}
+
+#[test]
+fn encoding_keeps_long_numbers_and_unknown_fields_also_zero_and_embedded_ones() {
+    let volume = [field(1, b"v"), field(2, &field(99, b"")), integer(99, 0)].concat();
+    let pod = stored("v1", "Pod", &[field(1, &field(1, b"p")), field(2, &field(1, &volume))].concat());
+    let json = b"{\"apiVersion\":\"v1\",\"kind\":\"K\",\"metadata\":{\"name\":\"a\"},\"n\":123456789012345678901234}\n";
+    assert_eq!(encoded_again(&pod), pod);
+    assert_eq!(encoded_again(json), json);
+}
+
 #[test]
 fn a_zero_is_shown_only_where_it_was_set() {
     let object = ReadableValue::of(&deployment("a", 0)).json();
@@ -151,6 +164,7 @@ fn the_sample_of_every_kind_decodes_to_its_json() {
         let expected = ReadableValue::of(&std::fs::read(path.with_extension("json")).unwrap());
         if path.extension().unwrap() == "pb" && expected.object().is_some() {
             let found = ReadableValue::of(&std::fs::read(&path).unwrap());
+            assert_eq!(ReadableValue::of(&encoded_again(&std::fs::read(&path).unwrap())), found, "{path:?}");
             wrong.extend((found != expected).then(|| (path, lines(&expected, &found))));
             assert_eq!(serde_saphyr::from_str::<Value>(&found.yaml()).unwrap(), *found.tree_without_managers());
             kinds += 1;

@@ -17,6 +17,7 @@ pub(crate) enum Format {
     Yaml,
     Table,
     Raw,
+    Patch,
 }
 
 /// The parser of a command that has only these formats.

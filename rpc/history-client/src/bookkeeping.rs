@@ -7,6 +7,8 @@
 use objects::{FieldChange, ReadableValue, ValueChanges};
 use serde_json::Value;
 
+use super::managers::UNDO_MANAGER;
+
 /// The beginnings of the annotations that only record or describe other changes.
 const ANNOTATIONS: [&str; 13] = [
     "autoscaling.alpha.kubernetes.io/conditions",
@@ -25,8 +27,8 @@ const ANNOTATIONS: [&str; 13] = [
 ];
 
 /// The field managers of Kubernetes' own controllers; `k3s` runs them in one program.
-const CONTROLLERS: [&str; 5] =
-    ["cloud-controller-manager", "k3s", "kube-controller-manager", "kube-scheduler", "kubelet"];
+const CONTROLLERS: [&str; 6] =
+    ["cloud-controller-manager", "k3s", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"];
 
 /// The beginnings of the taints that controllers add and remove, and the one among them that people set.
 const TAINTS: [&str; 4] = [
@@ -73,37 +75,29 @@ pub(super) fn is_bookkeeping(field: &FieldChange) -> bool {
     }
 }
 
-/// True if the change of an object is an edit. `has_new_generation` compares its two versions.
-pub(super) fn is_edit(changes: &ValueChanges, has_new_generation: bool) -> bool {
-    let edited: Vec<_> = changes
-        .fields
-        .iter()
-        .filter(|field| !is_bookkeeping(field) && !is_adoption(field, &changes.authors) && !is_release(field))
-        .collect();
-    if edited.is_empty() {
-        return false;
-    }
+/// True if the change of an object is an edit.
+pub(super) fn is_edit(changes: &ValueChanges) -> bool {
+    let is_edited = |field| !is_bookkeeping(field) && !is_adoption(field, &changes.authors) && !is_release(field);
+    changes.fields.iter().any(is_edited) && !are_controllers(&changes.authors)
+}
 
-    // A removed field has no manager, so the authors are those of other fields.
-    if changes.authors.is_empty() || edited.iter().any(|field| field.new.is_none()) {
-        return true;
-    }
+/// False without any author.
+pub(super) fn are_controllers(authors: &[impl AsRef<str>]) -> bool {
+    let is_controller =
+        |author: &str| author.ends_with("/status") || CONTROLLERS.contains(&author.trim_end_matches("/scale"));
+    !authors.is_empty() && authors.iter().all(|author| is_controller(author.as_ref()))
+}
 
-    // An undo brings old managers back. Its new generation tells it from a write of the status.
-    let is_controller = |author: &String| match author.rsplit_once('/') {
-        Some((manager, "scale")) => CONTROLLERS.contains(&manager),
-        Some((_, "status")) => !has_new_generation,
-        _ => CONTROLLERS.contains(&author.as_str()) && !has_new_generation,
-    };
-    !changes.authors.iter().all(is_controller)
+/// True for kubectl and the undo.
+pub(super) fn are_manual(authors: &[String]) -> bool {
+    !authors.is_empty() && authors.iter().all(|author| author.starts_with("kubectl") || author == UNDO_MANAGER)
 }
 
 /// True if an object gains an owner or a finalizer, as it does when a controller first sees it.
 fn is_adoption(field: &FieldChange, authors: &[String]) -> bool {
     let count = |side: &Option<Value>| side.as_ref().and_then(Value::as_array).map_or(0, Vec::len);
     if field.path == "metadata.finalizers" {
-        let is_manual = !authors.is_empty() && authors.iter().all(|author| author.starts_with("kubectl"));
-        return !is_manual && count(&field.new) > count(&field.old);
+        return !are_manual(authors) && count(&field.new) > count(&field.old);
     }
     field.path.starts_with("metadata.ownerReferences") && field.old.is_none()
 }
@@ -140,31 +134,31 @@ mod tests {
 
     #[test]
     fn controllers_make_no_edits() {
-        for (paths, authors, has_new_generation) in [
-            ("status.replicas metadata.annotations.deployment.kubernetes.io/revision", "", false),
-            ("status.phase", "operator", true),
-            ("spec.replicas", "kube-controller-manager/scale", true),
-            ("+spec.taints[0].key", "kube-controller-manager", false),
-            ("+metadata.annotations.example.com/seen", "operator/status", false),
-            ("+metadata.finalizers +metadata.ownerReferences[db].uid", "operator", false),
+        for (paths, authors) in [
+            ("status.replicas metadata.annotations.deployment.kubernetes.io/revision", ""),
+            ("status.phase", "operator"),
+            ("spec.replicas", "kube-controller-manager/scale"),
+            ("+spec.taints[0].key", "kube-controller-manager"),
+            ("+metadata.annotations.example.com/seen", "operator/status"),
+            ("+metadata.finalizers +metadata.ownerReferences[db].uid", "operator"),
         ] {
-            assert!(!is_edit(&changes(paths, authors), has_new_generation), "{paths}");
+            assert!(!is_edit(&changes(paths, authors)), "{paths}");
         }
     }
 
     #[test]
     fn people_tools_and_undos_make_edits() {
-        for (paths, authors, has_new_generation) in [
-            ("spec.replicas", "kubectl/scale", true),
-            ("spec.replicas", "", true),
-            ("metadata.annotations.nginx.ingress.kubernetes.io/rewrite-target", "argocd-controller", false),
-            ("-metadata.finalizers", "", false),
-            ("+metadata.finalizers", "kubectl-patch", false),
-            ("statusPage", "helm", false),
-            ("-metadata.labels.tier status.replicas", "kube-controller-manager/status", false),
-            ("spec.replicas", "kube-controller-manager/status", true),
+        for (paths, authors) in [
+            ("spec.replicas", "kubectl/scale"),
+            ("spec.replicas", ""),
+            ("metadata.annotations.nginx.ingress.kubernetes.io/rewrite-target", "argocd-controller"),
+            ("-metadata.finalizers", ""),
+            ("+metadata.finalizers", "kubectl-patch"),
+            ("statusPage", "helm"),
+            ("-metadata.labels.tier status.replicas", "sternpost-undo"),
+            ("+metadata.finalizers", "sternpost-undo"),
         ] {
-            assert!(is_edit(&changes(paths, authors), has_new_generation), "{paths}");
+            assert!(is_edit(&changes(paths, authors)), "{paths}");
         }
     }
 }

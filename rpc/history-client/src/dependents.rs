@@ -11,13 +11,33 @@ use super::opaque;
 use super::relations::{ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::scope::Dependents;
 use super::selection::containing;
-use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
 const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
 
 /// Adds steps or warnings.
 pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+    if scope.kind != UndoKind::Changes {
+        return add_unselected(client, scope, plan, Vec::new()).await;
+    }
+
+    // Chosen changes include no deletion by a controller, so the selection covers no dependent.
+    let alone = |key: &Bytes| KeySelection::key(scope.selection.registry.clone(), key.clone());
+    let revived: Vec<_> =
+        plan.steps.iter().filter(|step| step.revives.is_some()).map(|step| alone(&step.key)).collect();
+    let Some(selection) = revived.first().cloned() else { return Ok(()) };
+    let containers = revived.into_iter().map(KeySelection::with_contents).filter(|keys| !keys.is_one_key()).collect();
+    add_unselected(client, &UndoScope { selection, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers).await
+}
+
+/// `containers` are namespaces and definitions that return with their objects.
+async fn add_unselected(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+    mut containers: Vec<KeySelection>,
+) -> Result<(), PastError> {
     let registry = &scope.selection.registry;
     let revived = plan.steps.iter().filter(|step| step.revives.is_some() && step.facts.is_of_apiserver());
     let namespaces: HashSet<_> = revived.filter_map(|step| Some(registry.parse(&step.key)?.namespace)).collect();
@@ -46,8 +66,7 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
     let doubtful =
         opaque::possible_dependents(client, scope, &nearby, plan, unreadable.keys().cloned().collect()).await?;
 
-    let mut seen = HashSet::new();
-    let mut containers = Vec::new();
+    let mut seen: HashSet<Bytes> = scope.changes.keys().cloned().collect();
     while let Some(owner) = owners.pop() {
         for LostObject { change, uid, is_replaced } in by_owner.remove(&owner).unwrap_or_default() {
             if !seen.insert(change.key.clone()) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::left_out::{LeftOutReason, LossReason};
 use super::relations::{ObjectFacts, UndoAction};
-use super::{ApiClient, KeySelection, PastError, UndoKind, UndoScope, last_values, pb};
+use super::{ApiClient, KeySelection, PastError, UndoKind, UndoScope, last_values, pb, reversal};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
@@ -38,6 +38,7 @@ pub(super) async fn each(
     mut visit: impl FnMut(KeyFinding),
 ) -> Result<(), PastError> {
     match scope.kind {
+        UndoKind::Changes => reversal::each(client, scope, &mut visit).await,
         UndoKind::Deletions => last_values::each(client, scope, selection, &mut visit).await,
         UndoKind::Moment => each_difference(client, scope, selection, &mut visit).await,
     }

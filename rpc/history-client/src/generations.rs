@@ -20,7 +20,7 @@ pub(super) async fn revive(client: &ApiClient, scope: &UndoScope, steps: &mut [U
     for of_one_type in steps.chunk_by_mut(|one, next| registry.folder(&one.key) == registry.folder(&next.key)) {
         let keys: Vec<Bytes> = of_one_type.iter().map(|step| step.key.clone()).collect();
         let later = match scope.kind {
-            UndoKind::Moment => highest_since(client, scope, &keys).await?,
+            UndoKind::Moment | UndoKind::Changes => highest_since(client, scope, &keys).await?,
             // No version is later than the last one.
             UndoKind::Deletions => HashMap::new(),
         };

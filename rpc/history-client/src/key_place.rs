@@ -24,7 +24,7 @@ pub(super) enum Ephemeral {
 }
 
 impl KeyPlace {
-    pub(super) fn of(registry: &KubeRegistry, key: &[u8]) -> KeyPlace {
+    pub fn of(registry: &KubeRegistry, key: &[u8]) -> KeyPlace {
         if let Some(object) = registry.parse(key) {
             return KeyPlace {
                 namespace: object.home().map(escaped_line),

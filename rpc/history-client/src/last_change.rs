@@ -1,10 +1,13 @@
-//! Finds the change that an undo without a moment reverses: a key's last edit, or its deletion.
+//! Finds the change that an undo without a moment reverses: a key's last edit, its creation or its deletion.
 
 use bytes::Bytes;
 use rpc_wire::pb::mvccpb::KeyValue;
 
+use super::ChosenChanges;
 use super::last_values::deletion_began;
+use super::opaque::is_by_undo;
 use super::relations::ObjectFacts;
+use super::reversal::is_same_object;
 use super::when::When;
 use super::{ApiClient, ChangeStory, Dependents, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
 
@@ -25,8 +28,12 @@ pub enum LastChangeKind {
     Edit,
     /// The key is deleted, or its object is terminating.
     Deletion,
-    /// The key was created or restored, and not edited since.
+    /// The key was created, and not edited since.
     Creation,
+    /// The same after an earlier life that is kept. With the revision at which its deletion began.
+    Replacement(i64),
+    /// The key got its earlier life back, and was not edited since.
+    Restoration,
     /// The object was restored while it was terminating, and not edited since.
     Revival,
     /// The version before the change is no longer kept.
@@ -46,10 +53,13 @@ impl LastChange {
             let kind = match (before, after) {
                 (_, None) => Some(LastChangeKind::Deletion),
                 (_, Some(after)) if is_terminating(after) => Some(LastChangeKind::Deletion),
-                (None, Some(after)) if after.version == 1 => Some(LastChangeKind::Creation),
+                (None, Some(after)) if after.version == 1 => {
+                    Some(kind_of_creation(client, after, changes.next().await?).await?)
+                }
                 // It may have been an edit, so no earlier one is the last.
                 (None, _) => Some(LastChangeKind::Unknown),
                 (Some(before), _) if is_terminating(before) => Some(LastChangeKind::Revival),
+                _ if story.is_autoscaling(client, &selection.registry).await? => None,
                 // The plan names a corrupt version.
                 (Some(_), _) if is_corrupt || story.is_edit() => Some(LastChangeKind::Edit),
                 _ => None,
@@ -99,6 +109,7 @@ impl LastChange {
         let scope = UndoScope {
             selection: selection.clone(),
             kind: UndoKind::Deletions,
+            changes: ChosenChanges::default(),
             to: client.resolve(life).await?.asked.unwrap_or_default().revision,
             now: self.moment.revision,
             changed: false,
@@ -117,6 +128,25 @@ impl LastChange {
         let first = client.versions(request).await?.next().await?;
         Ok(first.and_then(|change| change.moment).map(|moment| moment.revision))
     }
+}
+
+async fn kind_of_creation(
+    client: &ApiClient,
+    created: &KeyValue,
+    deletion: Option<pb::Change>,
+) -> Result<LastChangeKind, PastError> {
+    let Some(pb::Change { key, before: Some(last), after: None, moment: Some(deleted), .. }) = deletion else {
+        return Ok(LastChangeKind::Creation);
+    };
+    let is_object = ObjectFacts::of(&created.value).is_of_apiserver();
+    if is_same_object(&last, created) || (is_object && is_by_undo(client, &key, created.mod_revision).await?) {
+        return Ok(LastChangeKind::Restoration);
+    }
+
+    if is_terminating(&last) {
+        return Ok(LastChangeKind::Replacement(deletion_began(client, &key, deleted.revision - 1).await?));
+    }
+    Ok(LastChangeKind::Replacement(deleted.revision))
 }
 
 fn is_terminating(version: &KeyValue) -> bool {

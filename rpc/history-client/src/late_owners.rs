@@ -14,6 +14,7 @@ use objects::{escaped_line, with_owners_of, without_owners};
 use rpc_state::registry::DEFINITIONS;
 
 use super::client::READS_AT_ONCE;
+use super::managers::signed;
 use super::relations::ObjectFacts;
 use super::steps::UndoStep;
 use super::writing::guarded_put;
@@ -131,6 +132,7 @@ async fn write_owners(client: &ApiClient, step: &UndoStep, to: i64) -> Result<i6
                 .ok_or_else(|| format!("{key} is stored in another encoding now"))?
                 .into()
         };
+        let value = signed(value, Some(&living.value));
         let reply = client.undo(guarded_put(step.key.clone(), living.mod_revision, value), to).await?;
         if reply.succeeded {
             return Ok(reply.header.unwrap_or_default().revision);

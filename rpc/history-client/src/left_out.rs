@@ -5,8 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 use objects::{EncryptionKey, escaped_line};
 
+use super::addresses::UniqueAddress;
 use super::key_place::{Ephemeral, KeyPlace};
-use super::services::ServiceAddress;
+use super::validation::ApiRefusal;
 use super::{KeySelection, UndoPlan};
 
 /// Up to this many keys are listed one by one, if the user may have expected them back.
@@ -46,9 +47,16 @@ pub enum LeftOutReason {
     /// The write would change the binding of a claim or a volume.
     Rebound,
     /// With the namespace and name of the Service that holds the address.
-    AddressTaken(ServiceAddress, String),
+    AddressTaken(UniqueAddress, String),
     RetiredKey(EncryptionKey),
     Plaintext,
+    /// With what later writes did to the same fields.
+    Conflict(String),
+    Refused(ApiRefusal),
+    /// The undo would delete a namespace, a definition, a volume, a claim or a claim's owner.
+    HoldsData,
+    /// With the number of the Helm release's record that stays.
+    NewerRelease(u64),
 }
 
 impl From<Ephemeral> for LeftOutReason {
@@ -100,6 +108,11 @@ impl fmt::Display for LeftOutReason {
                 )
             }
             LeftOutReason::Rebound => f.write_str("the write would part a claim from its volume; --force writes it"),
+LeftOutReason::Conflict(later) => write!(f, "conflict: a later write {later}; --force overrides that"),
+LeftOutReason::Refused(why) => write!(f, "the apiserver would refuse it: {why}"),
+LeftOutReason::HoldsData => f.write_str("other data may depend on it; delete it with kubectl, or add --force"),
+LeftOutReason::NewerRelease(number) => write!(f, "revision {number} of this Helm release stays; undo that too, or use `helm rollback`"),
+LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), holder) => write!(f, "its {address} belongs to the Node {holder}; restart its kubelet to register it anew"),
             LeftOutReason::AddressTaken(address, holder) => write!(
                 f,
                 "its {address} belongs to the Service {holder}; free it and undo again, or apply this Service without it"

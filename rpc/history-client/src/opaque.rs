@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
+use objects::ReadableValue;
 use rpc_state::registry::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
 use super::left_out::LeftOutReason;
+use super::managers::undo_time;
 use super::relations::{ObjectFacts, OwnerLink, last_change};
 use super::steps::UndoStep;
 use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
@@ -104,7 +106,7 @@ pub(super) async fn name_doubtful_namespaces(
         if was_rewritten
             && written.time_ms + LEAD_MS >= deletion_ms
             && ObjectFacts::in_folder(NAMESPACES, &living.value).is_sealed
-            && !repeats_earlier_version(client, &key, living.mod_revision).await?
+            && !is_by_undo(client, &key, living.mod_revision).await?
         {
             plan.left_out.push((key, LeftOutReason::MayBeTerminating));
         }
@@ -121,8 +123,8 @@ pub(super) async fn forget_restored(
     let mut restored = HashSet::new();
     for (key, _) in plan.left_out.iter().filter(|(_, why)| why.is_replacement()) {
         let Some(living) = client.get(key.clone(), scope.now).await? else { continue };
-        if repeats_earlier_version(client, key, living.create_revision).await?
-            || repeats_earlier_version(client, key, living.mod_revision).await?
+        if is_by_undo(client, key, living.create_revision).await?
+            || is_by_undo(client, key, living.mod_revision).await?
         {
             restored.insert(key.clone());
         }
@@ -132,9 +134,9 @@ pub(super) async fn forget_restored(
     Ok(())
 }
 
-/// True if a write has the bytes of an earlier one. Only an undo does that: an apiserver gives each object its own uid,
+/// True if a write has the undo's manager, or the bytes of an earlier write: an apiserver gives each object its own uid,
 /// and each encryption its own nonce.
-async fn repeats_earlier_version(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
+pub(super) async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
     let mut versions = client.back_from(key.clone(), revision);
     let written = match versions.next().await {
         // The write is older than the history.
@@ -142,6 +144,9 @@ async fn repeats_earlier_version(client: &ApiClient, key: &Bytes, revision: i64)
         found => found?.and_then(|change| change.after),
     };
     let Some(written) = written else { return Ok(false) };
+    if undo_time(&ReadableValue::of(&written.value)).is_some() {
+        return Ok(true);
+    }
 
     while let Some(change) = versions.next().await? {
         if change.after.is_some_and(|earlier| earlier.value == written.value) {

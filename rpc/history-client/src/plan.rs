@@ -1,11 +1,10 @@
-//! Plans an undo: decides for each key what to write, or why not.
+//! Plans an undo: turns the verdict on each key into a step, and runs the passes that concern several keys.
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
+use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
-use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::bookkeeping::is_bookkeeping;
 use super::families::{self, StepGroup};
@@ -14,14 +13,15 @@ use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, UndoAction};
 use super::scope::{UndoKind, UndoScope};
 use super::steps::{UndoPlan, UndoStage, UndoStep};
+use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{
-    ApiClient, Dependents, PastError, deletion_start, dependents, encryption, generations, is_secret, late_owners,
-    late_rollouts, opaque, pb, services,
+    ApiClient, Dependents, PastError, addresses, claims, deletion_start, dependents, encryption, generations, helm,
+    is_secret, late_owners, late_rollouts, managers, opaque, pb,
 };
 
 /// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
-const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
+pub(super) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
 
 impl UndoStage {
     fn of(registry: &KubeRegistry, key: &[u8], facts: &ObjectFacts, deletes: bool) -> UndoStage {
@@ -61,29 +61,57 @@ impl UndoPlan {
         })
         .await?;
 
-        dependents::add(client, scope, &mut plan).await?;
-        plan.steps.sort_by(|one, other| one.key.cmp(&other.key));
-        deletion_start::rewind(client, scope, &mut plan).await?;
-        generations::revive(client, scope, &mut plan.steps).await?;
-        plan.review_revived(scope);
-
-        if !scope.force {
-            encryption::leave_stale_out(client, scope, &mut plan).await?;
-            relations::spare_claimed_volumes(client, scope, &mut plan).await?;
-            opaque::name_doubtful_namespaces(client, scope, &mut plan).await?;
-        }
-        services::withhold_clashes(client, scope, &mut plan).await?;
-        opaque::forget_restored(client, scope, &mut plan).await?;
-        relations::leave_orphans_out(client, scope, &mut plan).await?;
-        plan.steps.retain(UndoStep::changes_something);
-        late_rollouts::defer(client, scope, &mut plan).await?;
-
-        relations::warn_of_volumes(client, scope, &mut plan).await?;
-        plan.note_opaque_values();
-        plan.note_opaque_workloads(&scope.selection);
-        families::sort(&scope.selection.registry, &mut plan.steps);
-        late_owners::mark(&scope.selection, &mut plan.steps);
+        plan.complete_revivals(client, scope).await?;
+        plan.withhold_harm(client, scope).await?;
+        plan.warn(client, scope).await?;
+        plan.prepare_writes(scope);
         Ok(plan)
+    }
+
+    /// Settles which deleted objects return, and in which version. Each pass needs the one before it.
+    async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+        dependents::add(client, scope, self).await?;
+        self.steps.sort_by(|one, other| one.key.cmp(&other.key));
+        deletion_start::rewind(client, scope, self).await?;
+        generations::revive(client, scope, &mut self.steps).await?;
+        self.review_revived(scope);
+        Ok(())
+    }
+
+    /// Drops steps. It needs their final versions.
+    async fn withhold_harm(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+        if !scope.force {
+            // It comes first: the next passes ask which keys are written, and do not need each other.
+            encryption::leave_stale_out(client, scope, self).await?;
+            claims::withhold_owners(client, scope, self).await?;
+            helm::withhold_superseded(client, scope, self).await?;
+            opaque::name_doubtful_namespaces(client, scope, self).await?;
+        }
+        addresses::withhold_clashes(client, scope, self).await?;
+        opaque::forget_restored(client, scope, self).await?;
+
+        // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.
+        relations::leave_orphans_out(client, scope, self).await?;
+        self.steps.retain(UndoStep::changes_something);
+        late_rollouts::defer(client, scope, self).await
+    }
+
+    /// It needs the final set of steps. Its passes do not need each other.
+    async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+        relations::warn_of_volumes(client, scope, self).await?;
+        claims::name_missing(client, scope, self).await?;
+        self.note_opaque_values();
+        self.note_opaque_workloads(&scope.selection);
+        Ok(())
+    }
+
+    /// The sort needs the order of `leave_orphans_out` and the stages of `defer`. `mark` copies the signed values.
+    fn prepare_writes(&mut self, scope: &UndoScope) {
+        families::sort(&scope.selection.registry, &mut self.steps);
+        for step in self.steps.iter_mut().filter(|step| step.facts.is_object) {
+            step.value = step.value.take().map(|value| managers::signed(value, step.replaced.as_ref()));
+        }
+        late_owners::mark(&scope.selection, &mut self.steps);
     }
 
     /// Drops the steps that meet an objection, with their warnings.
@@ -146,102 +174,82 @@ impl UndoPlan {
     }
 
     pub(super) fn add(&mut self, scope: &UndoScope, change: pb::Change) {
-        let pb::Change { key, before, after, moment, .. } = change;
-        let (as_of, deleted) = match scope.kind {
-            UndoKind::Moment => (scope.to, None),
-            UndoKind::Deletions => (moment.map_or(scope.now, |deleted| deleted.revision - 1), moment),
-        };
-        let folder = scope.selection.registry.folder(&key);
-        let facts_of = |kv: &KeyValue| ObjectFacts::in_folder(folder, &kv.value);
-        let [old, new] = [&before, &after].map(|side| side.as_ref().map(facts_of).unwrap_or_default());
-        let living = after.as_ref().filter(|_| !(new.is_terminating && new.uid == old.uid));
-        let is_same_life =
-            before.as_ref().zip(living).is_some_and(|(was, is)| was.create_revision == is.create_revision);
-        let (action, value) = match (&before, living) {
-            (None, _) => (UndoAction::Delete, Ok(None)),
-            (Some(_), None) if old.may_be_routine(folder) && !scope.force && !scope.selection.names(&key) => {
-                (UndoAction::Revive, Err(LeftOutReason::MayBeRoutine))
+        let pair = VersionPair::of(scope, &change);
+        let folder = scope.selection.registry.folder(&change.key);
+        match (pair.action, pair.verdict()) {
+            (_, KeyVerdict::Same) => {}
+            (_, KeyVerdict::SameInSubstance) => self.same_in_substance += 1,
+            (UndoAction::Delete, verdict) if !scope.delete_new => {
+                self.spared_new += usize::from(matches!(verdict, KeyVerdict::Write(_)))
             }
-            (Some(before), None) => (UndoAction::Revive, Ok(Some(before.value.clone()))),
-            (Some(before), Some(living)) if before.value == living.value => return,
-            (Some(before), Some(living)) => {
-                (UndoAction::Revert, reverted(scope, folder, (before, &old), (living, &new)).map(Some))
-            }
-        };
-        let objection = old.why_left_out(folder, action).or_else(|| new.why_left_out(folder, action));
-        let value = match &objection {
-            Some(why) if !scope.selection.names(&key) => Err(why.clone()),
-            _ => value,
-        };
-        if let (Ok(Some(value)), Some(living)) = (&value, living) {
-            let Some(fields) = changed_fields(&living.value, value, &old) else { return };
-            if old.is_object && !scope.force && fields.iter().all(is_bookkeeping) {
-                self.same_in_substance += 1;
-                return;
-            }
-        }
-        match (action, value) {
-            (UndoAction::Delete, value) if !scope.delete_new => self.spared_new += usize::from(value.is_ok()),
-            (UndoAction::Revert, value) if !scope.changed => {
-                self.spared_changed += usize::from(value.is_ok());
-                if !is_same_life && old.is_displaced_by(&new, folder) {
-                    self.left_out.push((key.clone(), old.replacement(folder)));
+            (UndoAction::Revert, verdict) if !scope.changed => {
+                self.spared_changed += usize::from(matches!(verdict, KeyVerdict::Write(_)));
+                let [was, is] = [&change.before, &change.after].map(|side| side.as_ref().map(|kv| kv.create_revision));
+                if was != is && pair.old.is_displaced_by(&pair.new, folder) {
+                    self.left_out.push((change.key.clone(), pair.old.replacement(folder)));
                 }
             }
-            (_, Err(why)) => self.left_out.push((key, why)),
-            (_, Ok(value)) => {
-                let revives = before.as_ref().filter(|_| action == UndoAction::Revive).map(|kv| kv.create_revision);
-                let mod_revision = before.as_ref().map_or(0, |kv| kv.mod_revision);
-                let warnings = [
-                    (
-                        after.is_none() && before.is_some_and(|kv| kv.lease != 0),
-                        "it had a lease, and comes back without one",
-                    ),
-                    (
-                        value.is_some() && new.is_terminating,
-                        "a controller is still deleting it: run the undo once more afterwards",
-                    ),
-                    (value.is_none() && new.has_finalizers, "its finalizers do not run"),
-                    (objection.is_some(), "Kubernetes maintains it, and may change it again"),
-                ];
-                self.warnings.extend(
-                    warnings.iter().filter(|(holds, _)| *holds).map(|(_, text)| (key.clone(), (*text).to_owned())),
-                );
-                self.steps.push(UndoStep {
-                    stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
-                    family: StepGroup::default(),
-                    branch: StepGroup::default(),
-                    stops_deletion: new.is_terminating || new.is_sealed,
-                    uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
-                    revives,
-                    as_of,
-                    held_at: as_of,
-                    mod_revision,
-                    deleted,
-                    skipped_writes: 0,
-                    highest_generation: old.generation,
-                    written_at: 0,
-                    key,
-                    value,
-                    facts: old,
-                    guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
-                    replaced: after.map(|kv| kv.value),
-                    late_owners: None,
-                });
+            (_, KeyVerdict::LeftOut(why)) => self.left_out.push((change.key, why)),
+            (_, KeyVerdict::Write(value)) => self.add_step(scope, change.clone(), pair, value),
+        }
+    }
+
+    fn add_step(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
+        let pb::Change { key, before, after, moment, .. } = change;
+        let is_container = [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(&key));
+        for (holds, text) in [
+            (
+                after.is_none() && before.as_ref().is_some_and(|kv| kv.lease != 0),
+                "it had a lease, and comes back without one",
+            ),
+            (
+                value.is_some() && pair.new.is_terminating,
+                "a controller is still deleting it: run the undo once more afterwards",
+            ),
+            (value.is_none() && pair.new.has_finalizers, "its finalizers do not run"),
+            (value.is_none() && is_container, "its objects stay in the store, unless this plan deletes them"),
+            (pair.objection().is_some(), "Kubernetes maintains it, and may change it again"),
+        ] {
+            if holds {
+                self.warnings.push((key.clone(), text.to_owned()));
             }
         }
+
+        let before_change = moment.map_or(scope.now, |moment| moment.revision - 1);
+        let (as_of, deleted) = match scope.kind {
+            UndoKind::Moment => (scope.to, None),
+            UndoKind::Changes => (before_change, None),
+            UndoKind::Deletions => (before_change, moment),
+        };
+        let VersionPair { old, new, action, .. } = pair;
+        self.steps.push(UndoStep {
+            stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
+            family: StepGroup::default(),
+            branch: StepGroup::default(),
+            stops_deletion: new.is_terminating || new.is_sealed,
+            uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
+            revives: if action == UndoAction::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
+            reverses: scope.changes.revisions_of(&key),
+            as_of,
+            held_at: as_of,
+            mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
+            deleted,
+            skipped_writes: 0,
+            highest_generation: old.generation,
+            written_at: 0,
+            key,
+            value,
+            facts: old,
+            guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
+            replaced: after.map(|kv| kv.value),
+            late_owners: None,
+        });
     }
 }
 
 /// True for namespaces, definitions, custom resources, and the workloads that own their rollouts.
 fn often_has_dependents(folder: &str) -> bool {
     [NAMESPACES, "deployments", "daemonsets"].contains(&folder) || folder.contains('.')
-}
-
-/// The fields that a write changes; `None` if it would only raise an object's generation.
-fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec<FieldChange>> {
-    let fields = ValueChanges::between(Some(&ReadableValue::of(now)), &ReadableValue::of(written)).fields;
-    fields.iter().any(|field| !facts.is_object || field.path != "metadata.generation").then_some(fields)
 }
 
 impl UndoStep {
@@ -293,37 +301,12 @@ impl UndoStep {
         }
     }
 
+    pub fn deletes(&self) -> bool {
+        self.value.is_none()
+    }
+
     /// True if the step overwrites a Kubernetes object.
     pub fn replaces_object(&self) -> bool {
         self.facts.is_object && self.guard != 0
     }
-}
-
-/// The value for a living key, or the reason to leave the key out.
-fn reverted(
-    scope: &UndoScope,
-    folder: &str,
-    (old, was): (&KeyValue, &ObjectFacts),
-    (living, is): (&KeyValue, &ObjectFacts),
-) -> Result<Bytes, LeftOutReason> {
-    // One life of a key has one uid. A namespace has no generation, and its status only tells of its deletion.
-    let needs_no_edit =
-        (!relations::has_status(folder) || folder == NAMESPACES) && old.create_revision == living.create_revision;
-    if (was.is_sealed || is.is_sealed) && !needs_no_edit && !scope.force {
-        return Err(LeftOutReason::Unreadable);
-    }
-    if let Some(why) = was.binding_objection(is, folder).filter(|_| !scope.force) {
-        return Err(why);
-    }
-    if is.is_terminating {
-        return Err(LeftOutReason::NameTaken);
-    }
-    if !was.is_object || !is.is_object {
-        return Ok(old.value.clone());
-    }
-    let edit = ObjectEdit {
-        generation: (is.generation > 0).then_some(is.generation.saturating_add(1)),
-        living: Some(&living.value),
-    };
-    edited(&old.value, edit).map(Bytes::from).ok_or(LeftOutReason::OtherVersion)
 }

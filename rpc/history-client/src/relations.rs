@@ -10,8 +10,10 @@ use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
+use super::bookkeeping::are_controllers;
 use super::key_place::Ephemeral;
 use super::left_out::LeftOutReason;
+use super::managers::{MANAGERS, UNDO_MANAGER};
 use super::opaque::{OpaqueOwners, identify_owners};
 use super::selection::containing;
 use super::steps::UndoStep;
@@ -26,8 +28,8 @@ pub(super) enum UndoAction {
     Delete,
 }
 
-const CLAIMS: &str = "persistentvolumeclaims";
-const VOLUMES: &str = "persistentvolumes";
+pub(super) const CLAIMS: &str = "persistentvolumeclaims";
+pub(super) const VOLUMES: &str = "persistentvolumes";
 /// The objects that a controller makes again without loss.
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
 
@@ -68,6 +70,8 @@ pub(super) struct ObjectFacts {
     pub(super) has_work_left: bool,
     /// It is a Job or a pod that has ended.
     pub(super) is_finished: bool,
+    /// Only Kubernetes' controllers manage its fields.
+    is_generated: bool,
 }
 
 /// One of an object's `ownerReferences`. It prints as kind and name.
@@ -84,8 +88,12 @@ impl fmt::Display for OwnerLink {
     }
 }
 
-fn text<'a>(object: &'a Value, path: &str) -> &'a str {
+pub(super) fn text<'a>(object: &'a Value, path: &str) -> &'a str {
     object.pointer(path).and_then(Value::as_str).unwrap_or_default()
+}
+
+pub(super) fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
+    object.pointer(path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 fn owner_name(owner: &Value) -> String {
@@ -110,7 +118,11 @@ impl ObjectFacts {
         let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
         let is_finished = conditions
             .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
+        let mut managers: Vec<&str> = items(object, MANAGERS).iter().map(|entry| text(entry, "/manager")).collect();
+        managers.retain(|manager| *manager != UNDO_MANAGER);
+
         ObjectFacts {
+            is_generated: are_controllers(&managers),
             is_finished: match text(object, "/kind") {
                 "Job" => is_finished,
                 "Pod" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
@@ -198,6 +210,7 @@ impl ObjectFacts {
         let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
         match folder {
             "ranges" | "ipaddresses" => Some(LeftOutReason::Repaired),
+            "services/endpoints" if self.is_generated => Some(LeftOutReason::Controlled("its Service".to_owned())),
             _ if action == UndoAction::Revive && !MADE_AGAIN.contains(&folder) => None,
             _ if action == UndoAction::Revert && holds_data(folder) => None,
             _ => controller.map(|owner| LeftOutReason::Controlled(owner_name(owner))),
@@ -358,34 +371,6 @@ pub(super) async fn living_owners(
     let by_name = links.iter().filter_map(|(key, link)| Some((link.uid.clone(), *sealed.find(registry, key, link)?)));
     let living = owners.into_iter().filter(|(facts, _)| facts.is_object && !facts.is_terminating);
     Ok(living.map(|(facts, created)| (facts.uid, created)).chain(by_name).collect())
-}
-
-/// Leaves out the deletion of each new volume whose claim stays.
-pub(super) async fn spare_claimed_volumes(
-    client: &ApiClient,
-    scope: &UndoScope,
-    plan: &mut UndoPlan,
-) -> Result<(), PastError> {
-    let registry = &scope.selection.registry;
-    let deleted: HashSet<&Bytes> =
-        plan.steps.iter().filter(|step| step.value.is_none()).map(|step| &step.key).collect();
-    let mut claimed = HashSet::new();
-    for step in plan.steps.iter().filter(|step| step.value.is_none() && registry.folder(&step.key) == VOLUMES) {
-        let volume = ReadableValue::of(step.replaced.as_deref().unwrap_or_default());
-        let Some(volume) = volume.object() else {
-            claimed.insert(step.key.clone());
-            continue;
-        };
-
-        let [namespace, name] = ["/spec/claimRef/namespace", "/spec/claimRef/name"].map(|path| text(volume, path));
-        let claim = registry.key(CLAIMS, &format!("{namespace}/{name}"));
-        if !deleted.contains(&claim) && client.get(claim, scope.now).await?.is_some() {
-            claimed.insert(step.key.clone());
-        }
-    }
-
-    plan.leave_out(|step| claimed.contains(&step.key).then_some(LeftOutReason::Rebound));
-    Ok(())
 }
 
 /// Warns of each volume, restored or claimed again, that was to be deleted with its claim.

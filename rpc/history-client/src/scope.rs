@@ -1,12 +1,14 @@
 //! The request for an undo.
 
-use super::KeySelection;
+use super::{ChosenChanges, KeySelection};
 
 /// The request for an undo.
 #[derive(Clone, Debug)]
 pub struct UndoScope {
     pub selection: KeySelection,
     pub kind: UndoKind,
+    /// Empty unless the kind is `Changes`. All are later than `to`.
+    pub changes: ChosenChanges,
     /// The revision of the moment, and the one that the plan starts from.
     pub to: i64,
     pub now: i64,
@@ -22,6 +24,8 @@ pub struct UndoScope {
 /// The values that an undo writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UndoKind {
+    /// The living ones without the chosen changes.
+    Changes,
     /// Those at the moment.
     Moment,
     /// The last ones of the keys that were deleted since the moment.

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
+use super::addresses::CheckedHolders;
 use super::families::{BranchRank, FamilyRank, StepGroup};
 use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
 use super::relations::ObjectFacts;
-use super::services::CheckedServices;
-use super::{KubeRegistry, pb};
+use super::{KubeRegistry, RevisionSet, pb};
 
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub struct UndoPlan {
     pub made_again: Vec<Bytes>,
     /// The revision that the plan goes back to.
     pub(super) to: i64,
-    /// Set if no step may take the address of another Service.
-    pub(super) checked_services: Option<CheckedServices>,
+    /// The types in which no step may take the address of another object.
+    pub(super) checked_holders: Vec<CheckedHolders>,
 }
 
 /// One write.
@@ -54,6 +54,8 @@ pub struct UndoStep {
     pub(super) mod_revision: i64,
     /// The deletion that the step reverses, if the undo goes by deletions.
     pub(super) deleted: Option<pb::Moment>,
+    /// The changes that the step reverses, if the undo goes by changes.
+    pub(super) reverses: Option<RevisionSet>,
     /// The writes after the value that belong to its deletion.
     pub(super) skipped_writes: usize,
     /// The highest generation of the value and of those writes.

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
 use serde_json::{Value, json};
 
-use super::relations::ObjectFacts;
+use super::managers::{UNDO_MANAGER, undo_time};
 use super::{bookkeeping, pb, when};
 
 /// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
@@ -36,7 +36,16 @@ impl ChangeStory {
         if let Some(plain) = value.as_ref().filter(|value| old.is_none() && value.object().is_none()) {
             changes.fields.push(FieldChange { path: String::new(), old: None, new: Some(plain.json()) });
         }
+
+        let undone = value.as_ref().and_then(undo_time);
+        if undone.is_some() && undone != old.as_ref().and_then(undo_time) {
+            changes.authors = vec![UNDO_MANAGER.to_owned()];
+        }
         ChangeStory { change, verb, changes, value }
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.change.moment.unwrap_or_default().revision
     }
 
     /// False if a value stayed the same, or only its status or the bookkeeping of controllers changed.
@@ -46,7 +55,6 @@ impl ChangeStory {
             return before.value != after.value;
         }
 
-        let has_new_generation = self.generation().is_some_and(|new| new != ObjectFacts::of(&before.value).generation);
         let Some(new) = &self.value else { return false };
         if self.changes.fields.iter().any(bookkeeping::is_taint) {
             let old = ReadableValue::of(&before.value);
@@ -58,11 +66,11 @@ impl ChangeStory {
         let is_maintained =
             |field: &FieldChange| bookkeeping::is_taint(field) || bookkeeping::is_aggregated(field, new);
         if !self.changes.fields.iter().any(is_maintained) {
-            return bookkeeping::is_edit(&self.changes, has_new_generation);
+            return bookkeeping::is_edit(&self.changes);
         }
         let mut others = self.changes.clone();
         others.fields.retain(|field| !is_maintained(field));
-        bookkeeping::is_edit(&others, has_new_generation)
+        bookkeeping::is_edit(&others)
     }
 
     /// The story without an object's status; `None` if nothing else changed.

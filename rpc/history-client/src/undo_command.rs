@@ -5,7 +5,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 
 use super::selection::with_prefix;
 use super::steps::UndoStep;
-use super::{Deletions, KeySelection};
+use super::{Deletions, KeySelection, RevisionSet};
 
 /// No command names a longer key.
 pub(super) const TARGET_BYTES_MAX: usize = 512;
@@ -23,6 +23,7 @@ pub struct SuggestedRetry {
     target: UndoTarget,
     /// Each behind a space.
     flags: String,
+    revisions: Option<RevisionSet>,
 }
 
 /// The keys of an undo. The texts have no control characters.
@@ -40,6 +41,15 @@ pub enum UndoTarget {
 }
 
 impl UndoTarget {
+    /// The keys of a namespace or a prefix. `None` as for `key`.
+    pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
+        match &selection.container {
+            Some(key) => plain(selection.registry.parse(key)?.home()?.as_bytes()).map(UndoTarget::Namespace),
+            None if selection.is_whole_store() => Some(UndoTarget::Prefix(String::new())),
+            None => plain(&selection.keys.key).map(UndoTarget::Prefix),
+        }
+    }
+
     /// `None` if the key does not print as it is.
     pub fn key(key: &[u8]) -> Option<UndoTarget> {
         plain(key).map(UndoTarget::Key)
@@ -124,21 +134,34 @@ impl SuggestedRetry {
         } else {
             UndoTarget::object(registry, &step.key, None).or_else(|| UndoTarget::key(&step.key))?
         };
-        Some(SuggestedRetry { target, flags: " --deleted".to_owned() })
+        Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
     }
 
     /// Gives the step's key alone the step's version again.
     pub(super) fn rewrite(registry: &KubeRegistry, step: &UndoStep) -> Option<SuggestedRetry> {
+        if step.reverses.is_some() && step.replaces_object() {
+            return Some(SuggestedRetry {
+                target: UndoTarget::key(&step.key)?,
+                revisions: step.reverses.clone(),
+                flags: String::new(),
+            });
+        }
+
         let to = step.held_at;
         let action = if step.value.is_some() { "--changed" } else { "--delete-new" };
         let is_unjudged = step.facts.is_sealed && !registry.folder(&step.key).is_empty();
         let force = if is_unjudged { " --force" } else { "" };
-        Some(SuggestedRetry { target: UndoTarget::key(&step.key)?, flags: format!(" --to {to} {action}{force}") })
+        Some(SuggestedRetry {
+            target: UndoTarget::key(&step.key)?,
+            revisions: None,
+            flags: format!(" --to {to} {action}{force}"),
+        })
     }
 
     /// The command with further flags, each behind a space.
     pub fn command_line_with(&self, flags: &str) -> String {
-        self.target.command_line("", &format!("{}{flags}", self.flags))
+        let revisions = self.revisions.as_ref().map(|set| format!(" {set}")).unwrap_or_default();
+        self.target.command_line(&revisions, &format!("{}{flags}", self.flags))
     }
 }
 

@@ -87,7 +87,7 @@ impl UndoPlan {
                     continue;
                 }
                 attempts += 1;
-                let changed = match self.follow_controllers(client, count).await? {
+                let changed = match self.rebase(client, count).await? {
                     None if attempts < ATTEMPTS_MAX => continue,
                     changed => changed.unwrap_or_else(|| "a key".to_owned()),
                 };

@@ -9,12 +9,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 
+use super::bulk_restore::{ChangesUndo, NamespaceRestore};
 use super::json_forms::KeyId;
-use super::namespace_restore::NamespaceRestore;
 use super::values::VersionStyle;
 use super::visitor::{KeyScope, PageVisitor};
 use super::work::PageTurn;
-use super::{PageServer, activity, feed, key_restore, listings, overview, values};
+use super::{PageServer, activity, changes, feed, key_restore, listings, overview, values};
 
 /// Revision 0 is the newest. The values of Secrets are sent only with `reveal`.
 #[derive(Deserialize)]
@@ -96,6 +96,9 @@ pub(super) enum PageCall {
         shown: Option<i64>,
     },
     RestoreNamespace(NamespaceRestore),
+    UndoChanges(ChangesUndo),
+    /// The prefix of Kubernetes' keys.
+    Registry {},
 }
 
 /// One call of one browser.
@@ -124,7 +127,7 @@ impl PageVisit<'_> {
     /// The parts of a scope that the user may read, and a turn to survey them.
     async fn survey(&self, scope: KeyScope) -> Result<(Vec<KeySelection>, PageTurn), Status> {
         let (_, visitor) = self.admit().await?;
-        Ok((visitor.readable_parts(scope.selection()), self.survey_turn().await?))
+        Ok((visitor.readable_parts(scope.selection(self.server.registry.get())), self.survey_turn().await?))
     }
 }
 
@@ -134,11 +137,18 @@ fn is_veiled(key: &KeyId, reveal: bool) -> bool {
 
 impl PageCall {
     pub(super) fn writes(&self) -> bool {
-        matches!(self, PageCall::Restore { .. } | PageCall::RestoreNamespace(_))
+        matches!(self, PageCall::Restore { .. } | PageCall::RestoreNamespace(_) | PageCall::UndoChanges(_))
     }
 
     pub(super) async fn answer(self, mut visit: PageVisit<'_>) -> Result<Value, PastError> {
         let client = &visit.client;
+        let reads_keys =
+            !matches!(self, PageCall::Login { .. } | PageCall::Health {} | PageCall::Trends { .. } | PageCall::Top(_));
+        if reads_keys && PageVisitor::find(&visit.server.node, &visit.credentials).is_ok_and(|user| user.reads_all()) {
+            visit.server.registry.search(client).await;
+        }
+        let registry = visit.server.registry.get();
+
         match self {
             PageCall::Login { name, password } => {
                 visit.client.log_in(etcd::AuthenticateRequest { name, password }).await?;
@@ -152,23 +162,23 @@ impl PageCall {
                 visit.admit().await?;
                 Ok(visit.server.trends.after(after_ms))
             }
-            PageCall::Top(query) => feed::top(client, query).await,
+            PageCall::Top(query) => feed::top(client, &registry, query).await,
             PageCall::Status { revision, time_ms } => {
                 let when = time_ms.map(When::TimeMs).or((revision > 0).then_some(When::Revision(revision)));
                 overview::status(visit.server, client, when).await
             }
             PageCall::Level { prefix, from, revision, with_deleted } => {
                 let request = pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted };
-                listings::level(client, visit.turn().await?, request).await
+                listings::level(client, visit.turn().await?, &registry, request).await
             }
             PageCall::Search { scope, text, from, revision, with_deleted } => {
                 let (parts, turn) = visit.survey(scope).await?;
-                let search = listings::NameSearch { text: text.0, from: from.0, revision, with_deleted };
+                let search = listings::NameSearch { registry, text: text.0, from: from.0, revision, with_deleted };
                 search.run(client, turn, parts).await
             }
             PageCall::Namespace { name, revision, with_deleted } => {
                 let (parts, turn) = visit.survey(KeyScope::Namespace(name)).await?;
-                listings::namespace(client, turn, &parts, revision, with_deleted).await
+                listings::namespace(client, turn, &registry, &parts, revision, with_deleted).await
             }
             PageCall::Activity { scope, window } => {
                 let (parts, _turn) = visit.survey(scope).await?;
@@ -176,14 +186,21 @@ impl PageCall {
             }
             PageCall::Changes { scope, limit } => {
                 let (parts, turn) = visit.survey(scope).await?;
-                feed::changes(client, turn, &parts, limit).await
+                changes::latest(visit.client, turn, parts, limit).await
             }
             PageCall::Deletions { scope, ago_ms, whole } => {
                 let (parts, turn) = visit.survey(scope).await?;
                 feed::deletions(client, turn, &parts, ago_ms, whole).await
             }
             PageCall::Value { key, revision, reveal } => {
-                values::value(client, visit.turn().await?, is_veiled(&key, reveal), key.0, revision).await
+                values::value(
+                    client,
+                    visit.turn().await?,
+                    is_veiled(&key, reveal),
+                    KeySelection::key(registry, key.0),
+                    revision,
+                )
+                .await
             }
             PageCall::Export { key, revision, reveal } => {
                 values::export(client, visit.turn().await?, is_veiled(&key, reveal), key.0, revision).await
@@ -194,11 +211,27 @@ impl PageCall {
             }
             PageCall::Restore { key, revision, reveal, shown } => {
                 let turn = visit.turn().await?;
-                key_restore::restore(visit.client, turn, is_veiled(&key, reveal), key.0, revision, shown).await
+                key_restore::restore(
+                    visit.client,
+                    turn,
+                    is_veiled(&key, reveal),
+                    KeySelection::key(registry, key.0),
+                    revision,
+                    shown,
+                )
+                .await
             }
             PageCall::RestoreNamespace(restore) => {
                 let turn = visit.turn().await?;
-                restore.answer(visit.client, turn).await
+                restore.answer(visit.client, turn, registry).await
+            }
+            PageCall::UndoChanges(undo) => {
+                let turn = visit.turn().await?;
+                undo.answer(visit.client, turn, registry).await
+            }
+            PageCall::Registry {} => {
+                visit.admit().await?;
+                Ok(json!({"prefix": registry.prefix()}))
             }
         }
     }

@@ -1,24 +1,20 @@
-//! What goes on in the store: the table of `top`, recent changes, and deletions with their undo.
+//! What goes on in the store: the table of `top`, and deletions with their undo.
 
 use std::cmp::Reverse;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use objects::escaped_line;
 use rpc_history_client::when::When;
 use rpc_history_client::{
-    ApiClient, DeletedGroup, Deletions, HistoryExtent, KeySelection, PastError, RecentChange, SuggestedUndo,
-    UndoTarget, pb, recent_changes, top_json,
+    ApiClient, DeletedGroup, Deletions, HistoryExtent, KeySelection, KubeRegistry, PastError, SuggestedUndo,
+    UndoTarget, pb, top_json,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::json_forms::{KeyId, moment};
-use super::listings::NAME_COPIES;
 use super::work::PageTurn;
 
-/// The most recent changes of an answer.
-const CHANGES_MAX: usize = 200;
 /// A quick search for deletions passes at most this many revisions.
 const QUICK_REVISIONS_MAX: i64 = 100_000;
 /// The most groups of deletions in an answer; the oldest others are counted.
@@ -38,7 +34,7 @@ pub(super) struct TopQuery {
     sizes: bool,
 }
 
-pub(super) async fn top(client: &ApiClient, query: TopQuery) -> Result<Value, PastError> {
+pub(super) async fn top(client: &ApiClient, registry: &KubeRegistry, query: TopQuery) -> Result<Value, PastError> {
     let by = pb::TopGrouping::from_str_name(&query.by.to_uppercase());
     let order = pb::TopOrder::from_str_name(&query.order.to_uppercase());
     let request = pb::TopRequest {
@@ -46,6 +42,7 @@ pub(super) async fn top(client: &ApiClient, query: TopQuery) -> Result<Value, Pa
         order: order.ok_or_else(|| format!("top cannot order by {}", query.order))?.into(),
         prefix: query.prefix.0,
         limit: query.limit,
+        etcd_prefix: registry.prefix().to_owned(),
         without_sizes: !query.sizes,
         ..pb::TopRequest::default()
     };
@@ -63,30 +60,6 @@ fn add_ids<'a>(rows: Option<&mut Value>, keys: impl Iterator<Item = &'a Bytes>) 
     for (row, key) in rows.zip(keys) {
         row.insert("id".to_owned(), BASE64_STANDARD.encode(key).into());
     }
-}
-
-pub(super) async fn changes(
-    client: &ApiClient,
-    turn: PageTurn,
-    parts: &[KeySelection],
-    limit: usize,
-) -> Result<Value, PastError> {
-    let limit = limit.min(CHANGES_MAX);
-    let mut changes = Vec::new();
-    for part in parts {
-        changes.extend(recent_changes(client, part, limit).await?);
-        changes.sort_by_key(|change| Reverse(change.moment.revision));
-        changes.truncate(limit);
-    }
-    let _reserved = turn.reserve(NAME_COPIES * changes.iter().map(|change| change.key.len()).sum::<usize>())?;
-    Ok(json!({"changes": changes.iter().map(change).collect::<Value>()}))
-}
-
-fn change(change: &RecentChange) -> Value {
-    json!({
-        "id": BASE64_STANDARD.encode(&change.key), "path": escaped_line(&change.key), "at": moment(Some(change.moment)),
-        "verb": change.verb, "namespace": change.place.namespace, "kind": change.place.kind, "name": change.place.name,
-    })
 }
 
 /// The groups come newest first. `since` is the moment that the search has really reached.

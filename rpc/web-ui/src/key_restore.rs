@@ -1,15 +1,21 @@
-//! Plans and writes the undo of one change of a key, which restores the version before it.
+//! Plans and writes the undo of one change of a key.
+//!
+//! The edit of an object is reversed field by field. Any other change goes back to the version before it.
 
 use bytes::Bytes;
-use objects::escaped_line;
+use objects::{ReadableValue, escaped_line};
 use rpc_history_client::when::When;
-use rpc_history_client::{ApiClient, ChangeStory, Dependents, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
+use rpc_history_client::{
+    ApiClient, ChangeStory, ChosenChanges, Dependents, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, one_key,
+    pb,
+};
 use serde_json::{Value, json};
 
+use super::bulk_restore::with_next_step;
 use super::json_forms::moment;
-use super::namespace_restore::with_next_step;
 use super::restore_outcome::{outcome, shortened};
-use super::values::{fields, selection};
+use super::secret_text;
+use super::values::fields;
 use super::work::PageTurn;
 
 /// A plan names this many later changes, with this many fields each. It looks for them in this many versions.
@@ -21,25 +27,39 @@ pub(super) async fn restore(
     client: ApiClient,
     turn: PageTurn,
     veiled: bool,
-    key: Bytes,
+    selection: KeySelection,
     to: i64,
     shown: Option<i64>,
 ) -> Result<Value, PastError> {
     let resolved = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
     let now = resolved.asked.unwrap_or_default().revision;
-    let later = if shown.is_none() { later_changes(&client, &turn, &key, to, now).await? } else { Value::Null };
+    let key = selection.keys.key.clone();
+    let changed = to.saturating_add(1).min(now);
 
     let mut needed = 0;
-    for revision in [to, now] {
+    let mut values = Vec::new();
+    for revision in [to, changed, now] {
         let value = client.get(key.clone(), revision).await?.unwrap_or_default().value;
         let too_large = || "this value is too large for the web UI: `sternpost undo` restores it".to_owned();
-        needed += turn.price(&value).ok_or_else(too_large)?;
+        needed = needed.max(2 * turn.price(&value).ok_or_else(too_large)?);
+        values.push(value);
     }
+    let is_edit = turn.run(needed, move || values.iter().all(|value| is_living_object(value))).await?;
+
+    let mut changes = ChosenChanges::default();
+    let mut later = json!({"changes": [], "isCut": false});
+    if is_edit {
+        changes.add(&key, changed);
+    } else if shown.is_none() {
+        later = later_changes(&client, &turn, &key, to, now).await?;
+    }
+
     let reserved = turn.reserve(needed)?;
     let dependents = Dependents::Unchecked;
     let scope = UndoScope {
-        selection: selection(key),
-        kind: UndoKind::Moment,
+        selection,
+        changes,
+        kind: if is_edit { UndoKind::Changes } else { UndoKind::Moment },
         to,
         now,
         changed: true,
@@ -60,6 +80,10 @@ pub(super) async fn restore(
     } else {
         Ok(preview)
     }
+}
+
+fn is_living_object(stored: &[u8]) -> bool {
+    ReadableValue::of(stored).object().is_some_and(|object| object.pointer("/metadata/deletionTimestamp").is_none())
 }
 
 /// The edits and deletions that a return to the revision `to` undoes beside the first change, newest first.
@@ -128,9 +152,17 @@ fn preview(plan: &mut UndoPlan, now: i64, veiled: bool, later: &Value) -> Result
         return Err(why.into());
     };
     let admission = step.replaces_object().then_some("this write bypasses admission control");
+    let warning = |(key, text): &(Bytes, String)| {
+        if *key == step.key { text.clone() } else { format!("{}: {text}", escaped_line(key)) }
+    };
     let warnings: Value =
-        plan.warnings.iter().map(|(_, text)| text).chain(&plan.notes).map(String::as_str).chain(admission).collect();
-    let fields = fields(&step.fields(), veiled);
+        plan.warnings.iter().map(warning).chain(plan.notes.clone()).chain(admission.map(str::to_owned)).collect();
+
+    let mut changed = step.fields();
+    if !veiled && step.is_secret() {
+        secret_text::decode_fields(&mut changed);
+    }
+    let fields = fields(&changed, veiled);
     Ok(json!({"shown": now, "line": step.line(), "fields": fields, "warnings": warnings, "later": later}))
 }
 
@@ -172,7 +204,8 @@ mod tests {
         }));
         let budget = Memory::of(64 << 20).requests;
         let turn = PageTurn::wait(&budget, &budget.open()).await.expect("a turn");
-        let refusal = restore(client, turn, false, "a".into(), 1, None).await.expect_err("there is no key");
+        let key = KeySelection::key(rpc_history_client::KubeRegistry::new("/registry"), "a".into());
+        let refusal = restore(client, turn, false, key, 1, None).await.expect_err("there is no key");
         assert_eq!(refusal.to_string(), "this would change nothing");
         assert_ne!(planners.try_recv().expect("a plan was made"), thread::current().id());
     }

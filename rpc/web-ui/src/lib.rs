@@ -4,14 +4,17 @@
 
 mod activity;
 mod assets;
+mod bulk_restore;
 mod calls;
+mod changes;
 mod feed;
 mod json_forms;
 mod key_restore;
 mod listings;
-mod namespace_restore;
 mod overview;
+mod registry;
 mod restore_outcome;
+mod secret_text;
 mod trends;
 mod values;
 mod visitor;
@@ -63,6 +66,7 @@ struct PageServer {
     state: Arc<ServerState>,
     settings: UiSettings,
     trends: TrendLog,
+    registry: registry::RegistryCache,
 }
 
 /// The routes of the page. Samples for its charts are taken until `stop` turns true.
@@ -75,7 +79,7 @@ pub fn start(
 ) -> Router {
     let trends = TrendLog::default();
     tokio::spawn(trends.clone().record(node.keyspace().clone(), stop));
-    let server = Arc::new(PageServer { grpc, node, state, settings, trends });
+    let server = Arc::new(PageServer { grpc, node, state, settings, trends, registry: Default::default() });
     Router::new().fallback(move |request| async move {
         let headers = [
             ("content-security-policy", POLICY),

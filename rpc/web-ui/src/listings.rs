@@ -43,15 +43,20 @@ async fn read_level(client: &ApiClient, request: pb::LevelRequest) -> Result<pb:
     client.call("/sternpost.v1.History/Level", request).await
 }
 
-pub(super) async fn level(client: &ApiClient, turn: PageTurn, request: pb::LevelRequest) -> Result<Value, PastError> {
+pub(super) async fn level(
+    client: &ApiClient,
+    turn: PageTurn,
+    registry: &KubeRegistry,
+    request: pb::LevelRequest,
+) -> Result<Value, PastError> {
     let folder_len = folder_len(&request.prefix);
-    listing(&turn, &read_level(client, request).await?, |path| level_label(path, folder_len))
+    listing(&turn, &read_level(client, request).await?, |path| level_label(registry, path, folder_len))
 }
 
 /// The last part of a path. A type that is stored under another name than kubectl's has both: `nodes (minions/)`.
-fn level_label(path: &[u8], folder_len: usize) -> String {
+fn level_label(registry: &KubeRegistry, path: &[u8], folder_len: usize) -> String {
     let stored = escaped_line(path.get(folder_len..).unwrap_or(path));
-    let folder = path.strip_suffix(b"/").and_then(|folder| registry().bare_folder(folder));
+    let folder = path.strip_suffix(b"/").and_then(|folder| registry.bare_folder(folder));
     match folder.filter(|folder| !folder.contains('.')).map(resource_name) {
         Some(kind) if stored.strip_suffix('/') != Some(&escaped_line(&kind)) => {
             format!("{} ({stored})", escaped_line(kind))
@@ -60,12 +65,9 @@ fn level_label(path: &[u8], folder_len: usize) -> String {
     }
 }
 
-fn registry() -> KubeRegistry {
-    KubeRegistry::new(KubeRegistry::STANDARD)
-}
-
 /// A search within names.
 pub(super) struct NameSearch {
+    pub(super) registry: KubeRegistry,
     pub(super) text: Bytes,
     /// The `next` of the previous answer.
     pub(super) from: Bytes,
@@ -123,7 +125,8 @@ impl NameSearch {
     fn finds(&self, key: &[u8]) -> bool {
         let Some((kind, name)) = self.as_object() else { return true };
         key.windows(self.text.len()).any(|part| part == self.text)
-            || registry()
+            || self
+                .registry
                 .parse(key)
                 .is_some_and(|object| object.name.contains(name) && object.has_type(&kind.to_lowercase()))
     }
@@ -137,7 +140,7 @@ impl NameSearch {
             return vec![pb::Keys { contains: name, ..rest }];
         }
 
-        let objects = KeySelection::registry(registry()).keys;
+        let objects = KeySelection::registry(self.registry.clone()).keys;
         let is_open = rest.range_end[..] == [0];
         let within = |start: &Bytes, end: Option<&Bytes>, contains: &Bytes| {
             let key = rest.key.clone().max(start.clone());
@@ -168,6 +171,7 @@ impl NameSearch {
 pub(super) async fn namespace(
     client: &ApiClient,
     turn: PageTurn,
+    registry: &KubeRegistry,
     parts: &[KeySelection],
     revision: i64,
     with_deleted: bool,
@@ -182,18 +186,18 @@ pub(super) async fn namespace(
         }
     }
     names.sort_by_key(|name| name.is_folder);
-    listing(&turn, &pb::LevelResponse { names, next: Bytes::new() }, type_label)
+    listing(&turn, &pb::LevelResponse { names, next: Bytes::new() }, |path| type_label(registry, path))
 }
 
 /// kubectl's name for the type of a folder in a namespace.
-fn type_label(path: &[u8]) -> String {
-    let stored = escaped_line(type_of(path));
+fn type_label(registry: &KubeRegistry, path: &[u8]) -> String {
+    let stored = escaped_line(type_of(registry, path));
     if path.ends_with(b"/") { resource_name(&stored) } else { stored }
 }
 
 /// `pods` for `/registry/pods/shop/`, and `namespaces/shop` for the namespace itself.
-fn type_of(path: &[u8]) -> &[u8] {
-    let inner = path.get(KubeRegistry::STANDARD.len() + 1..).unwrap_or(path);
+fn type_of<'a>(registry: &KubeRegistry, path: &'a [u8]) -> &'a [u8] {
+    let inner = path.get(registry.prefix().len()..).unwrap_or(path);
     let Some(folder) = inner.strip_suffix(b"/") else { return inner };
     folder.get(..folder_len(folder).saturating_sub(1)).unwrap_or(folder)
 }
@@ -216,7 +220,7 @@ async fn places_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Resu
                 .into());
             }
             let folder = key.slice(..folder_len(&key));
-            let is_folder = !type_of(&folder).is_empty();
+            let is_folder = !type_of(part.kube_registry(), &folder).is_empty();
             let path = Bytes::copy_from_slice(if is_folder { &folder } else { &key });
             places.push(pb::Name { path, is_folder, ..pb::Name::default() });
         }

@@ -35,7 +35,7 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
         "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),
         "spareVoters": facts.spare_voters(), "data": [store.db_size_in_use, store.db_size_quota], "disk": store.db_size,
         "backup": backup.as_ref().map(backup_reach), "time": keyspace.wall_ms(),
-        "user": visitor.json(), "mayWrite": server.settings.may_write,
+        "user": visitor.json(), "registry": server.registry.get().prefix(), "mayWrite": server.settings.may_write,
     })
 }
 

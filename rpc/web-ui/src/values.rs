@@ -7,6 +7,8 @@ use rpc_history_client::{ApiClient, ChangeStory, KeySelection, KubeRegistry, Pas
 use serde_json::{Value, json};
 
 use super::json_forms::moment;
+use super::restore_outcome::shortened;
+use super::secret_text;
 use super::work::PageTurn;
 
 /// An answer ends after this many versions, or this many bytes of values or changes.
@@ -17,6 +19,10 @@ const HIDDEN_MAX: usize = 300;
 const HIDDEN_BYTES: usize = 16 << 20;
 /// The lines of the changes of one version. Further fields have a note instead.
 const LINES_MAX: usize = 20_000;
+/// The fields of a change in a list of many, the lines of each, and the bytes of all.
+const BRIEF_FIELDS_MAX: usize = 8;
+const BRIEF_LINES_MAX: usize = 12;
+pub(super) const BRIEF_BYTES_MAX: usize = 8 << 10;
 
 pub(super) fn fields(fields: &[FieldChange], veiled: bool) -> Value {
     let mut lines_left = LINES_MAX;
@@ -44,17 +50,35 @@ fn lines(field: &FieldChange) -> Vec<String> {
     })
 }
 
-pub(super) fn selection(key: Bytes) -> KeySelection {
-    KeySelection::key(KubeRegistry::new(KubeRegistry::STANDARD), key)
+/// The first fields and lines of a change, for a list of many changes.
+pub(super) fn brief_fields(fields: &[FieldChange], veiled: bool) -> Value {
+    let mut bytes = 0;
+    let mut shown = Vec::new();
+    for field in fields.iter().take(BRIEF_FIELDS_MAX) {
+        let all = if veiled { Vec::new() } else { lines(field) };
+        let mut lines: Vec<String> = all.iter().take(BRIEF_LINES_MAX).map(|line| shortened(line)).collect();
+        if all.len() > lines.len() {
+            lines.push(" …".to_owned());
+        }
+
+        let path = shortened(&escaped_line(&field.path));
+        bytes += path.len() + lines.iter().map(String::len).sum::<usize>();
+        if bytes > BRIEF_BYTES_MAX {
+            break;
+        }
+        shown.push(json!({"path": path, "lines": if veiled { None } else { Some(lines) }}));
+    }
+    json!({"more": fields.len() - shown.len(), "fields": shown})
 }
 
 pub(super) async fn value(
     client: &ApiClient,
     turn: PageTurn,
     veiled: bool,
-    key: Bytes,
+    selection: KeySelection,
     revision: i64,
 ) -> Result<Value, PastError> {
+    let key = selection.keys.key.clone();
     let gaps =
         client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
     let found = client.get(key.clone(), revision).await?;
@@ -67,14 +91,15 @@ pub(super) async fn value(
         shown = turn.run(bytes, move || ShownValue::of(&found.value)).await?;
     }
     Ok(json!({
-        "path": escaped_line(&key), "object": object_name(&key), "veiled": veiled, "notes": selection(key).gap_notes(&gaps, 0), "revision": revision,
+        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": veiled,
+        "notes": selection.gap_notes(&gaps, 0), "revision": revision,
         "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
     }))
 }
 
 /// The words with which kubectl names the object of a key.
-fn object_name(key: &[u8]) -> Option<String> {
-    let object = KubeRegistry::new(KubeRegistry::STANDARD).parse(key)?;
+fn object_name(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
+    let object = registry.parse(key)?;
     let namespace = object.namespace.map(|name| format!("-n {name} ")).unwrap_or_default();
     Some(escaped_line(format!("{namespace}{}/{}", resource_name(object.folder), object.name)))
 }
@@ -118,7 +143,11 @@ struct ShownValue {
 
 impl ShownValue {
     fn of(stored: &[u8]) -> ShownValue {
-        let value = ReadableValue::of(stored);
+        let mut value = ReadableValue::of(stored);
+        if secret_text::has_base64(&value) {
+            secret_text::decode_object(&mut value);
+        }
+
         let text = Some(value.text());
         match value {
             ReadableValue::Object(mut object) => {
@@ -206,7 +235,10 @@ fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
     let is_undoable = story.change.before.is_some() && (story.change.after.is_none() || story.is_edit());
     let mark = story.changes.fields.iter().find(|field| field.path == "metadata.deletionTimestamp");
     let is_terminating = mark.map(|mark| mark.new.is_some());
-    let story = if style.skips_status { story.without_status()? } else { story };
+    let mut story = if style.skips_status { story.without_status()? } else { story };
+    if !style.veiled && story.value.as_ref().is_some_and(secret_text::has_base64) {
+        secret_text::decode_fields(&mut story.changes.fields);
+    }
     let fields = fields(&story.changes.fields, style.veiled);
     let version = json!({
         "at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields,

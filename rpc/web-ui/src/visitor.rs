@@ -30,8 +30,7 @@ pub(super) enum KeyScope {
 }
 
 impl KeyScope {
-    pub(super) fn selection(self) -> KeySelection {
-        let registry = KubeRegistry::new(KubeRegistry::STANDARD);
+    pub(super) fn selection(self, registry: KubeRegistry) -> KeySelection {
         match self {
             KeyScope::Key(key) => KeySelection::key(registry, key.0),
             KeyScope::Prefix(prefix) => KeySpan::below(prefix.0).of(KeySelection::prefix(registry, "")),
@@ -171,7 +170,9 @@ mod tests {
             KeySpan::new(&key.into(), &range_end.into())
         };
         let visitor = PageVisitor { name: None, readable: Some(granted.iter().map(span).collect()) };
-        let parts = visitor.readable_parts(KeyScope::Prefix(KeyId(prefix.into())).selection());
+        let parts = visitor.readable_parts(
+            KeyScope::Prefix(KeyId(prefix.into())).selection(KubeRegistry::new(KubeRegistry::STANDARD)),
+        );
         let text =
             |part: &KeySelection| format!("{}..{}", escaped_line(&part.keys.key), escaped_line(&part.keys.range_end));
         assert_eq!(parts.iter().map(text).collect::<Vec<_>>(), expected);

@@ -29,6 +29,7 @@ const PIECE_BYTES: usize = 8 << 10;
 const READER_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The turn of one call. Its work keeps the turn to the end, also if the client has left.
+#[derive(Clone)]
 pub(super) struct PageTurn {
     budget: Arc<MemoryBudget>,
     permit: Arc<SemaphorePermit<'static>>,

@@ -1,7 +1,9 @@
 //! The arguments that the commands of the history share: the keys, the place of the past, and how values print.
 
 use clap::Args;
-use rpc_history_client::{ApiClient, KeySelection, KubeRegistry, TypedName, when};
+use rpc_history_client::{
+    ApiClient, KeySelection, KubeRegistry, RevisionSet, RevisionSetError, TypedName, one_key, when,
+};
 
 use crate::arguments::{WithSources, chosen_prefix, spelt};
 use crate::client::{Connection, HEADING};
@@ -25,7 +27,7 @@ pub(super) struct OneKey {
     namespace: Option<String>,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(super) struct ManyKeys {
     /// A key, a Kubernetes object as TYPE/NAME, or a TYPE
     key: Option<String>,
@@ -52,9 +54,9 @@ pub(super) struct ServerFlags {
 
 #[derive(Args)]
 pub(super) struct RegistryFlag {
-    /// The apiserver's flag of this name
-    #[arg(long, value_name = "PREFIX", default_value = KubeRegistry::STANDARD, help_heading = HEADING)]
-    pub(super) etcd_prefix: String,
+    /// The apiserver's flag of this name [default: found from the keys]
+    #[arg(long, value_name = "PREFIX", help_heading = HEADING)]
+    pub(super) etcd_prefix: Option<String>,
 }
 
 impl ServerFlags {
@@ -90,6 +92,19 @@ impl OneKey {
 }
 
 impl ManyKeys {
+    /// Splits off a first word such as `422..457`.
+    pub(super) fn take_revisions(&mut self) -> Result<Option<RevisionSet>, CommandError> {
+        let word = self.key.as_deref().unwrap_or_default();
+        match word.parse() {
+            Ok(revisions) => {
+                self.key = self.name.take();
+                Ok(Some(revisions))
+            }
+            Err(RevisionSetError::OtherWord) => Ok(None),
+            Err(error) => Err(CommandError::Usage(format!("{word}: {error}"))),
+        }
+    }
+
     pub(super) fn choice(&self) -> Result<KeyChoice<'_>, CommandError> {
         let keys = KeyChoice {
             key: self.key.as_deref(),
@@ -112,9 +127,42 @@ impl<'a> KeyChoice<'a> {
         })
     }
 
-    pub(super) async fn select(self, client: &ApiClient, etcd_prefix: &str) -> Result<KeySelection, CommandError> {
+    /// Finds the apiserver's prefix for these keys.
+    pub(super) async fn registry(self, client: &ApiClient) -> Result<KubeRegistry, CommandError> {
+        let standard = KubeRegistry::new(KubeRegistry::STANDARD);
+        let word = self.key.or(self.prefix).unwrap_or_default();
+        let is_literal = self.prefix.is_some() || word.starts_with('/');
+        if word.starts_with(standard.prefix()) || (is_literal && self.may_have_vanished) {
+            return Ok(standard);
+        }
+
+        let keys = if self.key.is_some() {
+            one_key(word.to_owned())
+        } else {
+            KeySelection::prefix(standard.clone(), word).keys
+        };
+        if is_literal && !standard.prefix().starts_with(word) {
+            return Ok(client.registry_above(keys).await?.unwrap_or(standard));
+        }
+        let names_objects = self.namespace.or(self.name).is_some() || self.all_namespaces;
+        if self.key.is_some() && !word.is_empty() && !names_objects && client.first_known(keys).await?.is_some() {
+            return Ok(standard);
+        }
+
+        match client.registries().await?.as_slice() {
+            [only] => Ok(only.clone()),
+            several @ [_, ..] if names_objects || self.key.is_some() => {
+                let prefixes: Vec<_> =
+                    several.iter().map(|registry| objects::escaped_line(registry.prefix())).collect();
+                Err(format!("the store holds several clusters; give one as --etcd-prefix: {}", prefixes.join(", "))
+                    .into())
+            }
+            _ => Ok(standard),
+        }
+    }
+
+    pub(super) async fn select(self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, CommandError> {
         let KeyChoice { name, all_namespaces, may_have_vanished, .. } = self;
-        let registry = KubeRegistry::new(etcd_prefix);
         match (self.key, self.namespace) {
             (Some(word), namespace) => {
                 let typed = TypedName { word, name, namespace, all_namespaces, may_have_vanished };

@@ -64,8 +64,11 @@ async fn print_news(
     inquiry.client.identify().await?;
     let mut versions = begun?;
     while let Some(change) = versions.next().await? {
-        if position.is_new(change.moment.unwrap_or_default().revision)
-            && let Some(story) = inquiry.story(change)
+        // The position moves only after the last call that can fail.
+        let revision = change.moment.unwrap_or_default().revision;
+        let story = inquiry.listed_story(change).await?;
+        if position.is_new(revision)
+            && let Some(story) = story
         {
             inquiry.print_story(&story, day)?;
         }

@@ -3,7 +3,9 @@
 use clap::{ArgGroup, Args, value_parser};
 use objects::{ReadableValue, escaped_json, escaped_line};
 use rpc_history_client::when::{self, When};
-use rpc_history_client::{ChangeStory, HistoryExtent, is_secret, pb};
+use rpc_history_client::{
+    BatchEntry, ChangeBatches, ChangeStory, HistoryExtent, LastChangeKind, RevisionSet, UndoTarget, is_secret, pb,
+};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, Inquiry, Question, StatusView, deleted, follow};
@@ -15,7 +17,12 @@ use crate::error::CommandError;
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
 Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
 With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
-const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.";
+const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
+The text for several keys hides the writes of controllers, and ends with a command for each of the last runs of a tool.
+With --since or --limit, the last command undoes all listed changes.";
+
+/// A listing ends with the commands for this many batches.
+const BATCHES_SHOWN: usize = 3;
 
 #[derive(Args)]
 #[command(after_help = after_help(&format!("{HELP}\n{UNDO_HELP}")))]
@@ -39,6 +46,9 @@ pub(crate) struct HistoryArgs {
     /// Go on with each new change
     #[arg(short, long, conflicts_with = "backup")]
     follow: bool,
+    /// Also list the writes of Kubernetes' controllers, as -o json does
+    #[arg(long)]
+    all: bool,
     /// Also list the status of one Kubernetes object, as -o json does
     #[arg(long, conflicts_with = "skip_status")]
     show_status: bool,
@@ -92,7 +102,9 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
     question.since = args.since;
     question.view = ChangeView { only_deletions: args.deleted, verbose: args.verbose, ..question.view };
     let is_text = args.listing.output != Format::Json;
-    if is_text && !args.show_status && !args.listing.skip_status {
+    let shows_all = !is_text || args.all || args.show_status;
+    question.view.hides_controllers = !shows_all && !args.deleted;
+    if !shows_all && !args.listing.skip_status {
         question.view.status = StatusView::HiddenForOneKey;
     }
     let sums_up = args.deleted && !args.verbose && is_text && args.limit.is_none();
@@ -124,15 +136,18 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
         )?;
         let mut day = when::spelt(now.time_ms, "%F");
         let has_past = from <= now.revision;
-        let mut listed = ListedChanges::default();
+        let mut listed = ListedChanges { undoable_after: since.revision, ..ListedChanges::default() };
         if sums_up && (has_past || !follows) {
             deleted::print_summary(&inquiry, from, &resolved).await?;
         } else if has_past {
-            listed = inquiry.print_changes(from, now.revision, args.limit, &mut day).await?;
+            inquiry.print_changes(from, now.revision, args.limit, &mut listed, &mut day).await?;
         }
         inquiry.warn_of_later_gaps(&resolved, since.revision).await?;
         if follows {
             return follow::follow(inquiry, now.revision, day).await;
+        }
+        if inquiry.hides_controllers() {
+            return inquiry.print_batches(&listed, args);
         }
         if is_text && !args.deleted { inquiry.print_ending(&listed, now.revision).await } else { Ok(()) }
     })
@@ -163,6 +178,23 @@ struct ListedChanges {
     first: Option<i64>,
     /// The changes that it has passed over.
     hidden: u64,
+    /// Up to this revision, changes lie before the history or are listed only in part.
+    undoable_after: i64,
+    /// The later changes: their first revision, their number, and the last batches.
+    first_undoable: Option<i64>,
+    undoable: u64,
+    batches: ChangeBatches,
+}
+
+impl ListedChanges {
+    fn add(&mut self, story: &ChangeStory) {
+        self.first.get_or_insert(story.revision());
+        if story.revision() > self.undoable_after {
+            self.first_undoable.get_or_insert(story.revision());
+            self.undoable += 1;
+            self.batches.add(BatchEntry::of(story));
+        }
+    }
 }
 
 impl Inquiry<'_> {
@@ -182,33 +214,81 @@ impl Inquiry<'_> {
         from: i64,
         upto: i64,
         limit: Option<u32>,
+        listed: &mut ListedChanges,
         day: &mut Option<String>,
-    ) -> Result<ListedChanges, CommandError> {
+    ) -> Result<(), CommandError> {
         let limit = limit.map(|limit| limit as usize);
         let request = pb::VersionsRequest { newest_first: limit.is_some(), ..self.versions_request(from, upto) };
         let mut versions = self.client.versions(request).await?;
-        let mut listed = ListedChanges::default();
-        let mut newest = Vec::new();
-        while Some(newest.len()) != limit
-            && let Some(change) = versions.next().await?
-        {
-            let revision = change.moment.unwrap_or_default().revision;
-            let Some(story) = self.story(change) else {
-                listed.hidden += 1;
+        let mut newest = Vec::<pb::Change>::new();
+        while let Some(change) = versions.next().await? {
+            let is_full = Some(newest.len()) == limit;
+            if is_full && newest.last().is_some_and(|last| last.moment != change.moment) {
+                break;
+            }
+            if !self.wants(&change) {
                 continue;
-            };
+            }
 
-            listed.first = Some(listed.first.unwrap_or(revision).min(revision));
-            match limit {
-                None => self.print_story(&story, day)?,
+            match self.listed_story(change).await? {
+                None => listed.hidden += 1,
+                Some(story) if is_full => {
+                    listed.undoable_after = listed.undoable_after.max(story.revision());
+                    break;
+                }
                 // A story holds decoded values, which are far larger than the stored ones.
-                Some(_) => newest.push(story.change),
+                Some(story) if limit.is_some() => newest.push(story.change),
+                Some(story) => {
+                    listed.add(&story);
+                    self.print_story(&story, day)?;
+                }
             }
         }
 
-        let mut stories = newest.into_iter().rev().filter_map(|change| self.story(change));
-        stories.try_for_each(|story| self.print_story(&story, day))?;
-        Ok(listed)
+        for story in newest.into_iter().rev().filter_map(|change| self.story(change)) {
+            listed.add(&story);
+            self.print_story(&story, day)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the listing of several keys. A listing without a bound gets no command for all of it, which would delete every key.
+    fn print_batches(&self, listed: &ListedChanges, args: &HistoryArgs) -> Result<(), CommandError> {
+        if listed.hidden > 0 {
+            print(format_args!("hidden: {} of controllers (--all lists them)", counted(listed.hidden, "write")))?;
+        }
+        let Some(target) = UndoTarget::several(&self.selection) else { return Ok(()) };
+        let suggest = |what: String, revisions: &RevisionSet| {
+            let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
+            print(format_args!("to undo {what}:\n  {command}"))
+        };
+
+        let batches = &listed.batches.0;
+        for batch in batches.iter().skip(batches.len().saturating_sub(BATCHES_SHOWN)) {
+            let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
+            suggest(counted(batch.count, "change") + &tool, &batch.revisions)?;
+        }
+
+        if let (Some(first), [_, .., last]) = (listed.first_undoable, batches.as_slice())
+            && (args.since.is_some() || args.limit.is_some())
+        {
+            suggest(format!("all {} changes", listed.undoable), &RevisionSet::span(first, last.last.revision))?;
+        }
+        Ok(())
+    }
+
+    fn hides_controllers(&self) -> bool {
+        self.question.view.hides_controllers && !self.selection.is_one_key()
+    }
+
+    /// Like `story`, without the writes of controllers if the listing hides them.
+    pub(super) async fn listed_story(&self, change: pb::Change) -> Result<Option<ChangeStory>, CommandError> {
+        match self.story(change) {
+            Some(story) if self.hides_controllers() && !story.is_by_user(self.client, &self.selection).await? => {
+                Ok(None)
+            }
+            story => Ok(story),
+        }
     }
 
     /// Ends the listing of one key. It suggests no undo of a change that it has not shown.
@@ -225,7 +305,8 @@ impl Inquiry<'_> {
         if listed.first.is_none_or(|first| first > last.moment.revision) {
             return Ok(());
         }
-        print(format_args!("to undo revision {}:\n  {command}", last.moment.revision))
+        let effect = if last.kind == LastChangeKind::Creation { ", which deletes the key" } else { "" };
+        print(format_args!("to undo revision {}{effect}:\n  {command}", last.moment.revision))
     }
 
     /// True if the change is one to print. An older server does not pick the deletions itself.
@@ -237,7 +318,7 @@ impl Inquiry<'_> {
         self.selection.has(&change.key) && (!self.question.view.only_deletions || change.after.is_none() && !is_noise())
     }
 
-    pub(super) fn story(&self, change: pb::Change) -> Option<ChangeStory> {
+    fn story(&self, change: pb::Change) -> Option<ChangeStory> {
         let story = self.wants(&change).then(|| ChangeStory::new(change))?;
         match self.question.view.status {
             StatusView::Hidden => story.without_status(),

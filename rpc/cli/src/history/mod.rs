@@ -5,10 +5,11 @@ mod deleted;
 mod follow;
 pub(super) mod forget;
 mod interruption;
-mod last_change;
 pub(super) mod listing;
+mod patch;
 pub(super) mod show;
 pub(super) mod undo;
+mod undo_request;
 
 use objects::{FieldChange, escaped_line};
 use rpc_history_client::when::{self, When};
@@ -45,6 +46,8 @@ struct ChangeView {
     only_deletions: bool,
     verbose: bool,
     status: StatusView,
+    /// A listing of several keys has only the changes of people and their tools.
+    hides_controllers: bool,
     show_secrets: bool,
 }
 
@@ -62,6 +65,7 @@ impl ChangeView {
         only_deletions: false,
         verbose: false,
         status: StatusView::Shown,
+        hides_controllers: false,
         show_secrets: false,
     };
 }
@@ -84,15 +88,20 @@ impl<'a> Question<'a> {
     fn run(&self, work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
         client::runtime()?.block_on(async {
             let mut client = Client::connect(&self.server.connection).await?;
+            let registry = match &self.server.registry.etcd_prefix {
+                Some(prefix) => KubeRegistry::new(prefix),
+                None => self.keys.registry(&client).await.map_err(|error| client.explain(error))?,
+            };
+
             let mut hole_end = None;
             if let Some(flags) = self.backup {
-                let joined = past::join(flags, self.need(), client.calls).await?;
+                let joined = past::join(flags, self.need(&registry), client.calls).await?;
                 client.calls = joined.client;
                 hole_end = joined.hole_end;
             }
 
             let done = async {
-                let selection = self.select(&client).await?;
+                let selection = self.select(&client, registry).await?;
                 work(Inquiry { question: self, client: &mut client, selection, hole_end }).await
             };
             let outcome = done.await;
@@ -103,7 +112,7 @@ impl<'a> Question<'a> {
     /// For a user who has named one key, and may have meant a prefix.
     async fn note_on_keys_below(&self, client: &Client) -> Result<Option<String>, CommandError> {
         let Some(word) = self.keys.key else { return Ok(None) };
-        let mut below = KeySelection::prefix(KubeRegistry::new(&self.server.registry.etcd_prefix), word);
+        let mut below = KeySelection::prefix(KubeRegistry::new(KubeRegistry::STANDARD), word);
         below.keys.key = [word.as_bytes(), &[0]].concat().into();
 
         match below.is_known(client).await {
@@ -114,8 +123,8 @@ impl<'a> Question<'a> {
         }
     }
 
-    async fn select(&self, client: &Client) -> Result<KeySelection, CommandError> {
-        let selection = self.keys.select(client, &self.server.registry.etcd_prefix).await;
+    async fn select(&self, client: &Client, registry: KubeRegistry) -> Result<KeySelection, CommandError> {
+        let selection = self.keys.select(client, registry).await;
         if let Err(error) = &selection
             && !matches!(error, CommandError::Call(PastError::Refused(_)))
             && let Some(below) = self.note_on_keys_below(client).await?
@@ -125,12 +134,12 @@ impl<'a> Question<'a> {
         selection
     }
 
-    fn need(&self) -> PastNeed {
+    fn need(&self, registry: &KubeRegistry) -> PastNeed {
         PastNeed {
             key: self.keys.key.map(str::to_owned),
             prefix: self.keys.prefix.map(str::to_owned),
             namespace: self.keys.namespace.map(str::to_owned),
-            etcd_prefix: self.server.registry.etcd_prefix.clone(),
+            etcd_prefix: registry.prefix().trim_end_matches('/').to_owned(),
             since: self.since,
             moments: self.moments.clone(),
             is_undo: self.is_undo,

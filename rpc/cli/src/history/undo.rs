@@ -6,22 +6,24 @@ use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use rpc_history_client::when::{self, When};
 use rpc_history_client::{
-    Dependents, HistoryExtent, LastChangeKind, PastError, Relapse, SuggestedRetry, UndoCheck, UndoKind, UndoPlan,
-    UndoScope, pb,
+    Dependents, HistoryExtent, KeySelection, LastChangeKind, PastError, Relapse, RevisionSet, SuggestedRetry,
+    UndoCheck, UndoKind, UndoPlan, UndoScope, pb,
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::interruption::CaughtSignals;
-use super::last_change::{ImpliedMoment, Undoable};
-use super::{ChangeView, Inquiry, Question};
-use crate::arguments::WithSources;
+use super::undo_request::{ImpliedMoment, SEVERAL_KEYS, Undoable};
+use super::{ChangeView, Inquiry, Question, patch};
+use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{confirm, counted, print, summarize};
 use crate::error::CommandError;
 use crate::progress::ProgressLine;
 
-const HELP: &str = "Without a moment, it undoes the last edit or the deletion of one key or object, or the deletion of a namespace.
-The status of an object and the bookkeeping of controllers are no edits. A second undo reverses the first.
+const HELP: &str = "`undo KEY` reverses the last edit, creation or deletion of one key or object, or the deletion of a namespace.
+`undo FIRST..LAST [KEY]` reverses the changes that `history` lists for these revisions, both included. Commas join ranges.
+Only the fields of an edit go back. An object is withheld if a later write has changed one of them.
+The status of an object and the bookkeeping of controllers are no edits. A second undo of an edit reverses the first.
 
 --deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
 It leaves out what was removed while its owner lived, finished Jobs and keys with a lease, unless named.
@@ -30,13 +32,13 @@ A Kubernetes object returns as it was before its deletion began; the plan says w
 
 ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
 Events, leases and the pods of a controller are left out, unless named. The plan counts them.
-The writes are ordinary transactions. If a key was edited since the plan, the rest is not written.
+The writes are ordinary transactions. If a planned field was edited since the plan, the rest is not written.
 Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if some are encrypted.
 
 The exit code is 1 if a key is deleted again, made anew or overwritten meanwhile. It is 1 too if a value is no longer
 retained, is corrupt, cannot be judged or would harm the cluster. The other keys are restored, and each such key is named.";
 
-const ADMISSION: &str = "note: these writes bypass admission control; `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does not";
+const ADMISSION: &str = "note: these writes bypass admission control; -o patch prints kubectl commands instead";
 
 #[derive(Args)]
 #[command(after_help = after_help(HELP))]
@@ -60,7 +62,7 @@ pub(crate) struct UndoArgs {
     /// Also delete the keys that did not exist then
     #[arg(long)]
     delete_new: bool,
-    /// Also write values that cannot be judged, or that may harm a running cluster
+    /// Also write what is withheld: conflicts, opaque values, and what may harm a running cluster
     #[arg(long)]
     force: bool,
     /// Do not watch the Kubernetes objects after writing them
@@ -75,6 +77,9 @@ pub(crate) struct UndoArgs {
     /// Only print the plan
     #[arg(long)]
     dry_run: bool,
+    /// With patch, write nothing, and print kubectl commands
+    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "patch"]), default_value = "text")]
+    output: Format,
     /// Do not ask
     #[arg(short, long)]
     yes: bool,
@@ -86,27 +91,27 @@ pub(crate) struct UndoArgs {
 
 pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     let UndoArgs { deleted: only_deletions, verbose, show_secrets, .. } = *args;
+    let has_moment = args.to.or(args.since).is_some();
+    let mut chosen = args.keys.clone();
+    let revisions = if has_moment || args.deleted { None } else { chosen.take_revisions()? };
     let question = Question {
-        since: args.since,
+        since: args.since.or(revisions.as_ref().map(|set| When::Revision(set.first() - 1))),
         moments: Vec::from_iter(args.to),
         is_undo: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
-        ..Question::new(args.keys.choice()?, &args.server, Some(&args.backup))
+        ..Question::new(chosen.choice()?, &args.server, Some(&args.backup))
     };
 
-    if question.keys.key.or(question.keys.namespace).is_none() && args.to.or(args.since).is_none() {
-        return Err(CommandError::Usage(
-            "several keys need a moment: give --to WHEN or --deleted --since WHEN".to_owned(),
-        ));
+    if question.keys.key.or(question.keys.namespace).is_none() && !has_moment && revisions.is_none() {
+        return Err(CommandError::Usage(SEVERAL_KEYS.to_owned()));
     }
 
     question.run(async |mut inquiry| {
         let mut implied = None;
-        if args.to.is_none() && args.since.is_none() {
-            let undoable = Undoable { only_deletion: args.deleted, creation: args.delete_new };
-            implied = Some(inquiry.imply_moment(undoable).await?);
-        } else {
+        if has_moment {
             inquiry.include_contents();
+        } else {
+            implied = Some(imply(&mut inquiry, args, revisions.as_ref()).await?);
         }
 
         let (kind, asked) = match (&implied, args.since) {
@@ -116,7 +121,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         };
         let (to, resolved) = match kind {
             UndoKind::Moment => inquiry.resolve("to", asked).await?,
-            UndoKind::Deletions => inquiry.resolve_bounded("since", asked, true).await?,
+            UndoKind::Deletions | UndoKind::Changes => inquiry.resolve_bounded("since", asked, true).await?,
         };
         if kind == UndoKind::Moment || !inquiry.selection.is_whole_store() {
             inquiry.check_known(&resolved).await?;
@@ -124,7 +129,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
         // An edit that follows the chosen one must fail the guard, not join the plan.
         let now = if let Some(implied) = &implied
-            && kind == UndoKind::Moment
+            && kind == UndoKind::Changes
         {
             implied.now
         } else {
@@ -135,9 +140,14 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             kind,
             to: to.revision,
             now,
-            changed: kind == UndoKind::Moment && (args.changed || implied.is_some()),
-            delete_new: kind == UndoKind::Moment && args.delete_new,
-            dependents: if inquiry.names_objects() { Dependents::Restore } else { Dependents::Warn },
+            changes: implied.as_ref().map(|implied| implied.changes.clone()).unwrap_or_default(),
+            changed: kind == UndoKind::Changes || (kind == UndoKind::Moment && args.changed),
+            delete_new: kind == UndoKind::Changes || (kind == UndoKind::Moment && args.delete_new),
+            dependents: if inquiry.names_objects() || revisions.is_some() {
+                Dependents::Restore
+            } else {
+                Dependents::Warn
+            },
             force: args.force,
         };
 
@@ -150,10 +160,12 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         let floor_note = if kind == UndoKind::Deletions { resolved.floor_note(asked) } else { None };
         let shortfall = shortfall(&inquiry, &scope, &plan, &present.gaps, floor_note.as_ref().map(|_| scope.to));
         let notes = [Vec::from_iter(floor_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
-        let moment = format!("{} {}", if kind == UndoKind::Deletions { "since" } else { "as of" }, when::moment(to));
+        let moment = format!("{} {}", if kind == UndoKind::Moment { "as of" } else { "since" }, when::moment(to));
 
         if plan.steps.is_empty() {
-            print_losses(&plan)?;
+            if args.output == Format::Text {
+                print_losses(&plan)?;
+            }
             let reasons = why_nothing(&inquiry, &scope, &plan).await?;
             let opening = format!("nothing to undo {moment}");
             return Err([vec![opening], Vec::from_iter(shortfall), reasons, notes].concat().join("; ").into());
@@ -162,18 +174,42 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         let heading = match (&implied, kind) {
             (Some(implied), _) => implied.heading.clone(),
             (None, UndoKind::Deletions) => format!("deletions {moment}"),
-            (None, UndoKind::Moment) => moment,
+            (None, _) => moment,
         };
-        print([vec![heading], notes].concat().join("\n"))?;
-        print_plan(&inquiry, &plan)?;
+        if args.output == Format::Text {
+            print([vec![heading], notes].concat().join("\n"))?;
+            print_plan(&inquiry, &plan)?;
+        }
+
         let mut failures = Vec::from_iter(shortfall);
-        if args.dry_run {
+        if args.output == Format::Patch {
+            failures.extend(patch::print_commands(&inquiry, &plan)?);
+        } else if args.dry_run {
             print(format_args!("dry run: would write {}", keys(plan.steps.len())))?;
         } else {
             failures.extend(carry_out(&inquiry, args, implied.as_ref(), &mut plan).await?);
         }
         if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
     })
+}
+
+/// Finds the changes of an undo without a moment.
+async fn imply(
+    inquiry: &mut Inquiry<'_>,
+    args: &UndoArgs,
+    revisions: Option<&RevisionSet>,
+) -> Result<ImpliedMoment, CommandError> {
+    if let Some(revisions) = revisions {
+        // A key may have such a name.
+        let word = args.keys.choice().ok().and_then(|typed| typed.key).unwrap_or_default();
+        let literal = KeySelection::key(inquiry.selection.kube_registry().clone(), word.to_owned().into());
+        let is_alone = !word.is_empty() && inquiry.selection.is_whole_store();
+        if !is_alone || !literal.is_known(inquiry.client).await? {
+            return inquiry.choose_revisions(revisions).await;
+        }
+        inquiry.selection = literal;
+    }
+    inquiry.imply_moment(Undoable { only_deletion: args.deleted, creation: args.delete_new }).await
 }
 
 /// Asks, writes and checks. Returns the line of a failed check.
@@ -214,8 +250,9 @@ async fn rewrite(inquiry: &Inquiry<'_>, check: &UndoCheck<'_>, signals: &mut Cau
 /// Watches the written objects, and prints those that have not held. Returns the line of that failure.
 async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Option<String> {
     let objects = counted(check.objects() as u64, "object");
+    let seconds = check.time().as_secs();
     // A closed stderr must not stop the command.
-    drop(writeln!(stderr(), "watching {objects} for {} s; --no-wait skips this", check.time().as_secs()));
+    drop(writeln!(stderr(), "watching {objects} for {seconds} s; --no-wait skips this"));
 
     let relapses = match check.watch(inquiry.client).await {
         Ok(relapses) => relapses,
@@ -227,7 +264,7 @@ async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) ->
         summarize(format!("not held  {relapse}"));
     }
     if relapses.is_empty() {
-        drop(writeln!(stderr(), "checked {objects}: the undo holds"));
+        drop(writeln!(stderr(), "checked {objects}: not overwritten within {seconds} s"));
         return None;
     }
 
@@ -294,7 +331,7 @@ async fn write(
     print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection));
 
     // The last change may be this undo now.
-    let moment = implied.map(|implied| format!(" with {}", implied.flags)).unwrap_or_default();
+    let moment = implied.map(|implied| implied.flags.as_str()).unwrap_or_default();
     let next_step = if plan.too_large.is_empty() && plan.written < plan.steps.len() {
         format!(": {}{moment}", error.remedy().unwrap_or("run the command again"))
     } else {
@@ -319,9 +356,11 @@ fn shortfall(
         return Some(lines.join("; "));
     }
 
-    let hole_end = inquiry.hole_end.filter(|end| scope.kind == UndoKind::Deletions && *end > scope.to);
+    let hole_end = inquiry.hole_end.filter(|end| scope.kind != UndoKind::Moment && *end > scope.to);
     let mut gaps = scope.selection.notable_gaps(gaps, scope.to);
-    let missing = match gaps.find(|gap| gap.is_busy && !gap.keeps_deletions) {
+    let is_of_revisions = scope.kind == UndoKind::Changes && !scope.selection.is_one_key();
+    let missing = match gaps.find(|gap| gap.is_busy && (!gap.keeps_deletions || is_of_revisions)) {
+        Some(gap) if is_of_revisions => format!("changes of busy keys before revision {}", gap.begins),
         Some(gap) => format!("deletions of busy keys before revision {}", gap.begins),
         None => format!("deletions before revision {}", hole_end.or(floor)?),
     };
@@ -352,6 +391,14 @@ async fn why_nothing(inquiry: &Inquiry<'_>, scope: &UndoScope, plan: &UndoPlan) 
     let left_out = first_of("left out", plan.left_out_keys_by_cause());
     let mut reasons: Vec<String> = missed.into_iter().chain(spared(plan)).chain(left_out).collect();
 
+    if scope.kind == UndoKind::Changes && plan.left_out.is_empty() && plan.lost.is_empty() {
+        let reason = if scope.changes.count() == 0 {
+            "history lists no change in these revisions"
+        } else {
+            "it is undone already"
+        };
+        reasons.push(reason.to_owned());
+    }
     if plan.same_in_substance > 0 {
         let objects = counted(plan.same_in_substance as u64, "object");
         reasons.push(format!("{objects} would change only in the bookkeeping of controllers"));

@@ -1,5 +1,6 @@
 // Recent changes, and deletions with the undo that brings them back.
 
+import {batchesCard} from "./batches.js";
 import {make} from "./dom.js";
 import {count, counted, moment, shortMoment} from "./format.js";
 import {health} from "./header.js";
@@ -9,7 +10,6 @@ import {choices, chosen, command, empty, liveCard, routeField, soft, table} from
 
 const HOUR_MS = 3_600_000;
 const PERIODS = {"1h": "1 hour", "6h": "6 hours", "24h": "24 hours", "168h": "7 days"};
-const CHANGES = 100;
 const EVERYTHING = {prefix: ""};
 
 const timeColumn = at => ({title: "Time", class: "time", cell: row => make("span", {title: moment(at(row))}, shortMoment(at(row)))});
@@ -20,14 +20,16 @@ const namespacePart = ({namespace, kind}) => namespace && kind !== "namespaces" 
 // The verb of a change is a sign, so that the name has the room.
 const verbSign = verb => make("span", {class: `verb ${verb}`, role: "img", "aria-label": verb, title: verb}, {created: "+", changed: "~", deleted: "−"}[verb]);
 
-export async function recentChanges(ask, limit, scope = EVERYTHING) {
-  const {changes} = await ask("changes", {scope, limit});
-  if (!changes.length) return empty("None among the last 20,000 changes, apart from events and leases.");
-  const name = change => [
-    verbSign(change.verb),
-    make("a", {href: keyLink(change.id), title: change.path}, namespacePart(change), change.name), " ", soft(change.kind),
-  ];
-  return table([timeColumn(change => change.at), {title: "Key", class: "fill", cell: name}], changes, change => ({id: `change:${change.id}`}));
+const changeName = change => [
+  verbSign(change.verb),
+  make("a", {href: keyLink(change.id), title: change.path}, namespacePart(change), change.name), " ", soft(change.kind),
+];
+
+export async function recentChanges(ask, limit) {
+  const {changes} = await ask("changes", {scope: EVERYTHING, limit});
+  if (!changes.length) return empty("No recent change by a person or a tool.");
+  const cell = change => [changeName(change), soft(` · ${change.headline}`)];
+  return table([timeColumn(change => change.at), {title: "Key", class: "fill", cell}], changes, change => ({id: `change:${change.at.revision}:${change.id}`}));
 }
 
 // The link leads to the group's namespace, or else to its first name.
@@ -89,6 +91,6 @@ export function changesView() {
       routeField("namespace", "Namespace", "In the namespace…", {prefix: null}), routeField("prefix", "Prefix", "Or with the prefix…", {namespace: null})),
     make("div", {class: "halves"},
       liveCard("deletions", "Deletions", choices("Period", "since", PERIODS), allDeletions, {everyMs: 3000}),
-      liveCard("recent", "Recent changes", soft("without events and leases"), ({ask}) => recentChanges(ask, CHANGES, routeScope()), {isCheap: true})),
+      batchesCard(routeScope, changeName)),
   ];
 }

@@ -14,7 +14,7 @@ import {storeVersion} from "./timeline.js";
 import {bar, checkbox, empty, sentence, soft, table} from "./widgets.js";
 
 const LARGEST = 20;
-const NAMESPACE_KEY = /^\/registry\/namespaces\/([^/]+)$/;
+const NAMESPACE_NAME = /^namespaces\/([^/]+)$/;
 
 // What the user has asked of the chosen key. No link carries it, so none reveals a Secret.
 let asked = {};
@@ -92,9 +92,9 @@ function historySection(key, value, {versions, hidden, next}) {
   const entry = ({at, verb, headline, fields, undoable}, nth) => {
     const onclick = () => {
       // A namespace comes back with its objects, from each write of its deletion.
-      const namespace = route.key.match(NAMESPACE_KEY)?.[1];
+      const namespace = value.object?.match(NAMESPACE_NAME)?.[1];
       const whole = nth === 0 && verb === "deleted" ? 0 : beforeDeletion(versions.slice(nth));
-      if (namespace && whole !== undefined) return restoreNamespace(toText(namespace), whole);
+      if (namespace && whole !== undefined) return restoreNamespace(namespace, whole);
       return undoChange({id: key, path: value.path}, at.revision, asked.reveal);
     };
     const undo = health?.mayWrite && undoable && make("button", {onclick}, "Undo this change");

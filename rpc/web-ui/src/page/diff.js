@@ -1,6 +1,7 @@
 // The change of one field, as lines of a diff.
 
 import {make} from "./dom.js";
+import {counted} from "./format.js";
 import {LAST_APPLIED} from "./syntax.js";
 import {soft} from "./widgets.js";
 
@@ -12,3 +13,5 @@ export function fieldChange({path, lines}) {
   if (path.endsWith(LAST_APPLIED)) return make("details", {class: "diff"}, make("summary", {class: "soft"}, path), body);
   return make("div", {class: "diff"}, path && soft(path, "div"), body);
 }
+
+export const briefDiff = ({fields, more}) => [fields.map(fieldChange), more > 0 && soft(`and ${counted(more, "more field")}`, "div")];

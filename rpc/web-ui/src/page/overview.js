@@ -30,7 +30,7 @@ export function overviewView() {
     make("div", {class: "quarters"}, trendCharts(), card("reach", "Reach", null, part(historyReach), part(oldVersions), make("div", {id: "backup"}))),
     make("div", {class: "thirds"},
       liveCard("writers", "Top writers", more("#/top", "All of top"), ({ask}) => topWriters(ask, ROWS), {isCheap: true}),
-      liveCard("recent", "Recent changes", more("#/changes", "All changes"), ({ask}) => recentChanges(ask, ROWS), {isCheap: true}),
+      liveCard("recent", "Recent changes", more("#/changes", "All changes"), ({ask}) => recentChanges(ask, ROWS)),
       liveCard("deletions", "Deletions", more("#/changes", "All deletions"), ({ask}) => deletionsSummary(ask, ROWS), {everyMs: 3000})),
   ];
 }

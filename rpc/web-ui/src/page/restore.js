@@ -1,10 +1,10 @@
 // The dialog that shows the plan of a restore, and writes it.
 
 import {Refusal, call} from "./api.js";
-import {fieldChange} from "./diff.js";
+import {briefDiff, fieldChange} from "./diff.js";
 import {$, draw, make, say} from "./dom.js";
 import {count, counted, moment} from "./format.js";
-import {go} from "./route.js";
+import {go, link, toBytes, visit} from "./route.js";
 import {checkbox, empty, sentence, soft} from "./widgets.js";
 
 // Ends the call for a plan that nobody waits for any more.
@@ -65,7 +65,6 @@ function laterChanges({changes, isCut}) {
     make("div", {class: "code steps", tabindex: 0}, changes.map(entry), isCut && soft("There may be more. The difference above is complete.", "div")));
 }
 
-// Restores the version before a change.
 export async function undoChange(key, revision, reveal) {
   const request = {key: key.id, revision: revision - 1, reveal};
   const planned = await plan(`Undo the change of revision ${revision}`, "restore", request);
@@ -77,7 +76,7 @@ export async function undoChange(key, revision, reveal) {
 }
 
 function stepList({steps, stepCount}) {
-  const step = planned => make("div", {}, planned.line, planned.fieldCount > 0 && soft(`          ${fieldList(planned)}`, "div"));
+  const step = planned => make("div", {}, planned.line, briefDiff(planned.diff));
   return make("div", {class: "code steps", tabindex: 0}, steps.map(step), stepCount > steps.length && soft(`and ${count(stepCount - steps.length)} more`, "div"));
 }
 
@@ -89,6 +88,21 @@ const planDetails = planned => [
   planned.leftOut.length > 0 && soft(`Left out: ${planned.leftOut.join("; ")}.`, "p"),
   ...planned.warnings.map(warning),
 ];
+
+// `onWrite` is called when the user has confirmed the plan.
+export async function undoChanges(changes, onWrite) {
+  const request = {changes: changes.map(change => [change.id, change.at.revision])};
+  const what = counted(changes.length, "change");
+  const planned = await plan(`Undo ${what}`, "undo_changes", request);
+  if (!planned) return;
+  const confirm = () => {
+    onWrite();
+    write("undo_changes", {...request, shown: planned.shown}, done => `Undid ${what}, as revision ${done.written}.`);
+  };
+  show(
+    [make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")}.` : "Nothing to write."), ...planDetails(planned)],
+    planned.stepCount > 0 ? confirm : null, "Undo");
+}
 
 // The last values of the objects that were deleted after a revision.
 export async function restoreDeletions(name, revision) {
@@ -105,6 +119,11 @@ export async function restoreDeletions(name, revision) {
 export async function restoreNamespace(name, revision, changed = false) {
   const planned = await plan(`Restore the namespace ${name}`, "restore_namespace", {name, revision, changed});
   if (!planned) return;
+  if (!planned.to) {
+    $("confirm").close();
+    visit(link({view: "changes", namespace: toBytes(name)}));
+    return say("notice", `Choose what to undo in the namespace ${name}.`);
+  }
   const request = {name, revision: planned.to.revision, changed, shown: planned.shown};
   const changedLabel = changed ? "also put changed objects back" : `also put ${counted(planned.sparedChanged, "changed object")} back`;
   show([

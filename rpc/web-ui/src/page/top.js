@@ -2,6 +2,7 @@
 
 import {make} from "./dom.js";
 import {count, counted, decimal, size} from "./format.js";
+import {health} from "./header.js";
 import {Panel} from "./panel.js";
 import {keyLink, link, linkWith, namespaceLink, route, toBytes} from "./route.js";
 import {bar, card, choices, chosen, empty, routeField, soft, table} from "./widgets.js";
@@ -60,7 +61,7 @@ function folderOf(resource) {
   if (resource.endsWith("/")) return resource;
   const [plural, ...group] = resource.split(".");
   const legacy = {nodes: "minions", services: "services/specs", endpoints: "services/endpoints", ingresses: "ingress", replicationcontrollers: "controllers"};
-  return `/registry/${group.length ? `${group.join(".")}/${plural}` : Object.hasOwn(legacy, plural) ? legacy[plural] : plural}/`;
+  return `${health?.registry ?? "/registry/"}${group.length ? `${group.join(".")}/${plural}` : Object.hasOwn(legacy, plural) ? legacy[plural] : plural}/`;
 }
 
 // A long key keeps its end, which tells more.

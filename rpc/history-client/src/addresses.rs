@@ -1,6 +1,6 @@
-//! Withholds a Service whose cluster IP or node port another Service holds.
+//! Withholds a Service whose cluster IP or node port another Service holds, and a Node whose pod range is taken.
 //!
-//! An apiserver allocates both when it admits a Service, and an undo bypasses that.
+//! Kubernetes allocates them for a new object, and an undo bypasses that.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -19,46 +19,52 @@ use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 const SERVICES: &str = "services/specs";
+const NODES: &str = "minions";
 
-/// What only one Service of a cluster may have. A node port is allocated for all protocols at once.
+/// What only one object of a cluster may have. A node port is allocated for all protocols at once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum ServiceAddress {
+pub enum UniqueAddress {
     ClusterIp(String),
     NodePort(i64),
+    PodRange(String),
 }
 
-impl fmt::Display for ServiceAddress {
+impl fmt::Display for UniqueAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ServiceAddress::ClusterIp(ip) => write!(f, "cluster IP {}", escaped_line(ip)),
-            ServiceAddress::NodePort(port) => write!(f, "node port {port}"),
+            UniqueAddress::ClusterIp(ip) => write!(f, "cluster IP {}", escaped_line(ip)),
+            UniqueAddress::NodePort(port) => write!(f, "node port {port}"),
+            UniqueAddress::PodRange(range) => write!(f, "pod range {}", escaped_line(range)),
         }
     }
 }
 
 /// Empty for a value that cannot be read.
-fn addresses(stored: Option<&Bytes>) -> Vec<ServiceAddress> {
+fn addresses(stored: Option<&Bytes>) -> Vec<UniqueAddress> {
     let Some(value) = stored.map(|stored| ReadableValue::of(stored)) else { return Vec::new() };
     let Some(spec) = value.object().and_then(|object| object.get("spec")) else { return Vec::new() };
     let list = |name: &str| spec.get(name).and_then(Value::as_array).into_iter().flatten();
 
     let ips = list("clusterIPs").chain(spec.get("clusterIP")).filter_map(Value::as_str);
-    let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| ServiceAddress::ClusterIp(ip.to_owned()));
+    let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| UniqueAddress::ClusterIp(ip.to_owned()));
     let ports = list("ports").filter_map(|port| port.get("nodePort")).chain(spec.get("healthCheckNodePort"));
-    ips.chain(ports.filter_map(Value::as_i64).filter(|port| *port > 0).map(ServiceAddress::NodePort)).collect()
+    let ranges = list("podCIDRs").filter_map(Value::as_str).map(|range| UniqueAddress::PodRange(range.to_owned()));
+    ips.chain(ranges)
+        .chain(ports.filter_map(Value::as_i64).filter(|port| *port > 0).map(UniqueAddress::NodePort))
+        .collect()
 }
 
-/// A Service that the plan writes.
-struct PlannedService {
+/// A Service or Node that the plan writes.
+struct PlannedHolder {
     key: Bytes,
     /// The addresses that it has now, and those after the step.
-    present: Vec<ServiceAddress>,
-    planned: Vec<ServiceAddress>,
+    present: Vec<UniqueAddress>,
+    planned: Vec<UniqueAddress>,
 }
 
-/// The Services with which a plan has compared its own.
+/// The Services or Nodes with which a plan has compared its own.
 #[derive(Debug)]
-pub(super) struct CheckedServices {
+pub(super) struct CheckedHolders {
     prefix: Bytes,
     revision: i64,
 }
@@ -69,38 +75,49 @@ pub(super) async fn withhold_clashes(
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
+    withhold_in(SERVICES, client, scope, plan).await?;
+    withhold_in(NODES, client, scope, plan).await
+}
+
+async fn withhold_in(
+    folder: &str,
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let (what, kind) =
+        if folder == NODES { ("pod ranges", "Nodes") } else { ("cluster IPs and node ports", "Services") };
     let registry = &scope.selection.registry;
-    let mut steps: Vec<&UndoStep> = plan.steps.iter().filter(|step| registry.folder(&step.key) == SERVICES).collect();
+    let mut steps: Vec<&UndoStep> = plan.steps.iter().filter(|step| registry.folder(&step.key) == folder).collect();
     // Of two restored Services, the one that had the address last gets it.
     steps.sort_by_key(|step| Reverse(step.as_of));
-    let services: Vec<PlannedService> = steps.iter().copied().map(PlannedService::of).collect();
+    let services: Vec<PlannedHolder> = steps.iter().copied().map(PlannedHolder::of).collect();
     if steps.iter().any(|step| step.facts.is_sealed) {
-        let note = "the cluster IPs and node ports of Services that cannot be read are not checked: \
-                    look for duplicates in `kubectl get services -A`";
-        plan.notes.push(note.to_owned());
+        plan.notes.push(format!(
+            "the {what} of {kind} that cannot be read are not checked: look for duplicates with kubectl"
+        ));
     }
     if services.iter().all(|service| service.gained().next().is_none()) {
         return Ok(());
     }
 
-    let holders = match other_holders(client, scope, &services).await {
+    let holders = match other_holders(folder, client, scope, &services).await {
         Err(refusal) if status::denies_permission(&refusal) => {
-            let note = "cluster IPs and node ports are not checked: that needs the right to read all Services";
-            plan.notes.push(note.to_owned());
+            plan.notes.push(format!("{what} are not checked: that needs the right to read all {kind}"));
             return Ok(());
         }
         found => found?,
     };
 
-    let reason = |(address, holder): &(ServiceAddress, Bytes)| {
+    let reason = |(address, holder): &(UniqueAddress, Bytes)| {
         let name =
             registry.parse(holder).map(|service| [service.namespace.unwrap_or_default(), service.name].join("/"));
-        LeftOutReason::AddressTaken(address.clone(), escaped_line(name.unwrap_or_default()))
+        LeftOutReason::AddressTaken(address.clone(), escaped_line(name.unwrap_or_default().trim_start_matches('/')))
     };
     let clashes = clashes(&services, &holders);
     if !scope.force {
         plan.leave_out(|step| clashes.get(&step.key).map(reason));
-        plan.checked_services = Some(CheckedServices { prefix: registry.key(SERVICES, ""), revision: scope.now });
+        plan.checked_holders.push(CheckedHolders { prefix: registry.key(folder, ""), revision: scope.now });
         return Ok(());
     }
 
@@ -115,10 +132,21 @@ pub(super) async fn withhold_clashes(
 impl UndoPlan {
     /// Fails if a Service that was written since the plan holds an address that one of the `next` steps gains.
     pub(super) async fn check_addresses_again(&self, client: &ApiClient, next: &[UndoStep]) -> Result<(), PastError> {
-        let Some(checked) = &self.checked_services else { return Ok(()) };
+        for checked in &self.checked_holders {
+            self.check_holders_again(client, checked, next).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_holders_again(
+        &self,
+        client: &ApiClient,
+        checked: &CheckedHolders,
+        next: &[UndoStep],
+    ) -> Result<(), PastError> {
         let mut wanted = HashMap::new();
         for step in next.iter().filter(|step| step.key.starts_with(&checked.prefix)) {
-            let service = PlannedService::of(step);
+            let service = PlannedHolder::of(step);
             wanted.extend(service.gained().map(|address| (address.clone(), step.key.clone())));
         }
         if wanted.is_empty() {
@@ -150,31 +178,32 @@ impl UndoPlan {
     }
 }
 
-impl PlannedService {
-    fn of(step: &UndoStep) -> PlannedService {
-        PlannedService {
+impl PlannedHolder {
+    fn of(step: &UndoStep) -> PlannedHolder {
+        PlannedHolder {
             key: step.key.clone(),
             present: addresses(step.replaced.as_ref()),
             planned: addresses(step.value.as_ref()),
         }
     }
 
-    fn gained(&self) -> impl Iterator<Item = &ServiceAddress> {
+    fn gained(&self) -> impl Iterator<Item = &UniqueAddress> {
         self.planned.iter().filter(|address| !self.present.contains(address))
     }
 }
 
 /// The living Services outside the plan that hold one of its addresses.
 async fn other_holders(
+    folder: &str,
     client: &ApiClient,
     scope: &UndoScope,
-    services: &[PlannedService],
-) -> Result<HashMap<ServiceAddress, Bytes>, Status> {
+    services: &[PlannedHolder],
+) -> Result<HashMap<UniqueAddress, Bytes>, Status> {
     let planned: HashSet<&Bytes> = services.iter().map(|service| &service.key).collect();
-    let wanted: HashSet<&ServiceAddress> = services.iter().flat_map(PlannedService::gained).collect();
+    let wanted: HashSet<&UniqueAddress> = services.iter().flat_map(PlannedHolder::gained).collect();
 
     let mut holders = HashMap::new();
-    let mut living = client.range(with_prefix(scope.selection.registry.key(SERVICES, "")), scope.now).await?;
+    let mut living = client.range(with_prefix(scope.selection.registry.key(folder, "")), scope.now).await?;
     while let Some(change) = living.next().await? {
         for address in addresses(change.after.as_ref().map(|version| &version.value)) {
             if wanted.contains(&address) && !planned.contains(&change.key) {
@@ -188,15 +217,15 @@ async fn other_holders(
 /// The Services that cannot be written, each with an address and the key of its holder. A withheld Service keeps the
 /// addresses that the plan would have freed, so the search repeats until it finds no further one.
 fn clashes(
-    services: &[PlannedService],
-    others: &HashMap<ServiceAddress, Bytes>,
-) -> HashMap<Bytes, (ServiceAddress, Bytes)> {
+    services: &[PlannedHolder],
+    others: &HashMap<UniqueAddress, Bytes>,
+) -> HashMap<Bytes, (UniqueAddress, Bytes)> {
     let mut clashes = HashMap::new();
     loop {
         let mut holders = others.clone();
         for service in services {
             let stays =
-                |address: &&ServiceAddress| clashes.contains_key(&service.key) || service.planned.contains(address);
+                |address: &&UniqueAddress| clashes.contains_key(&service.key) || service.planned.contains(address);
             holders.extend(service.present.iter().filter(stays).map(|address| (address.clone(), service.key.clone())));
         }
 

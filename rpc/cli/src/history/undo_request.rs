@@ -1,21 +1,25 @@
-//! The undo without a moment: turns a key's last change into a moment, and spells the command for it.
+//! The undo without a moment: turns revisions, or a key's last change, into the request for a plan.
 
-use objects::escaped_line;
 use rpc_history_client::when::{self, When};
-use rpc_history_client::{LastChange, LastChangeKind, UndoKind, UndoTarget};
+use rpc_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
 
 use super::Inquiry;
+use crate::console::counted;
 use crate::error::CommandError;
 
-/// The moment that an undo goes back to, as if the user had given it.
+pub(super) const SEVERAL_KEYS: &str = "several keys need revisions or a moment: give FIRST..LAST as `sternpost history` \
+    prints it, --to WHEN or --deleted --since WHEN, or name one as TYPE/NAME";
+
+/// The changes that an undo reverses, and the moment before them.
 pub(super) struct ImpliedMoment {
     pub(super) kind: UndoKind,
+    pub(super) changes: ChosenChanges,
     pub(super) revision: i64,
     /// The revision at which the change was the last one.
     pub(super) now: i64,
     /// Names the change.
     pub(super) heading: String,
-    /// The flags that say the same.
+    /// The arguments that say the same, as in ` with --deleted --since 7`.
     pub(super) flags: String,
 }
 
@@ -27,12 +31,23 @@ pub(super) struct Undoable {
 }
 
 impl Inquiry<'_> {
+    pub(super) async fn choose_revisions(&self, revisions: &RevisionSet) -> Result<ImpliedMoment, CommandError> {
+        let now = self.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
+        if revisions.last() > now {
+            return Err(format!("{} is a future revision: the store is at revision {now}", revisions.last()).into());
+        }
+        let revision = (revisions.first() - 1).max(1);
+        self.ask_for(When::Revision(revision), false).await?;
+
+        let changes = ChosenChanges::find(self.client, &self.selection, revisions).await?;
+        let heading = format!("undoing {} of the revisions {revisions}", counted(changes.count() as u64, "change"));
+        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision, now, heading, flags: String::new() })
+    }
+
     /// A deleted namespace or definition includes its objects, if the user has named it as an object. An edited one does not.
     pub(super) async fn imply_moment(&mut self, undoable: Undoable) -> Result<ImpliedMoment, CommandError> {
         if self.selection.named_key().is_none() {
-            let usage =
-                "several keys need a moment: give --to WHEN or --deleted --since WHEN, or name one as TYPE/NAME";
-            return Err(CommandError::Usage(usage.to_owned()));
+            return Err(CommandError::Usage(SEVERAL_KEYS.to_owned()));
         }
         let resolved = self.ask_for(When::AgoMs(0), false).await?;
         self.check_known(&resolved).await?;
@@ -58,9 +73,10 @@ impl Inquiry<'_> {
 
         let is_deleted = last.as_ref().is_some_and(|last| last.kind == LastChangeKind::Deletion);
         if !is_deleted && (undoable.only_deletion || !self.selection.is_one_key()) {
-            return Err(
-                format!("nothing to undo: {label} is not deleted; give --to WHEN or --deleted --since WHEN").into()
-            );
+            return Err(format!(
+                "nothing to undo: {label} is not deleted; give FIRST..LAST, --to WHEN or --deleted --since WHEN"
+            )
+            .into());
         }
 
         let Some(last) = last.filter(|last| last.kind != LastChangeKind::Unknown) else {
@@ -73,35 +89,37 @@ impl Inquiry<'_> {
         let before = last.moment.revision - 1;
         // With a moment, the same words would cover the objects of a namespace or definition too.
         let has_contents = self.names_objects() && !self.selection.clone().with_contents().is_one_key();
-        let (kind, revision, flags) = match last.kind {
+        let key = self.selection.keys.key.clone();
+        let mut changes = ChosenChanges::default();
+        match last.kind {
             LastChangeKind::Deletion => {
                 self.include_contents();
-                let since = last.before_deletion(self.client, &self.selection).await?;
-                (UndoKind::Deletions, since, format!("--deleted --since {since}"))
+                let revision = last.before_deletion(self.client, &self.selection).await?;
+                let heading = format!("undoing {moment}: deleted");
+                let flags = format!(" with --deleted --since {revision}");
+                return Ok(ImpliedMoment { kind: UndoKind::Deletions, changes, revision, now, heading, flags });
             }
-            LastChangeKind::Creation if undoable.creation && has_contents => {
+            LastChangeKind::Edit => {}
+            _ if undoable.creation && has_contents => {
                 return Err(format!(
-                    "deleting {label} alone would leave its objects behind; --to {before} --delete-new includes them"
+"deleting {label} alone would leave its objects behind; --to {before} --delete-new --force includes them"
+).into());
+            }
+            LastChangeKind::Restoration if !undoable.creation => {
+                return Err(format!(
+                    "nothing to undo: {label} was not edited since it was restored ({moment}); --delete-new deletes it"
                 )
                 .into());
             }
-            LastChangeKind::Creation if undoable.creation => (UndoKind::Moment, before, format!("--to {before}")),
-            LastChangeKind::Creation => {
-                return Err(format!(
-                    "nothing to undo: {label} was not edited since it was created or restored ({moment}); \
-                     --delete-new deletes it, and --to WHEN --changed brings an earlier life back"
-                )
-                .into());
-            }
-            _ if has_contents => {
-                let key = escaped_line(&self.selection.keys.key);
-                (UndoKind::Moment, before, format!("--to {before} --changed, and with the key {key} as the name"))
-            }
-            _ => (UndoKind::Moment, before, format!("--to {before} --changed")),
-        };
+            LastChangeKind::Replacement(deleted) if !undoable.creation => changes.add(&key, deleted),
+            _ => {}
+        }
 
-        let what = if is_deleted { "deleted" } else { &last.headline };
-        Ok(ImpliedMoment { kind, revision, now, heading: format!("undoing {moment}: {what}"), flags })
+        changes.add(&key, last.moment.revision);
+        let revisions = changes.revisions_of(&key).expect("a change is chosen");
+        let heading = format!("undoing {moment}: {}", last.headline);
+        let flags = format!(" with {revisions} as its first argument");
+        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision: revisions.first() - 1, now, heading, flags })
     }
 
     /// True if the user has named objects as kubectl does, and not by a key.
@@ -133,6 +151,7 @@ impl Inquiry<'_> {
         let command = target.map(|target| target.command_line("", &self.question.repeated_flags()));
 
         let last = LastChange::find(self.client, &self.selection, now).await?;
-        Ok(last.filter(|last| matches!(last.kind, LastChangeKind::Edit | LastChangeKind::Deletion)).zip(command))
+        let futile = [LastChangeKind::Restoration, LastChangeKind::Revival, LastChangeKind::Unknown];
+        Ok(last.filter(|last| !futile.contains(&last.kind)).zip(command))
     }
 }

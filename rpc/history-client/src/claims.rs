@@ -1,0 +1,74 @@
+//! Looks after the volume claims that a plan does not write itself.
+
+use std::collections::{BTreeSet, HashSet};
+
+use bytes::Bytes;
+use rpc_wire::status;
+
+use super::findings::detached;
+use super::left_out::LeftOutReason;
+use super::relations::{CLAIMS, ObjectFacts};
+use super::selection::with_prefix;
+use super::steps::UndoStep;
+use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
+
+/// The claims in the namespaces of the workloads and custom resources among some steps.
+fn nearby<'a>(scope: &UndoScope, steps: impl Iterator<Item = &'a UndoStep>) -> Vec<pb::Keys> {
+    let registry = &scope.selection.registry;
+    let namespaces: BTreeSet<&str> = steps
+        .filter_map(|step| registry.parse(&step.key))
+        .filter(|object| {
+            ["statefulsets", "deployments", "pods"].contains(&object.folder) || object.definition().is_some()
+        })
+        .filter_map(|object| object.namespace)
+        .collect();
+    namespaces.into_iter().map(|name| with_prefix(registry.key(CLAIMS, &format!("{name}/")))).collect()
+}
+
+/// Withholds the deletion of a claim's owner: the garbage collector would delete the claim.
+pub(super) async fn withhold_owners(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let mut owners = HashSet::new();
+    for keys in nearby(scope, plan.steps.iter().filter(|step| step.value.is_none())) {
+        let mut claims = match client.range(keys, scope.now).await {
+            Err(refusal) if status::denies_permission(&refusal) => continue,
+            claims => claims?,
+        };
+        while let Some(claim) = claims.next().await? {
+            owners.extend(ObjectFacts::of(&claim.after.unwrap_or_default().value).owner_uids().map(str::to_owned));
+        }
+    }
+
+    plan.leave_out(|step| match (&step.value, &step.replaced) {
+        (None, Some(living)) if owners.contains(&ObjectFacts::of(living).uid) => Some(LeftOutReason::HoldsData),
+        _ => None,
+    });
+    Ok(())
+}
+
+/// Warns of the claims that were deleted since the undone change, as a StatefulSet may do when it scales down.
+pub(super) async fn name_missing(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+    let mut named: HashSet<Bytes> = plan.steps.iter().map(|step| step.key.clone()).collect();
+    named.extend(plan.warnings.iter().map(|(key, _)| key.clone()));
+    named.extend(plan.left_out.iter().map(|(key, _)| key.clone()));
+
+    for keys in nearby(scope, plan.steps.iter().filter(|step| step.value.is_some())) {
+        let mut claims = match client.differences_past_corruption(&keys, scope.to, scope.now).await {
+            Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => continue,
+            claims => claims?,
+        };
+        while let Some(pb::Change { key, before, after, .. }) = claims.next().await? {
+            let [old, new] = [before, after].map(|side| side.map(|version| ObjectFacts::of(&version.value)));
+            let is_gone = old.is_some_and(|old| new.is_none_or(|new| new.is_terminating || new.uid != old.uid));
+            if is_gone && !named.contains(&key) {
+                let warning =
+                    "this volume claim was deleted since, and does not return; undo it first if a pod needs its data";
+                plan.warnings.push((detached(&key), warning.to_owned()));
+            }
+        }
+    }
+    Ok(())
+}

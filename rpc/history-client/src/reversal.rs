@@ -1,0 +1,207 @@
+//! Finds what each key would be without some of its changes. It reverses them one by one, newest first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
+
+use super::bookkeeping::is_bookkeeping;
+use super::client::READS_AT_ONCE;
+use super::findings::{KeyFinding, detached};
+use super::left_out::{LeftOutReason, LossReason};
+use super::merge::reverse_edit;
+use super::relations::ObjectFacts;
+use super::{ApiClient, ChangeStory, KeySelection, PastError, RevisionSet, UndoScope, is_secret, pb};
+
+/// A conflict names this many fields, and shows values up to this length.
+const CONFLICTS_MAX: usize = 5;
+const SHOWN_BYTES_MAX: usize = 160;
+
+/// The revisions to reverse, by key.
+#[derive(Clone, Debug, Default)]
+pub struct ChosenChanges(BTreeMap<Bytes, BTreeSet<i64>>);
+
+impl ChosenChanges {
+    /// The changes that `history` lists for these keys and revisions.
+    pub async fn find(
+        client: &ApiClient,
+        selection: &KeySelection,
+        revisions: &RevisionSet,
+    ) -> Result<ChosenChanges, PastError> {
+        let request = pb::VersionsRequest {
+            keys: Some(selection.keys.clone()),
+            from: revisions.first(),
+            upto: revisions.last(),
+            marks_corrupt: true,
+            ..Default::default()
+        };
+
+        let mut chosen = ChosenChanges::default();
+        let mut versions = client.versions(request).await?;
+        while let Some(change) = versions.next().await? {
+            if selection.has(&change.key) && revisions.contains(change.moment.unwrap_or_default().revision) {
+                let story = ChangeStory::new(change);
+                if story.is_by_user(client, selection).await? {
+                    chosen.add(&story.change.key, story.revision());
+                }
+            }
+        }
+        Ok(chosen)
+    }
+
+    pub fn add(&mut self, key: &[u8], revision: i64) {
+        self.0.entry(detached(key)).or_default().insert(revision);
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.0.keys()
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.values().map(BTreeSet::len).sum()
+    }
+
+    pub fn revisions_of(&self, key: &[u8]) -> Option<RevisionSet> {
+        let mut revisions = self.0.get(key)?.iter().copied();
+        let first = revisions.next()?;
+        let mut set = RevisionSet::span(first, first);
+        revisions.for_each(|revision| set.push(revision - 1, revision));
+        Some(set)
+    }
+}
+
+pub(super) async fn each(
+    client: &ApiClient,
+    scope: &UndoScope,
+    visit: &mut impl FnMut(KeyFinding),
+) -> Result<(), PastError> {
+    for some in Vec::from_iter(&scope.changes.0).chunks(READS_AT_ONCE) {
+        let walks: Vec<_> = some.iter().map(|(key, revisions)| reverse_key(client, scope, key, revisions)).collect();
+        try_join_all(walks).await?.into_iter().for_each(&mut *visit);
+    }
+    Ok(())
+}
+
+async fn reverse_key(
+    client: &ApiClient,
+    scope: &UndoScope,
+    key: &Bytes,
+    revisions: &BTreeSet<i64>,
+) -> Result<KeyFinding, PastError> {
+    let lost = |why| Ok(KeyFinding::Lost(key.clone(), why));
+    let mut walk = client.back_from(key.clone(), scope.now);
+    let Some(mut change) = walk.next().await? else { return lost(LossReason::NotKept) };
+    if change.after_is_corrupt {
+        return lost(LossReason::Corrupt);
+    }
+
+    let living = change.after.clone();
+    let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
+    let alone = KeySelection::key(scope.selection.registry.clone(), key.clone());
+    let mut left = revisions.len();
+    let moment = loop {
+        if revisions.contains(&change.moment.unwrap_or_default().revision) {
+            if let Err(why) = reversal.reverse(&change) {
+                return lost(why);
+            }
+            left -= 1;
+            if left == 0 {
+                break change.moment;
+            }
+        } else if !reversal.has_other_changes {
+            reversal.has_other_changes = ChangeStory::new(change).is_by_user(client, &alone).await?;
+        }
+
+        let Some(earlier) = walk.next().await? else { return lost(LossReason::NotKept) };
+        change = earlier;
+    };
+
+    let KeyReversal { state: before, mut conflicts, .. } = reversal;
+    let is_undone = before.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
+    if !conflicts.is_empty() && !is_undone && !scope.force {
+        conflicts.dedup();
+        conflicts.truncate(CONFLICTS_MAX);
+        return Ok(KeyFinding::LeftOut(key.clone(), LeftOutReason::Conflict(conflicts.join(", "))));
+    }
+    Ok(KeyFinding::Change(Box::new(pb::Change {
+        key: key.clone(),
+        before,
+        after: living,
+        moment,
+        ..Default::default()
+    })))
+}
+
+/// One key on its way back.
+#[derive(Default)]
+pub(super) struct KeyReversal {
+    /// The key without the changes that are reversed so far. A conflict is resolved as `--force` would.
+    pub(super) state: Option<KeyValue>,
+    /// A user has made a later change that stays.
+    pub(super) has_other_changes: bool,
+    /// What later writes did, as in `deleted it`.
+    pub(super) conflicts: Vec<String>,
+}
+
+impl KeyReversal {
+    pub(super) fn reverse(&mut self, change: &pb::Change) -> Result<(), LossReason> {
+        if change.before_is_corrupt || change.after_is_corrupt {
+            return Err(LossReason::Corrupt);
+        }
+        let is_alive = |version: &KeyValue| !ObjectFacts::of(&version.value).is_terminating;
+        let state = self.state.take().filter(is_alive);
+        self.state =
+            change.before.as_ref().map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv.clone() });
+
+        match (&change.before, change.after.clone().filter(is_alive), state) {
+            (None, Some(created), state) if created.version == 1 => {
+                if let Some(state) = state {
+                    self.note_other_changes(&change.key, &created, &state);
+                }
+            }
+            (None, ..) => return Err(LossReason::NotKept),
+            (Some(_), None, None) => {}
+            (Some(deleted), None, Some(state)) if is_same_object(deleted, &state) => self.state = Some(state),
+            (Some(_), None, Some(_)) => self.conflicts.push("created it anew".to_owned()),
+            (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
+            (Some(before), Some(after), Some(state)) => match reverse_edit(&before.value, &after.value, &state.value) {
+                Some(reversed) => {
+                    self.note(&change.key, &reversed.conflicts, &after);
+                    self.state = Some(KeyValue { value: reversed.value.into(), ..state });
+                }
+                None => self.note_other_changes(&change.key, &after, &state),
+            },
+        }
+        Ok(())
+    }
+
+    /// For a value that goes back as a whole, every later edit is a conflict.
+    fn note_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
+        if self.has_other_changes {
+            let mut later =
+                ValueChanges::between(Some(&ReadableValue::of(&written.value)), &ReadableValue::of(&state.value));
+            later.fields.retain(|field| !is_bookkeeping(field));
+            self.note(key, &later.fields, written);
+        }
+    }
+
+    fn note(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {
+        for field in later.iter().take(CONFLICTS_MAX) {
+            let path = if field.path.is_empty() { "the value".to_owned() } else { escaped_line(&field.path) };
+            let values = field.sides().join(" -> ");
+            if values.len() > SHOWN_BYTES_MAX || is_secret(key, Some(&ReadableValue::of(&written.value))) {
+                self.conflicts.push(format!("changed {path}"));
+            } else {
+                self.conflicts.push(format!("changed {path} ({values})"));
+            }
+        }
+    }
+}
+
+/// True if a later life of a key is the restored earlier one.
+pub(super) fn is_same_object(earlier: &KeyValue, later: &KeyValue) -> bool {
+    let uid = ObjectFacts::of(&earlier.value).uid;
+    earlier.value == later.value || (!uid.is_empty() && uid == ObjectFacts::of(&later.value).uid)
+}

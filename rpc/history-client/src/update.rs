@@ -1,0 +1,53 @@
+//! Does to a new version of a living object what an apiserver does in an update: validates it, and counts generations.
+
+use bytes::Bytes;
+use objects::internal::{encoded_like, exact_tree};
+use serde_json::Value;
+
+use super::relations::text;
+use super::validation::{self, ApiRefusal};
+
+/// A DaemonSet's controller takes every pod with this number for current, so no number may be used twice.
+pub(super) const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
+pub(super) const GENERATION: &str = "/metadata/generation";
+
+/// What an apiserver would store, and why it would not.
+pub(super) struct ObjectUpdate {
+    pub(super) value: Bytes,
+    pub(super) refusal: Option<ApiRefusal>,
+}
+
+impl ObjectUpdate {
+    /// A value that does not fit a tree stays as it is.
+    pub(super) fn of(living: &[u8], value: Vec<u8>) -> ObjectUpdate {
+        let Some((old, mut new)) = exact_tree(living).zip(exact_tree(&value)) else {
+            return ObjectUpdate { value: value.into(), refusal: None };
+        };
+
+        let differs = |path: &str| old.pointer(path) != new.pointer(path);
+        let has_new_template = differs("/spec/template");
+        let has_new_generation = !content(&old).eq(content(&new))
+            || (text(&old, "/kind") == "Deployment" && differs("/metadata/annotations"));
+
+        let mut counters = Vec::<(&str, Value)>::new();
+        if let Some(number) = old.pointer(GENERATION).and_then(Value::as_i64) {
+            counters.push((GENERATION, number.saturating_add(has_new_generation.into()).into()));
+        }
+        if let Ok(number) = text(&old, TEMPLATE_GENERATION).parse::<i64>() {
+            counters.push((TEMPLATE_GENERATION, number.saturating_add(has_new_template.into()).to_string().into()));
+        }
+
+        let mut value = value;
+        for (path, number) in counters {
+            if let Some(counter) = new.pointer_mut(path).filter(|counter| **counter != number) {
+                *counter = number;
+                value = encoded_like(&new, &value).unwrap_or(value);
+            }
+        }
+        ObjectUpdate { value: value.into(), refusal: validation::refusal(&old, &new) }
+    }
+}
+
+fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten().filter(|(name, _)| !["metadata", "status"].contains(&name.as_str()))
+}
