@@ -61,6 +61,8 @@ var checks = []check{
 	{number: 32, name: "the undo of a bad edit", run: badEdits, limit: 10 * time.Minute, long: true},
 	{number: 33, name: "the undo of custom resources that own Deployments", run: ownedDeployments, limit: 10 * time.Minute, long: true},
 	{number: 34, name: "the undo of encrypted workloads with owners", run: encryptedWorkloads, limit: 10 * time.Minute, long: true},
+	{number: 35, name: "the undo of random edits, judged by the apiserver", run: randomReversals, limit: 14 * time.Minute, long: true},
+	{number: 36, name: "the undo of a bad apply and a bad Helm upgrade", run: badBatches, limit: 10 * time.Minute, long: true},
 }
 
 // test is what a check gets.

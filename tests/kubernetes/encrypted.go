@@ -27,7 +27,7 @@ func encryptedWorkloads(t *test) {
 	for round := 0; round < encryptedRounds && t.failed == 0; round++ {
 		t.part(fmt.Sprintf("round %d: they stay after the undo, with their rollouts", round+1), func(p *part) {
 			said := s.deleteOwnersAndUndo(p, m)
-			p.holds(strings.Contains(said, "the undo holds"), "the undo has not held:\n%s", said)
+			p.holds(strings.Contains(said, "not overwritten within"), "the undo has not held:\n%s", said)
 			s.awaitOwned(p, m, before, said)
 			p.sees("%d rollouts made again", strings.Count(said, "\nskipped "))
 		})
@@ -41,7 +41,7 @@ func encryptedWorkloads(t *test) {
 	for round := 0; round < encryptedRounds && t.failed == 0; round++ {
 		t.part(fmt.Sprintf("round %d: they stay, or the undo says so and its advice works", round+1), func(p *part) {
 			said := s.deleteOwnersAndUndo(p, m)
-			if !strings.Contains(said, "the undo holds") {
+			if !strings.Contains(said, "not overwritten within") {
 				p.holds(!*knownFaults, "known fault: the garbage collector deletes encrypted StatefulSets again:\n%s", said)
 				s.followAdvice(p, m, said)
 			}
@@ -110,7 +110,7 @@ func (s *scene) deleteOwnersAndUndo(p *part, m *mishap) string {
 
 	said, exit := p.undo(fmt.Sprintf("--deleted --since %d -n %s --endpoints %s", since, m.namespace, s.c.store.url))
 	isReported := exit == 1 && strings.Contains(said, "the undo has not held for ")
-	p.holds(isReported || strings.Contains(said, "the undo holds"), "no verdict, and the exit code is %d:\n%s", exit, said)
+	p.holds(isReported || strings.Contains(said, "not overwritten within"), "no verdict, and the exit code is %d:\n%s", exit, said)
 	return said
 }
 

@@ -73,6 +73,13 @@ async function play(path) {
   await takePicture(server.pageUrl, path);
   await show("sternpost", sternpost, "history -n shop deploy/web");
   await show("sternpost", sternpost, "undo -n shop deploy/web --yes");
+
+  const manifest = `${newDirectory()}/shop.json`;
+  const configMap = name => JSON.stringify({apiVersion: "v1", kind: "ConfigMap", metadata: {name}, data: {colour: "blue"}});
+  writeFileSync(manifest, ["conf", "extra"].map(configMap).join("\n"));
+  await kubectl(`-n shop apply -f ${manifest}`);
+  await show("sternpost", sternpost, "history -n shop --limit 2");
+
   await show("kubectl", kubectl, "delete ns shop");
   await show("sternpost", sternpost, "history --since 1h --deleted");
   await show("sternpost", sternpost, "undo ns/shop --yes");

@@ -3,6 +3,7 @@ import "./scenes/overview.mjs";
 import "./scenes/keys.mjs";
 import "./scenes/values.mjs";
 import "./scenes/namespaces.mjs";
+import "./scenes/batches.mjs";
 import "./scenes/access.mjs";
 import "./scenes/members.mjs";
 import "./scenes/size.mjs";

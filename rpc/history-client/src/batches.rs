@@ -119,7 +119,8 @@ impl ChangeBatches {
 
         let (nth, batch) =
             self.0.iter().enumerate().rfind(|(_, batch)| entry.tool.is_empty() || batch.tool == entry.tool)?;
-        let goes_on = entry.moment.time_ms <= batch.last.time_ms + PAUSE_MS && !batch.verbs.contains_key(&entry.key);
+        let goes_on = entry.moment.time_ms <= batch.last.time_ms + PAUSE_MS
+            && batch.verbs.get(&entry.key).is_none_or(|verb| *verb == "deleted");
         (goes_on || batch.pending.is_some()).then_some(nth)
     }
 }

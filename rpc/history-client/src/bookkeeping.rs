@@ -97,7 +97,7 @@ pub(super) fn are_manual(authors: &[String]) -> bool {
 fn is_adoption(field: &FieldChange, authors: &[String]) -> bool {
     let count = |side: &Option<Value>| side.as_ref().and_then(Value::as_array).map_or(0, Vec::len);
     if field.path == "metadata.finalizers" {
-        return !are_manual(authors) && count(&field.new) > count(&field.old);
+        return !authors.is_empty() && !are_manual(authors) && count(&field.new) > count(&field.old);
     }
     field.path.starts_with("metadata.ownerReferences") && field.old.is_none()
 }

@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 
 use objects::{ReadableValue, escaped_json, escaped_line};
-use rpc_state::registry::{DEFINITIONS, resource_name};
+use rpc_state::registry::resource_name;
 use serde_json::{Value, json};
 
+use super::definitions::convert_to_served;
 use super::managers::MANAGERS;
 use super::relations::text;
 use super::steps::UndoStep;
@@ -26,8 +27,6 @@ pub enum NoCommand {
     Terminating,
     #[error("it has owners, and kubectl cannot restore their uids")]
     Owned,
-    #[error("a CustomResourceDefinition is stored in a version that is not served")]
-    Definition,
 }
 
 impl UndoStep {
@@ -44,11 +43,7 @@ impl UndoStep {
         let Some(value) = &self.value else { return Ok(format!("kubectl delete {}", target(&resource))) };
         let new = readable(value)?;
         let old = self.replaced.as_deref().map(readable).transpose()?;
-        if key.folder == DEFINITIONS {
-            if old.as_ref().is_none_or(|old| old.get("spec") != new.get("spec")) {
-                return Err(NoCommand::Definition);
-            }
-        } else if let Some((group, version)) = text(&new, "/apiVersion").split_once('/') {
+        if let Some((group, version)) = text(&new, "/apiVersion").split_once('/') {
             // The paths are those of the stored version.
             resource = format!("{}.{version}.{group}", resource.split('.').next().unwrap_or_default());
         }
@@ -71,7 +66,10 @@ impl UndoStep {
 
 fn readable(stored: &[u8]) -> Result<Value, NoCommand> {
     match ReadableValue::of(stored) {
-        ReadableValue::Object(object) if !text(&object, "/apiVersion").ends_with("(abridged)") => Ok(object),
+        ReadableValue::Object(mut object) if !text(&object, "/apiVersion").ends_with("(abridged)") => {
+            convert_to_served(&mut object);
+            Ok(object)
+        }
         _ => Err(NoCommand::Unreadable),
     }
 }

@@ -7,6 +7,7 @@ mod batches;
 mod bookkeeping;
 mod claims;
 mod client;
+mod definitions;
 mod deletion_start;
 mod deletions;
 mod dependents;
@@ -40,6 +41,8 @@ mod splice;
 mod steps;
 mod story;
 mod teardowns;
+#[cfg(test)]
+mod tests;
 mod top;
 mod undo_command;
 mod update;

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::bookkeeping::is_bookkeeping;
 use super::managers;
+use super::relations::text;
 
 /// No reversal changes these. The apiserver or a controller counts them up, or they are the object's identity.
 const KEPT: [&str; 6] = [
@@ -51,7 +52,7 @@ pub(super) struct ReversedEdit {
 
 /// `None` unless all three are readable objects of one type and version.
 pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8]) -> Option<ReversedEdit> {
-    let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?];
+    let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?].map(as_served);
     for name in ["apiVersion", "kind"] {
         let [before, after, living] = trees.each_ref().map(|tree| tree.get(name));
         if before != living || after != living {
@@ -62,6 +63,17 @@ pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8]) -> Option
     let mut merge = TreeMerge::default();
     let tree = merge.value("", trees.each_ref().map(Some))?;
     Some(ReversedEdit { value: encoded_like(&tree, living)?, conflicts: merge.conflicts })
+}
+
+/// An apiserver gives a Job without labels those of its template. The first update stores them, but is not their author.
+fn as_served(mut object: Value) -> Value {
+    if text(&object, "/apiVersion") == "batch/v1"
+        && let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned()
+        && let Some(Value::Object(metadata)) = object.get_mut("metadata")
+    {
+        metadata.entry("labels").or_insert(labels);
+    }
+    object
 }
 
 #[derive(Default)]

@@ -17,7 +17,7 @@ use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{
     ApiClient, Dependents, PastError, addresses, claims, deletion_start, dependents, encryption, generations, helm,
-    is_secret, late_owners, late_rollouts, managers, opaque, pb,
+    is_secret, late_owners, late_rollouts, managers, opaque, pb, reversal,
 };
 
 /// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
@@ -100,6 +100,7 @@ impl UndoPlan {
     async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
         relations::warn_of_volumes(client, scope, self).await?;
         claims::name_missing(client, scope, self).await?;
+        reversal::name_earlier_lives(client, scope, self).await?;
         self.note_opaque_values();
         self.note_opaque_workloads(&scope.selection);
         Ok(())

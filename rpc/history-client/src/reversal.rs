@@ -13,7 +13,9 @@ use super::findings::{KeyFinding, detached};
 use super::left_out::{LeftOutReason, LossReason};
 use super::merge::reverse_edit;
 use super::relations::ObjectFacts;
-use super::{ApiClient, ChangeStory, KeySelection, PastError, RevisionSet, UndoScope, is_secret, pb};
+use super::{
+    ApiClient, ChangeStory, KeySelection, PastError, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
+};
 
 /// A conflict names this many fields, and shows values up to this length.
 const CONFLICTS_MAX: usize = 5;
@@ -132,6 +134,28 @@ async fn reverse_key(
         moment,
         ..Default::default()
     })))
+}
+
+/// Warns of each key that the plan deletes although its earlier life is kept: the end of that life is not chosen.
+pub(super) async fn name_earlier_lives(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    if scope.kind != UndoKind::Changes {
+        return Ok(());
+    }
+
+    for step in plan.steps.iter().filter(|step| step.deletes()) {
+        if let Some(pb::Change { before: Some(_), moment: Some(deleted), .. }) =
+            client.back_from(step.key.clone(), step.as_of).next().await?
+        {
+            let warning =
+                format!("to get its earlier life back instead, also undo its deletion, revision {}", deleted.revision);
+            plan.warnings.push((step.key.clone(), warning));
+        }
+    }
+    Ok(())
 }
 
 /// One key on its way back.

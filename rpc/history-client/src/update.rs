@@ -24,6 +24,9 @@ impl ObjectUpdate {
             return ObjectUpdate { value: value.into(), refusal: None };
         };
 
+        let planned = new.clone();
+        drop_node_ports(&mut new);
+
         let differs = |path: &str| old.pointer(path) != new.pointer(path);
         let has_new_template = differs("/spec/template");
         let has_new_generation = !content(&old).eq(content(&new))
@@ -37,14 +40,25 @@ impl ObjectUpdate {
             counters.push((TEMPLATE_GENERATION, number.saturating_add(has_new_template.into()).to_string().into()));
         }
 
-        let mut value = value;
         for (path, number) in counters {
-            if let Some(counter) = new.pointer_mut(path).filter(|counter| **counter != number) {
+            if let Some(counter) = new.pointer_mut(path) {
                 *counter = number;
-                value = encoded_like(&new, &value).unwrap_or(value);
             }
         }
+
+        let value = if new == planned { value } else { encoded_like(&new, &value).unwrap_or(value) };
         ObjectUpdate { value: value.into(), refusal: validation::refusal(&old, &new) }
+    }
+}
+
+/// A Service that goes back to the type ClusterIP loses the node ports of later edits too.
+fn drop_node_ports(object: &mut Value) {
+    if ["/apiVersion", "/kind", "/spec/type"].map(|path| text(object, path)) == ["v1", "Service", "ClusterIP"]
+        && let Some(Value::Array(ports)) = object.pointer_mut("/spec/ports")
+    {
+        for port in ports.iter_mut().filter_map(Value::as_object_mut) {
+            port.remove("nodePort");
+        }
     }
 }
 

@@ -32,7 +32,8 @@ impl ChangeStory {
 
         let is_deletion = new.as_ref().is_none_or(|new| new.is_terminating);
         let is_update = old.is_some() && !is_deletion;
-        if is_update && !(self.is_edit() || *before_is_corrupt || *after_is_corrupt) {
+        let is_object = new.as_ref().is_some_and(ObjectFacts::is_of_apiserver);
+        if is_update && is_object && !(self.is_edit() || *before_is_corrupt || *after_is_corrupt) {
             return false;
         }
         let is_manual = is_update && are_manual(&self.changes.authors) && !selection.is_ephemeral(key);

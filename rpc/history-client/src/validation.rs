@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use objects::escaped_line;
 use serde_json::Value;
 
+use super::definitions;
 use super::relations::{items, text};
 
 /// Kinds, and their fields that never change.
@@ -137,6 +138,7 @@ fn contradiction(object: &Value) -> Option<&'static str> {
             Some("it would have both minAvailable and maxUnavailable")
         }
         "Service" => contradiction_in_service(object.get("spec")?),
+        "CustomResourceDefinition" => definitions::contradiction(object.get("spec")?),
         "CronJob" => contradiction_in_workload(object.pointer("/spec/jobTemplate/spec")?),
         _ => contradiction_in_workload(object.get("spec")?),
     }
@@ -156,12 +158,8 @@ fn contradiction_in_service(spec: &Value) -> Option<&'static str> {
         return Some("it would have no port");
     }
 
-    let with_node_port = ports.iter().filter(|port| port.get("nodePort").is_some()).count();
-    match text(spec, "/type") {
-        "ClusterIP" if with_node_port > 0 => Some("the type ClusterIP allows no node port"),
-        "NodePort" if with_node_port < ports.len() => Some("a port would lack its node port"),
-        _ => None,
-    }
+    let lacks_node_port = text(spec, "/type") == "NodePort" && ports.iter().any(|port| port.get("nodePort").is_none());
+    lacks_node_port.then_some("a port lacks its node port, which the commands of -o patch --force would allocate")
 }
 
 fn contradiction_in_workload(spec: &Value) -> Option<&'static str> {

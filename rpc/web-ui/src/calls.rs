@@ -63,6 +63,8 @@ pub(super) enum PageCall {
     Changes {
         scope: KeyScope,
         limit: usize,
+        #[serde(default)]
+        per_key: changes::RowsPerKey,
     },
     /// Unless `whole`, a busy store is searched for a shorter time.
     Deletions {
@@ -184,9 +186,9 @@ impl PageCall {
                 let (parts, _turn) = visit.survey(scope).await?;
                 activity::marks(client, &parts, window).await
             }
-            PageCall::Changes { scope, limit } => {
+            PageCall::Changes { scope, limit, per_key } => {
                 let (parts, turn) = visit.survey(scope).await?;
-                changes::latest(visit.client, turn, parts, limit).await
+                changes::latest(visit.client, turn, parts, limit, per_key).await
             }
             PageCall::Deletions { scope, ago_ms, whole } => {
                 let (parts, turn) = visit.survey(scope).await?;

@@ -20,6 +20,14 @@ const ROWS_MAX: usize = 200;
 const WRITES_PER_ROW: usize = 200;
 const BYTES_PER_ROW: usize = 1 << 20;
 
+#[derive(Clone, Copy, Default, PartialEq, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RowsPerKey {
+    #[default]
+    Newest,
+    All,
+}
+
 struct ChangeRow {
     entry: BatchEntry,
     json: Value,
@@ -31,6 +39,7 @@ pub(super) async fn latest(
     turn: PageTurn,
     parts: Vec<KeySelection>,
     limit: usize,
+    per_key: RowsPerKey,
 ) -> Result<Value, PastError> {
     let limit = limit.clamp(1, ROWS_MAX);
     let own_turn = turn.clone();
@@ -39,7 +48,7 @@ pub(super) async fn latest(
         let mut rows = Vec::new();
         let mut is_cut = false;
         for part in &parts {
-            is_cut |= add_rows(&client, &own_turn, part, limit, &mut rows).await?;
+            is_cut |= add_rows(&client, &own_turn, part, limit, per_key, &mut rows).await?;
             is_cut |= rows.len() > limit;
             rows.sort_by_key(|row| Reverse(row.entry.moment.revision));
             rows.truncate(limit);
@@ -59,6 +68,7 @@ async fn add_rows(
     turn: &PageTurn,
     part: &KeySelection,
     limit: usize,
+    per_key: RowsPerKey,
     rows: &mut Vec<ChangeRow>,
 ) -> Result<bool, PastError> {
     let keys = Some(part.keys.clone());
@@ -84,7 +94,8 @@ async fn add_rows(
         }
         writes += 1;
         bytes += prost::Message::encoded_len(&change);
-        if !part.has(&change.key) || part.is_ephemeral(&change.key) {
+        let is_listed = per_key == RowsPerKey::Newest && rows.iter().any(|row| row.entry.key == change.key);
+        if is_listed || !part.has(&change.key) || part.is_ephemeral(&change.key) {
             continue;
         }
 

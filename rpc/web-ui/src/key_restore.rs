@@ -44,7 +44,8 @@ pub(super) async fn restore(
         needed = needed.max(2 * turn.price(&value).ok_or_else(too_large)?);
         values.push(value);
     }
-    let is_edit = turn.run(needed, move || values.iter().all(|value| is_living_object(value))).await?;
+    let has_changed = values.first() != values.get(1);
+    let is_edit = has_changed && turn.run(needed, move || values.iter().all(|value| is_living_object(value))).await?;
 
     let mut changes = ChosenChanges::default();
     let mut later = json!({"changes": [], "isCut": false});

@@ -286,7 +286,7 @@ async fn follow_prints_each_change_across_a_restart_once() {
         assert!(lines.next().unwrap().starts_with("as of "));
         (child, lines.filter_map(|line| Some(line.split_once("  rev ")?.1.to_owned())))
     };
-    let mut followers = ["history -f", "history /a -f", "history --deleted -f"].map(start);
+    let mut followers = ["history -f --all", "history /a -f", "history --deleted -f"].map(start);
     // A command outlasts an outage only after it has listed the past.
     write(&mut client, &["/a"]).await;
     let first: [&[&str]; 3] = [&["3  /a  deleted"], &["2  created", "3  deleted"], &["3  /a  deleted"]];

@@ -61,7 +61,10 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     );
     assert_eq!(
         told(&server, "history --prefix /a/ --since 9d --limit 2"),
-        "4  /a/x  changed|red -> blue|5  /a/y  deleted"
+        format!(
+            "4  /a/x  changed|red -> blue|5  /a/y  deleted|to undo 2 changes:|sternpost undo 4..5 --prefix /a/ --endpoints {}",
+            server.url()
+        )
     );
     assert_eq!(told(&server, "diff --prefix /a/ --from 3"), "changed   /a/x|red -> blue|deleted   /a/y");
     assert_eq!(told(&server, "diff /a/x --from now --to 2"), "changed   /a/x|blue -> red");
@@ -90,8 +93,8 @@ async fn a_long_history_has_every_version_once_in_both_directions() {
         let puts: Vec<_> = (0..123).map(|key| TxnOp::put(format!("/{key}"), format!("v{round}"), None)).collect();
         client.txn(Txn::new().and_then(puts)).await.unwrap();
     }
-    let all = told(&server, "history --prefix /");
-    assert!(all.split('|').count() == 2 * 170 * 123 && all == told(&server, "history --prefix / --limit 99999"));
+    let all = told(&server, "history --all --prefix /");
+    assert!(all.split('|').count() == 2 * 170 * 123 && all == told(&server, "history --all --prefix / --limit 99999"));
 }
 
 #[tokio::test]
@@ -404,7 +407,7 @@ async fn objects_have_the_names_that_kubectl_takes() {
         let found: Vec<_> = lines.split('|').map(|line| line.rsplit('/').next().unwrap()).collect();
         assert_eq!(found.join(" "), names, "{words}");
     }
-    assert!(told(&server, "-n shop history pods").ends_with("/registry/pods/shop/web  created"));
+    assert!(told(&server, "-n shop history pods").starts_with("4  /registry/pods/shop/web  created|to undo"));
     check_fails(&server, "history pods", "only outside the namespace default; try -n shop, or -A");
     check_fails(&server, "history cm conf", "try -n shop");
     check_fails(&server, "history -n shop gadgets", "no object of a type gadgets");

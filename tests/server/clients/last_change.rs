@@ -15,7 +15,7 @@ const TERMINATING: &str = r#","deletionTimestamp":"then""#;
 
 /// Runs an undo, and returns all its output with short keys.
 #[track_caller]
-fn check(server: &Server, flags: &str, code: i32, parts: &[&str]) -> String {
+pub(super) fn check(server: &Server, flags: &str, code: i32, parts: &[&str]) -> String {
     let ended = server.client_command(&format!("undo --yes --no-wait {flags}")).run();
     let said = (ended.stdout + &ended.stderr).replace("/registry/", "");
     assert!(ended.status.code() == Some(code) && parts.iter().all(|part| said.contains(part)), "{flags}:\n{said}");
@@ -23,7 +23,7 @@ fn check(server: &Server, flags: &str, code: i32, parts: &[&str]) -> String {
 }
 
 /// Gives each command of an output to a shell. Returns them without the server's address.
-fn follow_advice(server: &Server, output: &str) -> Vec<String> {
+pub(super) fn follow_advice(server: &Server, output: &str) -> Vec<String> {
     let commands: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("  sternpost undo ")).collect();
     for words in &commands {
         Command::new("sh").args(["-c", &format!("\"$0\" undo --yes --no-wait {words}")]).arg(program()).run().printed();
@@ -32,7 +32,12 @@ fn follow_advice(server: &Server, output: &str) -> Vec<String> {
 }
 
 /// Runs an undo, and writes some changes while it asks. Returns its exit code and its complaint.
-async fn answer_late(server: &Server, client: &mut Client, flags: &str, changes: &[String]) -> (Option<i32>, String) {
+pub(super) async fn answer_late(
+    server: &Server,
+    client: &mut Client,
+    flags: &str,
+    changes: &[String],
+) -> (Option<i32>, String) {
     let mut command = server.client_command(&format!("undo --no-wait {flags}"));
     let mut undo = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut plan = BufReader::new(undo.stdout.take().unwrap());
@@ -48,11 +53,11 @@ async fn answer_late(server: &Server, client: &mut Client, flags: &str, changes:
 }
 
 /// Empty for a missing object.
-async fn text(client: &mut Client, key: &str) -> String {
+pub(super) async fn text(client: &mut Client, key: &str) -> String {
     stored(client, key).await.map_or(String::new(), |(_, value)| String::from_utf8(value).unwrap())
 }
 
-fn deleted(key: &str) -> String {
+pub(super) fn deleted(key: &str) -> String {
     format!("/registry/{key}")
 }
 
@@ -154,7 +159,7 @@ async fn no_advice_for_a_namespace_widens_the_undo_or_leaves_its_objects_behind(
     undo.stdin.take().unwrap().write_all(b"y\n").unwrap();
 
     let complaint = String::from_utf8(undo.wait_with_output().unwrap().stderr).unwrap();
-    assert!(complaint.contains("--to 3 --changed, and with the key /registry/namespaces/shop"), "{complaint}");
+    assert!(complaint.contains("with 4..4 as its first argument"), "{complaint}");
     assert!(text(&mut client, "namespaces/shop").await.contains("theirs"));
 }
 

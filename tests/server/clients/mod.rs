@@ -16,6 +16,7 @@ mod locks;
 mod metrics;
 mod operators;
 mod pages;
+mod reversal;
 mod top;
 mod undo_early_end;
 mod undo_safety;

@@ -95,7 +95,7 @@ async fn an_undo_finishes_after_a_hangup() {
     confirm_and_await_writes(&mut undo, &mut client, 1).await;
     kill_process(Pid::from_child(&undo), Signal::HUP).unwrap();
 
-    assert!(stderr_of(undo, 0).contains("the undo holds"));
+    assert!(stderr_of(undo, 0).contains("not overwritten within"));
     let found = client.get("/registry/", Some(GetOptions::new().with_prefix())).await.unwrap();
     assert_eq!(found.kvs().iter().filter(|object| object.version() == 2).count(), 300);
 }

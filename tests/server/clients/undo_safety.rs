@@ -88,7 +88,7 @@ async fn only_objects_are_watched() {
         ended.stderr
     };
     assert_eq!(said("/plain"), "");
-    assert!(said("-n a").ends_with("checked 1 object: the undo holds\n"));
+    assert!(said("-n a").ends_with("checked 1 object: not overwritten within 5 s\n"));
 }
 
 #[tokio::test]
@@ -270,8 +270,10 @@ async fn a_claim_that_was_made_again_keeps_its_volume() {
         "withheld  persistentvolumeclaims/a/data: the claim was made again; for the old claim and its volume old,";
     check(&server, "-n a --deleted --since 1", 1, &[again]);
     check(&server, &format!("-n a pvc/data --to {to} --changed"), 1, &[again]);
-    let volumes =
-        ["withheld  persistentvolumes/old: the write would part", "withheld  persistentvolumes/new: the write"];
+    let volumes = [
+        "withheld  persistentvolumes/old: the write would part",
+        "withheld  persistentvolumes/new: other data may depend on it",
+    ];
     check(
         &server,
         &format!("-A --to {to} --changed --delete-new"),

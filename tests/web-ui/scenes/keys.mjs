@@ -117,7 +117,7 @@ scene("a restore fails if the key changed after the plan", WRITABLE, async () =>
   assert.equal(await server.get("/app/web"), "mine");
 });
 
-scene("the button beside a bad edit undoes it, and names the later edits", {...WRITABLE, at: "#/keys?key=/registry/deployments/shop/web"}, async () => {
+scene("the button beside a bad edit undoes it, and keeps the later edits", {...WRITABLE, at: "#/keys?key=/registry/deployments/shop/web"}, async () => {
   const KEY = "/registry/deployments/shop/web";
   const put = (manager, replicas, image, rollout, ready) =>
     server.put(KEY, deployment(manager, replicas, image, {metadata: {annotations: {"deployment.kubernetes.io/revision": rollout}}, status: {ready}}));
@@ -139,13 +139,19 @@ scene("the button beside a bad edit undoes it, and names the later edits", {...W
   await put("helm", 2, "nginx:worse", "3", 0);
   await put("kubectl-scale", 9, "nginx:worse", "3", 0);
   await undoBeside("+ nginx:worse").click();
-  await sees("#later", /undone too:.*revision 20 · changed by kubectl-scale: spec.replicas$/);
-  await picture("later-edits");
-  await button("Cancel").click();
-  await put("helm", 2, "nginx:good", "4", 0);
+  await button("Undo").click();
+  await sees("#notice", "as revision 21");
+  assert.match(await server.get(KEY), /"replicas":9.*nginx:good/);
   await undoBeside("+ nginx:worse").click();
-  await sees("#plan", "only the bookkeeping");
+  await sees("#plan", "would change nothing");
   assert(await button("Undo").isHidden());
+});
+
+scene("the undo of a plain value names the later edits", {...WRITABLE, at: "#/keys?key=/jobs/report"}, async () => {
+  for (const value of ["weekly", "never"]) await server.put("/jobs/report", value);
+  await page.locator("li", {hasText: "+ weekly"}).getByRole("button").click();
+  await sees("#later", /undone too:.*revision 15 · changed$/);
+  await picture("later-edits");
 });
 
 scene("a search knows the names of kubectl", KEYS, async () => {

@@ -82,10 +82,10 @@ scene("the button beside the deletion of a namespace restores its objects too", 
   await sees("#plan", "writes 2 keys");
 });
 
-scene("the plan of a namespace puts changes back on request, and shows no value", {...WRITABLE, at: "#/namespace?name=shop"}, async () => {
+scene("the plan of a namespace puts changes back on request, and shows no Secret", {...WRITABLE, at: "#/namespace?name=shop"}, async () => {
   await button("Restore…").click();
-  await sees("#plan", "choose a moment with the slider");
-  await button("Cancel").click();
+  await sees("#notice", "Choose what to undo");
+  await page.goBack();
   await server.put("/registry/secrets/shop/db", object("Secret", "db", {data: {password: "changed"}}));
   await sees("#moment", "revision 21");
   await page.getByRole("slider").fill("20");

@@ -30,7 +30,7 @@ export function batchesCard(scope, name) {
 
   const row = change => make("tr", {id: `change:${idOf(change)}`}, make("td", {},
     make("div", {class: "row"}, box([change], `${change.path}, revision ${change.at.revision}`), make("span", {class: "grow"}, name(change)),
-      make("span", {class: "soft", title: moment(change.at)}, `${change.headline} · rev ${change.at.revision}`)),
+      make("span", {class: "soft", title: moment(change.at)}, `${change.verb} · rev ${change.at.revision}`)),
     briefDiff(change.diff)));
 
   function batch({tool, revisions}) {
@@ -57,7 +57,7 @@ export function batchesCard(scope, name) {
   async function load({ask}) {
     const wanted = JSON.stringify(scope());
     if (wanted !== foundScope) ticked.clear();
-    const answer = ticked.size ? found : await ask("changes", {scope: scope(), limit: CHANGES});
+    const answer = ticked.size ? found : await ask("changes", {scope: scope(), limit: CHANGES, per_key: "all"});
     if (!ticked.size) [found, foundScope] = [answer, wanted];
     return content();
   }

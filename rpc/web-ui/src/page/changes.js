@@ -29,7 +29,7 @@ export async function recentChanges(ask, limit) {
   const {changes} = await ask("changes", {scope: EVERYTHING, limit});
   if (!changes.length) return empty("No recent change by a person or a tool.");
   const cell = change => [changeName(change), soft(` · ${change.headline}`)];
-  return table([timeColumn(change => change.at), {title: "Key", class: "fill", cell}], changes, change => ({id: `change:${change.at.revision}:${change.id}`}));
+  return table([timeColumn(change => change.at), {title: "Key", class: "fill", cell}], changes, change => ({id: `change:${change.id}`}));
 }
 
 // The link leads to the group's namespace, or else to its first name.

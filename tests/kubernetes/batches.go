@@ -1,0 +1,104 @@
+// Check 36: the command that ends `history` undoes a bad apply or a bad Helm upgrade, and leaves the work of others alone.
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+func badBatches(t *test) {
+	s, m := controlledScene(t)
+	lastUndo := func(p *part, namespace string) string {
+		p.awaitQuiet(s.c)
+		told := p.sternpost(s.c, "history -n "+namespace)
+		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status."} {
+			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
+		}
+		_, words, _ := strings.Cut(told[strings.LastIndex(told, "\n  "):], "sternpost undo ")
+		return words
+	}
+	undo := func(p *part, words string) {
+		said, exit := p.undo(words)
+		p.holds(exit == 0, "undo %s:\n%s", words, said)
+	}
+	state := func(p *part, m *mishap) map[string]string {
+		all := s.state(p, m)
+		maps.DeleteFunc(all, func(key, _ string) bool { return strings.Contains(key, "/replicasets/") })
+		return all
+	}
+	apply := func(p *part, flags, version string, names ...string) {
+		manifest := `{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}` + strings.Replace(deploymentSpec("web"), "app:1", "app:"+version, 1) + "}"
+		for _, name := range names {
+			manifest += fmt.Sprintf(`{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": %q}, "data": {"v": %q}}
+				{"apiVersion": "v1", "kind": "Service", "metadata": {"name": %[1]q}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": %[2]s}]}}`, name, version)
+		}
+		_, err := s.shell(p, "echo '"+manifest+"' | kubectl apply --validate=false -f -", flags+" -n "+m.namespace)
+		p.must(err, "kubectl apply")
+		s.awaitRollouts(p)
+	}
+
+	t.part("an autoscaler's replicas stay, and server-side apply still owns its fields", func(p *part) {
+		apply(p, "--server-side", "1", "a")
+		s.kubectl(p, m, "set image deploy/web app=app:broken")
+		s.kubectl(p, m, "autoscale deploy/web --min=3 --max=9")
+		web := func() object { return p.get(s.a, t.deployments()+"/web") }
+		p.awaitEvery(time.Second, time.Minute, "the autoscaler acts", func() bool { return web().number("spec", "replicas") == 3 })
+		s.kubectl(p, m, "delete hpa web")
+
+		plan := p.sternpost(s.c, "undo --yes deploy/web -n "+m.namespace)
+		p.holds(web().number("spec", "replicas") == 3 && !strings.Contains(fmt.Sprint(web()["spec"]), "broken"), "another Deployment after\n%s", plan)
+		apply(p, "--server-side", "2", "a")
+		told := p.sternpost(s.c, "history deploy/web -n "+m.namespace)
+		p.holds(strings.Count(told, "changed by sternpost-undo") == 1, "the undo is not shown once:\n%s", told)
+	})
+
+	for round, how := range []string{"the undo", "its kubectl commands"} {
+		t.part("a bad apply goes back by "+how, func(p *part) {
+			apply(p, "", fmt.Sprint(3+round), "a", "b")
+			good := state(p, m)
+			apply(p, "", "9", "a", "b", "c")
+			words := lastUndo(p, m.namespace)
+			s.kubectl(p, m, "annotate --overwrite cm/a theirs="+fmt.Sprint(round))
+
+			if round == 0 {
+				undo(p, words)
+			} else {
+				_, err := s.shell(p, p.program("", "STERNPOST_BINARY", strings.Fields("undo -o patch "+words)...), "")
+				p.must(err, "the commands")
+			}
+			p.holds(maps.Equal(good, state(p, m)), "the objects differ after undo %s:\n%s", words, p.sternpost(s.c, "history -n "+m.namespace))
+			p.holds(p.get(s.a, t.in("configmaps/a")).text("metadata", "annotations", "theirs") == fmt.Sprint(round), "a later edit is lost")
+		})
+	}
+
+	t.part("a deleted namespace returns by its revisions", func(p *part) {
+		p.awaitQuiet(s.c)
+		good, first := s.state(p, m), must(s.c.store.revision(p.ctx))+1
+		s.kubectl(p, m, "delete ns "+m.namespace)
+		plan := p.sternpost(s.c, fmt.Sprintf("undo --yes %d..%d -n %s", first, must(s.c.store.revision(p.ctx)), m.namespace))
+		differences := p.sternpost(s.c, fmt.Sprintf("diff --skip-status --from %d -n %s", first-1, m.namespace))
+		p.holds(maps.Equal(good, s.state(p, m)), "the objects differ after\n%s%s", plan, differences)
+	})
+
+	t.part("Helm is consistent after the undo of the same bad upgrade, twice", func(p *part) {
+		release := &mishap{namespace: "release"}
+		p.create(s.a, "/api/v1/namespaces", literal(`{"metadata": {"name": "release"}}`))
+		s.buildRelease(p, release)
+		p.awaitQuiet(s.c)
+		good := state(p, release)
+		renamed := `{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "other"}` + deploymentSpec("other") + "}"
+		p.must(os.WriteFile(filepath.Join(s.c.dir, "chart/templates/web.yaml"), []byte(renamed), 0o600), "the chart")
+
+		for range 2 {
+			s.helm(p, "upgrade web CHART --set colour=broken")
+			undo(p, lastUndo(p, "release"))
+			p.holds(maps.Equal(good, state(p, release)), "the objects differ:\n%s", p.sternpost(s.c, "history -n release"))
+			p.holds(strings.Count(s.helm(p, "history web"), "deployed") == 1 && strings.Contains(s.helm(p, "get values web"), "blue"), "Helm disagrees")
+		}
+		p.holds(strings.Contains(s.helm(p, "upgrade web CHART --reuse-values"), "REVISION: 3"), "another revision")
+	})
+}

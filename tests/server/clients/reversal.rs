@@ -1,0 +1,122 @@
+//! The undo of revisions: conflicts, creations, dependents, kubectl commands, and another prefix than `/registry`.
+
+use std::process::Command;
+
+use etcd_client::{PutOptions, Txn, TxnOp};
+use kit::support::program::Run;
+
+use super::connected;
+use super::history::{controlled_by, object, write, write_all};
+use super::last_change::{answer_late, check, deleted, follow_advice, text};
+
+fn web(image: &str, replicas: u8) -> String {
+    object("statefulsets/a/web", "", &format!(r#","spec":{{"image":"{image}","replicas":{replicas}}}"#))
+}
+
+#[tokio::test]
+async fn later_fields_stay_and_a_conflict_needs_force() {
+    let (server, mut client) = connected().await;
+    write_all(&mut client, &[web("good", 1), web("bad", 1), web("bad", 8)]).await;
+    assert_eq!(answer_late(&server, &mut client, "3..3", &[web("bad", 9)]).await.0, Some(0));
+    assert!(text(&mut client, "statefulsets/a/web").await.contains(r#""good","replicas":9"#));
+    check(&server, "3..3", 1, &["it is undone already"]);
+
+    write_all(&mut client, &[web("theirs", 7)]).await;
+    check(&server, "3..3 -n a sts/web", 1, &["conflict: a later write changed spec.image (bad -> theirs)"]);
+    check(&server, "3..3 --force", 0, &[]);
+    assert!(text(&mut client, "statefulsets/a/web").await.contains(r#""good","replicas":7"#));
+}
+
+#[tokio::test]
+async fn wrong_revisions_are_refused_and_a_key_may_look_like_a_range() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["a=1", "2..2=old", "2..2=new"]).await;
+    check(&server, "3..2", 2, &["the lower number first"]);
+    check(&server, "2..9", 1, &["9 is a future revision"]);
+    check(&server, "2..2", 0, &["new -> old", "wrote 1 key"]);
+    check(&server, "2..3 --prefix a", 0, &["delete    a", "wrote 1 key"]);
+}
+
+#[tokio::test]
+async fn no_command_covers_a_change_that_the_limit_has_cut_off() {
+    let (server, mut client) = connected().await;
+    client.txn(Txn::new().and_then(["/a", "/b"].map(|key| TxnOp::put(key, "1", None)))).await.unwrap();
+    write(&mut client, &["/c=1"]).await;
+    assert_eq!(follow_advice(&server, &server.run("history --prefix / --limit 2").unwrap()), ["3..3 --prefix /"]);
+}
+
+#[tokio::test]
+async fn a_creation_goes_back_to_the_earlier_life_or_is_deleted() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["a=good", "a", "a=bad", "b=1"]).await;
+    check(&server, "4..4 --dry-run", 0, &["delete    a", "also undo its deletion, revision 3"]);
+    check(&server, "a", 0, &["bad -> good"]);
+    check(&server, "b", 0, &["delete    b"]);
+
+    write_all(&mut client, &[web("good", 1), object("persistentvolumeclaims/a/data", &controlled_by("web"), "")]).await;
+    for name in ["sts/web", "pvc/data"] {
+        check(&server, &format!("-n a {name}"), 1, &["other data may depend on it"]);
+        check(&server, &format!("-n a {name} --force --dry-run"), 0, &["delete  "]);
+    }
+}
+
+#[tokio::test]
+async fn a_claim_returns_with_its_owner_or_is_named() {
+    let (server, mut client) = connected().await;
+    let claim = object("persistentvolumeclaims/a/data", &controlled_by("web"), "");
+    write_all(&mut client, &[web("good", 2), claim, deleted("statefulsets"), deleted("persistent")]).await;
+    let told = server.run("history -n a --since 3").unwrap();
+    assert!(told.contains("hidden: 1 write") && server.run("history -n a --since 3 --all").unwrap().contains("a/data"));
+    assert_eq!(follow_advice(&server, &told), ["4..4 -n a"]);
+    assert_ne!(text(&mut client, "persistentvolumeclaims/a/data").await, "");
+
+    write_all(&mut client, &[web("good", 1), deleted("persistent")]).await;
+    check(&server, "-n a sts/web", 0, &["a/data: this volume claim was deleted since, and does not return"]);
+}
+
+#[tokio::test]
+async fn a_taken_pod_range_and_a_newer_helm_release_withhold_a_key() {
+    let (server, mut client) = connected().await;
+    let node = |key| object(key, "", r#","spec":{"podCIDRs":["10.244.0.0/24"]}"#);
+    write_all(&mut client, &[node("minions/old"), deleted("minions"), node("minions/new")]).await;
+    check(&server, "node/old", 1, &["its pod range 10.244.0.0/24 belongs to the Node new"]);
+
+    let record = |nth: u8, state| {
+        object(&format!("secrets/a/sh.helm.release.v1.web.v{nth}"), "", &format!(r#","data":"{state}""#))
+    };
+    write_all(&mut client, &[record(1, "deployed"), record(2, "deployed"), record(1, "superseded")]).await;
+    check(&server, "-n a --to 5 --changed", 1, &["revision 2 of this Helm release stays"]);
+    assert!(!check(&server, "6..7 -o patch", 1, &["add --show-secrets"]).contains("deployed"));
+    check(&server, "6..7", 0, &["wrote 2 keys"]);
+}
+
+#[tokio::test]
+async fn a_shell_passes_the_stored_text_of_a_patch_on_as_text() {
+    let (server, mut client) = connected().await;
+    let odd = r#"'; echo $(echo x) `echo y` \\ \n\u001b"#;
+    write_all(&mut client, &[web(odd, 1), web("bad", 1)]).await;
+
+    let script = format!("kubectl() {{ printf %s \"$6\"; }}\n{}", server.run("undo 3..3 -o patch").unwrap());
+    let patch = Command::new("sh").args(["-c", &script]).run().printed();
+    assert!(patch.ends_with(&format!(r#"{{"op":"add","path":"/spec/image","value":"{odd}"}}]"#)), "{patch}");
+    assert!(text(&mut client, "statefulsets/a/web").await.contains("bad"));
+}
+
+#[tokio::test]
+async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_by_name() {
+    let (server, mut client) = connected().await;
+    let cluster = |prefix: &str| {
+        [object("namespaces/kube-system", "", ""), object("events/a/e", "", ""), web("good", 1), web("bad", 1)]
+            .map(|line| line.replace("/registry/", prefix))
+    };
+    write_all(&mut client, &cluster("/one/")).await;
+    check(&server, "-n a sts/web --dry-run", 0, &["put back  /one/statefulsets/a/web"]);
+    write_all(&mut client, &cluster("/two/")).await;
+    check(&server, "-n a sts/web", 1, &["--etcd-prefix: /one/, /two/"]);
+
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    client.put("/two/lock", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    write(&mut client, &["/two/"]).await;
+    check(&server, "--prefix /two/ --to 10", 0, &["a/e: an event", "left out  /two/lock: it had a lease"]);
+    check(&server, "/two/lock", 0, &["restore   /two/lock"]);
+}
