@@ -10,12 +10,19 @@ use bytes::Bytes;
 use objects::escaped_line;
 
 use super::findings::detached;
+use super::managers::UNDO_MANAGER;
+use super::relations::ObjectFacts;
 use super::{ChangeStory, RevisionSet, helm, pb};
 
 const PAUSE_MS: u64 = 10_000;
+/// The longest pause within a run of Helm, or between a deletion and the creation that replaces the object.
+const LONG_PAUSE_MS: u64 = 900_000;
 /// Older batches are dropped, and a batch remembers no further keys.
 const BATCHES_MAX: usize = 200;
 const KEYS_MAX: usize = 1000;
+
+/// The verb of an unreadable edit, which may have begun a deletion.
+pub(super) const OPAQUE: &str = "changed or marked";
 
 /// What a batch needs of one change.
 #[derive(Clone, Debug)]
@@ -29,10 +36,16 @@ pub struct BatchEntry {
 impl BatchEntry {
     pub fn of(story: &ChangeStory) -> BatchEntry {
         let is_marked = story.changes.fields.iter().any(|field| field.path == "metadata.deletionTimestamp");
+        let is_opaque = story.change.after.as_ref().is_some_and(|version| ObjectFacts::of(&version.value).is_sealed);
+        let verb = match story.verb {
+            _ if is_marked => "deleted",
+            "changed" if is_opaque => OPAQUE,
+            verb => verb,
+        };
         BatchEntry {
             key: detached(&story.change.key),
             moment: story.change.moment.unwrap_or_default(),
-            verb: if is_marked { "deleted" } else { story.verb },
+            verb,
             // Helm writes as both `Helm` and `helm`.
             tool: escaped_line(story.changes.authors.join(", ").to_lowercase()),
         }
@@ -61,7 +74,8 @@ impl ChangeBatches {
     pub fn add(&mut self, entry: BatchEntry) {
         let revision = entry.moment.revision;
         let previous = self.0.last().map_or(0, |batch| batch.last.revision);
-        let begins_release = entry.verb == "created" && helm::release_of(&entry.key).is_some();
+        let begins_release =
+            entry.verb == "created" && entry.tool != UNDO_MANAGER && helm::release_of(&entry.key).is_some();
         let place = match self.0.len().checked_sub(1) {
             latest if revision == previous => latest,
             _ if begins_release => None,
@@ -87,6 +101,8 @@ impl ChangeBatches {
         batch.pending.take_if(|record| *record == entry.key);
         if begins_release && place.is_none() {
             batch.pending = Some(entry.key.clone());
+            // An encrypted record names no tool.
+            batch.tool = if entry.tool.is_empty() { "helm".to_owned() } else { entry.tool.clone() };
         }
         if batch.tool.is_empty() {
             batch.tool = entry.tool;
@@ -104,23 +120,32 @@ impl ChangeBatches {
     }
 
     fn place_of(&self, entry: &BatchEntry) -> Option<usize> {
-        let release = |key| helm::release_of(key).map(|(release, _)| release);
-        if let Some(own) = release(&entry.key)
-            && let Some(nth) = self.0.iter().rposition(|batch| batch.pending.as_deref().and_then(release) == Some(own))
-        {
+        let is_within = |batch: &ChangeBatch, pause_ms: u64| entry.moment.time_ms <= batch.last.time_ms + pause_ms;
+        let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| is_within(batch, LONG_PAUSE_MS));
+        if let Some((nth, _)) = recent.clone().find(|(_, batch)| batch.is_continued_by(entry)) {
             return Some(nth);
         }
 
-        // A deletion and the next creation replace an object.
-        let latest = self.0.last()?;
-        if latest.tool.is_empty() && (latest.pending.is_some() || latest.verbs.get(&entry.key) == Some(&"deleted")) {
-            return Some(self.0.len() - 1);
-        }
+        let (nth, batch) = recent.find(|(_, batch)| entry.tool.is_empty() || batch.tool == entry.tool)?;
+        let is_first_write = match batch.verbs.get(&entry.key) {
+            None | Some(&"deleted") => true,
+            Some(verb) => *verb == OPAQUE && entry.verb == "deleted",
+        };
+        ((is_within(batch, PAUSE_MS) && is_first_write) || batch.pending.is_some()).then_some(nth)
+    }
+}
 
-        let (nth, batch) =
-            self.0.iter().enumerate().rfind(|(_, batch)| entry.tool.is_empty() || batch.tool == entry.tool)?;
-        let goes_on = entry.moment.time_ms <= batch.last.time_ms + PAUSE_MS
-            && batch.verbs.get(&entry.key).is_none_or(|verb| *verb == "deleted");
-        (goes_on || batch.pending.is_some()).then_some(nth)
+impl ChangeBatch {
+    /// True if a change completes this batch, whatever other tools have done meanwhile.
+    fn is_continued_by(&self, entry: &BatchEntry) -> bool {
+        let Some((release, _)) = helm::release_of(&entry.key) else {
+            // A deletion and the next creation replace an object.
+            return entry.verb == "created" && self.tool.is_empty() && self.verbs.get(&entry.key) == Some(&"deleted");
+        };
+
+        // `helm uninstall` labels a record first, and deletes all records last.
+        let is_of_release = |key: &Bytes| helm::release_of(key).is_some_and(|(other, _)| other == release);
+        self.pending.as_ref().is_some_and(is_of_release)
+            || (entry.verb == "deleted" && self.verbs.keys().any(is_of_release))
     }
 }

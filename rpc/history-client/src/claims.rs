@@ -6,7 +6,6 @@ use bytes::Bytes;
 use rpc_wire::status;
 
 use super::findings::detached;
-use super::left_out::LeftOutReason;
 use super::relations::{CLAIMS, ObjectFacts};
 use super::selection::with_prefix;
 use super::steps::UndoStep;
@@ -23,30 +22,6 @@ fn nearby<'a>(scope: &UndoScope, steps: impl Iterator<Item = &'a UndoStep>) -> V
         .filter_map(|object| object.namespace)
         .collect();
     namespaces.into_iter().map(|name| with_prefix(registry.key(CLAIMS, &format!("{name}/")))).collect()
-}
-
-/// Withholds the deletion of a claim's owner: the garbage collector would delete the claim.
-pub(super) async fn withhold_owners(
-    client: &ApiClient,
-    scope: &UndoScope,
-    plan: &mut UndoPlan,
-) -> Result<(), PastError> {
-    let mut owners = HashSet::new();
-    for keys in nearby(scope, plan.steps.iter().filter(|step| step.value.is_none())) {
-        let mut claims = match client.range(keys, scope.now).await {
-            Err(refusal) if status::denies_permission(&refusal) => continue,
-            claims => claims?,
-        };
-        while let Some(claim) = claims.next().await? {
-            owners.extend(ObjectFacts::of(&claim.after.unwrap_or_default().value).owner_uids().map(str::to_owned));
-        }
-    }
-
-    plan.leave_out(|step| match (&step.value, &step.replaced) {
-        (None, Some(living)) if owners.contains(&ObjectFacts::of(living).uid) => Some(LeftOutReason::HoldsData),
-        _ => None,
-    });
-    Ok(())
 }
 
 /// Warns of the claims that were deleted since the undone change, as a StatefulSet may do when it scales down.

@@ -28,7 +28,9 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
         plan.steps.iter().filter(|step| step.revives.is_some()).map(|step| alone(&step.key)).collect();
     let Some(selection) = revived.first().cloned() else { return Ok(()) };
     let containers = revived.into_iter().map(KeySelection::with_contents).filter(|keys| !keys.is_one_key()).collect();
-    add_unselected(client, &UndoScope { selection, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers).await
+    let to = plan.steps.iter().filter(|step| step.revives.is_some()).map(|step| step.as_of).min().unwrap_or(scope.to);
+    add_unselected(client, &UndoScope { selection, to, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers)
+        .await
 }
 
 /// `containers` are namespaces and definitions that return with their objects.
@@ -92,9 +94,12 @@ async fn add_unselected(
     }
 
     // The objects in a namespace or of a definition do not name it as their owner.
-    let missing_only = UndoScope { changed: false, delete_new: false, ..scope.clone() };
     let spared = (plan.spared_changed, plan.spared_new);
     for contents in containers {
+        // What was deleted before a chosen deletion began is no part of it.
+        let chosen = plan.steps.iter().find(|step| step.reverses.is_some() && Some(&step.key) == contents.named_key());
+        let to = chosen.map_or(scope.to, |step| step.as_of);
+        let missing_only = UndoScope { changed: false, delete_new: false, to, ..scope.clone() };
         findings::each(client, &missing_only, &contents, |finding| {
             if !scope.selection.covers(finding.key()) && seen.insert(finding.key().clone()) {
                 plan.add_finding(&missing_only, finding);

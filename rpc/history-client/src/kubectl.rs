@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::definitions::convert_to_served;
 use super::managers::MANAGERS;
-use super::relations::text;
+use super::relations::{ObjectFacts, text};
 use super::steps::UndoStep;
 use super::update::{GENERATION, TEMPLATE_GENERATION};
 use super::{KubeRegistry, quoted};
@@ -27,6 +27,8 @@ pub enum NoCommand {
     Terminating,
     #[error("it has owners, and kubectl cannot restore their uids")]
     Owned,
+    #[error("its volume is bound to a uid that kubectl cannot restore")]
+    Bound,
 }
 
 impl UndoStep {
@@ -40,7 +42,12 @@ impl UndoStep {
         let namespace = key.namespace.map(|name| format!(" --namespace={}", quoted(name))).unwrap_or_default();
         let target = |resource: &str| quoted(&escaped_line(format!("{resource}/{}", key.name))) + &namespace;
 
-        let Some(value) = &self.value else { return Ok(format!("kubectl delete {}", target(&resource))) };
+        let Some(value) = &self.value else {
+            let target = target(&resource);
+            let tests = quoted(&escaped_json(&self.tests_before_deletion(), false));
+            // `sh -e` goes on after a failure before `&&`.
+            return Ok(format!("kubectl patch {target} --type=json -p {tests} && kubectl delete {target} || false"));
+        };
         let new = readable(value)?;
         let old = self.replaced.as_deref().map(readable).transpose()?;
         if let Some((group, version)) = text(&new, "/apiVersion").split_once('/') {
@@ -62,6 +69,15 @@ impl UndoStep {
         }
         Ok(format!("{command} -p {patch}"))
     }
+
+    /// A patch that changes nothing, and fails if the object was edited or made anew. A new status may pass.
+    fn tests_before_deletion(&self) -> Value {
+        let living = ObjectFacts::of(self.replaced.as_deref().unwrap_or_default());
+        if living.generation == 0 {
+            return json!([test("/metadata/resourceVersion", &self.guard.to_string().into())]);
+        }
+        json!([test("/metadata/uid", &living.uid.into()), test(GENERATION, &living.generation.into())])
+    }
 }
 
 fn readable(stored: &[u8]) -> Result<Value, NoCommand> {
@@ -75,6 +91,9 @@ fn readable(stored: &[u8]) -> Result<Value, NoCommand> {
 }
 
 fn creation(mut object: Value) -> Result<String, NoCommand> {
+    if text(&object, "/kind") == "PersistentVolumeClaim" && !text(&object, "/spec/volumeName").is_empty() {
+        return Err(NoCommand::Bound);
+    }
     let metadata = object.get_mut("metadata").and_then(Value::as_object_mut).ok_or(NoCommand::Unreadable)?;
     if metadata.contains_key("ownerReferences") {
         return Err(NoCommand::Owned);
@@ -84,12 +103,15 @@ fn creation(mut object: Value) -> Result<String, NoCommand> {
     Ok(format!("printf %s {} | kubectl create -f -", quoted(&escaped_json(&object, false))))
 }
 
+fn test(path: &str, value: &Value) -> Value {
+    json!({"op": "test", "path": path, "value": value})
+}
+
 /// Adds the operations of a JSON Patch (RFC 6902).
 fn add_operations(patch: &mut Vec<Value>, path: &str, old: Option<&Value>, new: Option<&Value>) {
     if old == new || [MANAGERS, GENERATION, TEMPLATE_GENERATION].contains(&path) {
         return;
     }
-    let test = |path: &str, value: &Value| json!({"op": "test", "path": path, "value": value});
     let is_same_item = |(old, new): (&Value, &Value)| old.get("name").is_some() && old.get("name") == new.get("name");
 
     match (old, new) {
@@ -108,9 +130,9 @@ fn add_operations(patch: &mut Vec<Value>, path: &str, old: Option<&Value>, new: 
             }
         }
         _ => {
-            // An apiserver may serve an empty list as null.
-            if let Some(old) = old.filter(|old| **old != json!([])) {
-                patch.push(test(path, old));
+            // An apiserver may serve an empty list as null. To it, a missing field equals null too.
+            if old != Some(&json!([])) {
+                patch.push(test(path, old.unwrap_or(&Value::Null)));
             }
             patch.push(match new {
                 Some(new) => json!({"op": "add", "path": path, "value": new}),

@@ -53,10 +53,12 @@ pub enum LeftOutReason {
     /// With what later writes did to the same fields.
     Conflict(String),
     Refused(ApiRefusal),
-    /// The undo would delete a namespace, a definition, a volume, a claim or a claim's owner.
+    /// The undo would delete a namespace, a definition, a volume, a claim, or an owner of one.
     HoldsData,
     /// With the number of the Helm release's record that stays.
     NewerRelease(u64),
+    /// With the key of an object whose chosen change stays.
+    MayBeNeeded(Bytes),
 }
 
 impl From<Ephemeral> for LeftOutReason {
@@ -108,11 +110,20 @@ impl fmt::Display for LeftOutReason {
                 )
             }
             LeftOutReason::Rebound => f.write_str("the write would part a claim from its volume; --force writes it"),
-LeftOutReason::Conflict(later) => write!(f, "conflict: a later write {later}; --force overrides that"),
-LeftOutReason::Refused(why) => write!(f, "the apiserver would refuse it: {why}"),
-LeftOutReason::HoldsData => f.write_str("other data may depend on it; delete it with kubectl, or add --force"),
-LeftOutReason::NewerRelease(number) => write!(f, "revision {number} of this Helm release stays; undo that too, or use `helm rollback`"),
-LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), holder) => write!(f, "its {address} belongs to the Node {holder}; restart its kubelet to register it anew"),
+            LeftOutReason::Conflict(later) => write!(f, "conflict: a later write {later}; --force overrides that"),
+            LeftOutReason::Refused(why) => write!(f, "the apiserver would refuse it: {why}"),
+            LeftOutReason::HoldsData => {
+                f.write_str("other data may depend on it; delete it with kubectl, or add --force")
+            }
+            LeftOutReason::NewerRelease(number) => {
+                write!(f, "revision {number} of this Helm release stays; undo that too, or use `helm rollback`")
+            }
+            LeftOutReason::MayBeNeeded(key) => {
+                write!(f, "{} is not undone, and may need it; undo this key alone, or add --force", escaped_line(key))
+            }
+            LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), holder) => {
+                write!(f, "its {address} belongs to the Node {holder}; restart its kubelet to register it anew")
+            }
             LeftOutReason::AddressTaken(address, holder) => write!(
                 f,
                 "its {address} belongs to the Service {holder}; free it and undo again, or apply this Service without it"
@@ -133,6 +144,14 @@ impl LeftOutReason {
     /// True if nothing is lost: Kubernetes makes the object again, or has no more use for it.
     fn is_routine(&self) -> bool {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
+    }
+
+    /// True if a living object keeps the change that was to be undone.
+    pub(super) fn keeps_change(&self) -> bool {
+        matches!(
+            self,
+            Self::Conflict(_) | Self::Refused(_) | Self::NewerRelease(_) | Self::Unreadable | Self::OtherVersion
+        )
     }
 
     /// True if another object has the key now.

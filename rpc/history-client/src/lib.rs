@@ -7,6 +7,7 @@ mod batches;
 mod bookkeeping;
 mod claims;
 mod client;
+mod data_owners;
 mod definitions;
 mod deletion_start;
 mod deletions;

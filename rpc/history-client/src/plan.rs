@@ -16,8 +16,8 @@ use super::steps::{UndoPlan, UndoStage, UndoStep};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{
-    ApiClient, Dependents, PastError, addresses, claims, deletion_start, dependents, encryption, generations, helm,
-    is_secret, late_owners, late_rollouts, managers, opaque, pb, reversal,
+    ApiClient, Dependents, PastError, addresses, claims, data_owners, deletion_start, dependents, encryption,
+    generations, helm, is_secret, late_owners, late_rollouts, managers, opaque, pb, reversal,
 };
 
 /// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
@@ -83,17 +83,40 @@ impl UndoPlan {
         if !scope.force {
             // It comes first: the next passes ask which keys are written, and do not need each other.
             encryption::leave_stale_out(client, scope, self).await?;
-            claims::withhold_owners(client, scope, self).await?;
+            data_owners::withhold(client, scope, self).await?;
             helm::withhold_superseded(client, scope, self).await?;
             opaque::name_doubtful_namespaces(client, scope, self).await?;
         }
         addresses::withhold_clashes(client, scope, self).await?;
         opaque::forget_restored(client, scope, self).await?;
+        self.keep_what_may_be_needed(scope);
 
         // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.
         relations::leave_orphans_out(client, scope, self).await?;
         self.steps.retain(UndoStep::changes_something);
         late_rollouts::defer(client, scope, self).await
+    }
+
+    /// An object that keeps its chosen change may need what was created with it, such as a ConfigMap that it mounts.
+    /// Helm's records must go on describing it, too. This needs all earlier objections.
+    fn keep_what_may_be_needed(&mut self, scope: &UndoScope) {
+        let registry = &scope.selection.registry;
+        let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);
+        let mut staying = withheld.chain(self.lost.iter().map(|(key, _)| key));
+        let Some(first) =
+            staying.find(|key| scope.changes.revisions_of(key).is_some() && registry.parse(key).is_some())
+        else {
+            return;
+        };
+        if scope.force {
+            return;
+        }
+
+        let why = LeftOutReason::MayBeNeeded(first.clone());
+        self.leave_out(|step| {
+            let is_record = step.guard != 0 && helm::release_of(&step.key).is_some();
+            (is_record || (step.deletes() && registry.parse(&step.key).is_some())).then(|| why.clone())
+        });
     }
 
     /// It needs the final set of steps. Its passes do not need each other.

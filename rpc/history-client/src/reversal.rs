@@ -203,12 +203,18 @@ impl KeyReversal {
 
     /// For a value that goes back as a whole, every later edit is a conflict.
     fn note_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
-        if self.has_other_changes {
-            let mut later =
-                ValueChanges::between(Some(&ReadableValue::of(&written.value)), &ReadableValue::of(&state.value));
-            later.fields.retain(|field| !is_bookkeeping(field));
-            self.note(key, &later.fields, written);
+        if !self.has_other_changes || written.value == state.value {
+            return;
         }
+
+        let [old, new] = [written, state].map(|version| ReadableValue::of(&version.value));
+        let mut later = ValueChanges::between(Some(&old), &new).fields;
+        if new.object().is_some() {
+            later.retain(|field| !is_bookkeeping(field));
+        } else if later.is_empty() {
+            self.conflicts.push("changed the value".to_owned());
+        }
+        self.note(key, &later, written);
     }
 
     fn note(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {

@@ -97,6 +97,7 @@ fn whole_values_go_back_unless_others_have_changed_them() {
     for row in [
         "a | b | b | a |",
         "a | b | c | a | changed the value (b -> c)",
+        r#"- | {"status":1} | {"status":2} | - | changed status (1 -> 2)"#,
         "a | b | - | a | deleted it",
         "- | a | a | - |",
         "- | a | - | - |",
@@ -240,6 +241,11 @@ fn a_batch_is_one_run_of_a_tool() {
         "1:create:+:a 2::-:a 60:create:+:a | 1..1 2..3",
         "1:helm:+:1 1:helm:~:1 2:helm:+:2 2:helm:~:a 9:edit:~:x 99:helm:~:1 99:helm:~:2 | 1..2 5..5 3..4,6..7",
         "1::+:2 1:helm:~:a 9:edit:~:x 99::~:1 99::~:2 | 3..3 1..2,4..5",
+        "1::+:2 2:edit:~:x 3:helm:~:a | 2..2 1..1,3..3",
+        "1:helm:+:2 2:helm:~:a 9000::-:b | 1..2 3..3",
+        "1:helm:+:1 1:helm:~:1 2:helm:~:1 2::-:a 99::-:1 | 1..2 3..5",
+        "1::-:a 2:edit:~:x 3:create:+:a | 2..2 1..1,3..3",
+        "1::?:a 3::-:a 60::~:b 61::-:b | 1..2 3..3 4..4",
     ] {
         let [changes, expected] = columns(row);
         let mut batches = ChangeBatches::default();
@@ -248,7 +254,7 @@ fn a_batch_is_one_run_of_a_tool() {
             batches.add(BatchEntry {
                 key: format!("/sh.helm.release.v1.web.v{key}").into(),
                 moment: pb::Moment { revision, time_ms: second.parse::<u64>().unwrap() * 1000 },
-                verb: ["created", "changed", "deleted"]["+~-".find(sign).unwrap()],
+                verb: ["created", "changed", "deleted", batches::OPAQUE]["+~-?".find(sign).unwrap()],
                 tool: tool.to_owned(),
             });
         }

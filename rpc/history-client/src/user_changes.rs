@@ -5,6 +5,7 @@
 
 use objects::ReadableValue;
 use rpc_wire::status;
+use serde_json::Value;
 use tonic::Status;
 
 use super::bookkeeping::{are_controllers, are_manual};
@@ -53,7 +54,8 @@ impl ChangeStory {
         !is_of_kubernetes
     }
 
-    /// A write to `scale` names no manager if nobody owned the replicas. It is an autoscaler's if one had that target.
+    /// A write to `scale` names no manager if nobody owned the replicas. It is an autoscaler's if one had that target,
+    /// and allowed that number.
     pub(super) async fn is_autoscaling(&self, client: &ApiClient, registry: &KubeRegistry) -> Result<bool, Status> {
         let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == "spec.replicas");
         if !is_scaling || !self.changes.authors.is_empty() {
@@ -68,10 +70,14 @@ impl ChangeStory {
             }
             scalers => scalers?,
         };
+        let replicas = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
         let mut is_target = false;
         while let Some(found) = scalers.next().await? {
             let scaler = ReadableValue::of(&found.after.unwrap_or_default().value).json();
-            is_target |= text(&scaler, "/spec/scaleTargetRef/kind") == text(object, "/kind")
+            let bound = |name: &str| scaler.get("spec").and_then(|spec| spec.get(name)?.as_i64());
+            let allowed = bound("minReplicas").unwrap_or(1)..=bound("maxReplicas").unwrap_or(i64::MAX);
+            is_target |= allowed.contains(&replicas)
+                && text(&scaler, "/spec/scaleTargetRef/kind") == text(object, "/kind")
                 && text(&scaler, "/spec/scaleTargetRef/name") == text(object, "/metadata/name");
         }
         Ok(is_target)

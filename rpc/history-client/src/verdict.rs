@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited};
-use rpc_state::registry::{DEFINITIONS, NAMESPACES};
+use rpc_state::registry::NAMESPACES;
 use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::bookkeeping::is_bookkeeping;
+use super::data_owners::PROTECTED;
 use super::left_out::LeftOutReason;
-use super::relations::{CLAIMS, ObjectFacts, UndoAction, VOLUMES, has_status};
+use super::relations::{ObjectFacts, UndoAction, has_status};
 use super::update::ObjectUpdate;
 use super::{UndoKind, UndoScope, pb};
 
@@ -64,9 +65,16 @@ impl<'a> VersionPair<'a> {
         }
 
         let force = self.scope.force;
+        let is_change = self.scope.kind == UndoKind::Changes;
+        // Neither the type nor the dependents of an object below another cluster's prefix are known.
+        let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
         match (before, after) {
-            (None, _) if [NAMESPACES, DEFINITIONS, VOLUMES, CLAIMS].contains(&self.folder) && !force => {
+            (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
                 KeyVerdict::LeftOut(LeftOutReason::HoldsData)
+            }
+            // It may be a lock, whose holder would not notice.
+            (None, Some(living)) if living.lease != 0 && is_change && !is_named => {
+                KeyVerdict::LeftOut(LeftOutReason::Leased)
             }
             // Its finalizers are at work.
             (None, _) if self.new.is_terminating && !force => KeyVerdict::Same,

@@ -169,6 +169,22 @@ async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope
             }
         }
     }
+    for key in scope.changes.keys() {
+        let request = pb::VersionsRequest {
+            keys: Some(one_key(key.clone())),
+            from: scope.to + 1,
+            upto: scope.now,
+            marks_corrupt: true,
+            ..Default::default()
+        };
+        let mut versions = client.versions(request).await?;
+        while let Some(change) = versions.next().await? {
+            for side in change.before.iter().chain(&change.after) {
+                // A merge holds three versions and its result.
+                work_bytes = work_bytes.max(2 * turn.price(&side.value).ok_or_else(too_large)?);
+            }
+        }
+    }
     if scope.kind == UndoKind::Changes && revives_object {
         kept_bytes += dependents_bytes(client, scope).await?;
     }

@@ -55,7 +55,8 @@ pub(super) async fn restore(
         later = later_changes(&client, &turn, &key, to, now).await?;
     }
 
-    let reserved = turn.reserve(needed)?;
+    // A merge holds three versions and its result.
+    let reserved = turn.reserve(if is_edit { 2 * needed } else { needed })?;
     let dependents = Dependents::Unchecked;
     let scope = UndoScope {
         selection,

@@ -166,6 +166,7 @@ async fn a_member_serves_with_a_heartbeat_of_several_seconds() {
         "--election-timeout=12500",
     ])
     .await;
-    let reply = server.client().await.put("a", "1", None).await.unwrap();
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let reply = client.put("a", "1", None).await.unwrap();
     assert_eq!(reply.header().unwrap().revision(), 2);
 }

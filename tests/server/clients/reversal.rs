@@ -120,3 +120,66 @@ async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_by_name
     check(&server, "--prefix /two/ --to 10", 0, &["a/e: an event", "left out  /two/lock: it had a lease"]);
     check(&server, "/two/lock", 0, &["restore   /two/lock"]);
 }
+
+#[tokio::test]
+async fn no_deletion_takes_a_claim_a_namespace_or_a_lock_along() {
+    let (server, mut client) = connected().await;
+    let lines = [
+        object("a.io/databases/a/db", "", ""),
+        object("statefulsets/a/web", &controlled_by("db"), ""),
+        object("persistentvolumeclaims/a/data", &controlled_by("web"), ""),
+        object("a.io/tenants/team", "", ""),
+        object("namespaces/b", &controlled_by("team"), ""),
+        object("namespaces/c", "", "").replace("/registry/", "/other/"),
+        object("a.io/databases/a/unused", "", ""),
+    ];
+    write_all(&mut client, &lines).await;
+    for revisions in ["2..2", "5..5", "7..7"] {
+        check(&server, revisions, 1, &["other data may depend on it"]);
+    }
+
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    client.put("lock", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    check(&server, "8..9", 0, &["left out  lock: it had a lease", "wrote 1 key"]);
+}
+
+#[tokio::test]
+async fn a_withheld_edit_keeps_what_was_created_with_it() {
+    let (server, mut client) = connected().await;
+    write_all(&mut client, &[web("good", 1), object("configmaps/a/new", "", ""), web("bad", 1), web("theirs", 1)])
+        .await;
+    check(&server, "3..4", 1, &["a/new: /registry/statefulsets/a/web is not undone, and may need it"]);
+    check(&server, "3..5", 0, &["delete    /registry/configmaps/a/new", "wrote 2 keys"]);
+}
+
+#[tokio::test]
+async fn a_namespace_returns_without_what_was_deleted_before_it() {
+    let (server, mut client) = connected().await;
+    let lines = [
+        object("namespaces/b", "", ""),
+        object("secrets/b/leaked", "", ""),
+        object("configmaps/b/conf", "", ""),
+        web("good", 1),
+        deleted("statefulsets"),
+        deleted("secrets"),
+        object("namespaces/b", r#","deletionTimestamp":"2026-01-01T00:00:00Z""#, ""),
+        deleted("configmaps"),
+        deleted("namespaces"),
+    ];
+    write_all(&mut client, &lines).await;
+    assert!(!check(&server, "6..6,8..8", 0, &["restore   /registry/configmaps/b/conf"]).contains("leaked"));
+}
+
+#[tokio::test]
+async fn replicas_outside_an_autoscalers_bounds_are_an_edit() {
+    let (server, mut client) = connected().await;
+    let scaler = r#","spec":{"scaleTargetRef":{"kind":"K","name":"web"},"maxReplicas":9}"#;
+    let scaled = |image: &str, replicas: u8| web(image, replicas).replace(r#""uid""#, r#""namespace":"a","uid""#);
+    let lines =
+        [object("horizontalpodautoscalers/a/web", "", scaler), scaled("old", 1), scaled("new", 1), scaled("new", 8)];
+    write_all(&mut client, &lines).await;
+    check(&server, "-n a sts/web --dry-run", 0, &["new -> old"]);
+
+    write_all(&mut client, &[scaled("new", 0)]).await;
+    check(&server, "-n a sts/web --dry-run", 0, &["0 -> 8"]);
+}

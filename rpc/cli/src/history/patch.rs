@@ -17,6 +17,7 @@ pub(super) fn print_commands(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<O
     plan.withheld_keys().for_each(|line| note(format_args!("withheld {line}")));
     plan.lost.iter().for_each(|(key, why)| note(format_args!("lost {}", why.line(key))));
     plan.warnings.iter().for_each(|(key, text)| note(format_args!("warning: {}: {text}", escaped_line(key))));
+    plan.notes.iter().for_each(|text| note(format_args!("warning: {text}")));
 
     let mut missing = 0;
     for step in &plan.steps {

@@ -17,7 +17,7 @@ use super::{ChangeView, Inquiry, Question, patch};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{confirm, counted, print, summarize};
-use crate::error::CommandError;
+use crate::error::{CommandError, note};
 use crate::progress::ProgressLine;
 
 const HELP: &str = "`undo KEY` reverses the last edit, creation or deletion of one key or object, or the deletion of a namespace.
@@ -179,6 +179,8 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         if args.output == Format::Text {
             print([vec![heading], notes].concat().join("\n"))?;
             print_plan(&inquiry, &plan)?;
+        } else {
+            notes.iter().for_each(note);
         }
 
         let mut failures = Vec::from_iter(shortfall);

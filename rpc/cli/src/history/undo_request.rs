@@ -102,8 +102,10 @@ impl Inquiry<'_> {
             LastChangeKind::Edit => {}
             _ if undoable.creation && has_contents => {
                 return Err(format!(
-"deleting {label} alone would leave its objects behind; --to {before} --delete-new --force includes them"
-).into());
+                    "deleting {label} alone would leave its objects behind; \
+                     --to {before} --delete-new --force includes them"
+                )
+                .into());
             }
             LastChangeKind::Restoration if !undoable.creation => {
                 return Err(format!(
