@@ -148,8 +148,8 @@ async fn a_withheld_edit_keeps_what_was_created_with_it() {
     let (server, mut client) = connected().await;
     write_all(&mut client, &[web("good", 1), object("configmaps/a/new", "", ""), web("bad", 1), web("theirs", 1)])
         .await;
-    check(&server, "3..4", 1, &["a/new: /registry/statefulsets/a/web is not undone, and may need it"]);
-    check(&server, "3..5", 0, &["delete    /registry/configmaps/a/new", "wrote 2 keys"]);
+    check(&server, "3..4", 1, &["a/new: statefulsets/a/web is not undone, and may need it"]);
+    check(&server, "3..5", 0, &["delete    configmaps/a/new", "wrote 2 keys"]);
 }
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn a_namespace_returns_without_what_was_deleted_before_it() {
         deleted("namespaces"),
     ];
     write_all(&mut client, &lines).await;
-    assert!(!check(&server, "6..6,8..8", 0, &["restore   /registry/configmaps/b/conf"]).contains("leaked"));
+    assert!(!check(&server, "6..6,8..8", 0, &["restore   configmaps/b/conf"]).contains("leaked"));
 }
 
 #[tokio::test]

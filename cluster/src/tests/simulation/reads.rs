@@ -113,10 +113,11 @@ fn no_read_is_stale_across_elections_learners_and_changes_of_members() {
 }
 
 #[test]
-fn each_wrong_rule_for_short_reads_gives_a_stale_read() {
+fn each_wrong_rule_for_short_reads_is_caught() {
     for fault in [ReadFault::CountsLearner, ReadFault::IgnoresGrowth, ReadFault::AnswersBeforeFirstCommit] {
         let (seed, message) = first_failure(5000, Some(fault), &mut BTreeMap::new()).expect("the fault shows");
         println!("{fault:?} shows in life {seed}");
-        assert_eq!(message, "a stale read");
+        // A follower itself notices an answer with an index of an earlier term.
+        assert!(["a stale read", "a false contradiction"].contains(&message.as_str()), "{fault:?}: {message}");
     }
 }
