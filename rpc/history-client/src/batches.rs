@@ -1,54 +1,82 @@
 //! Groups listed changes into batches, each of which looks like one run of a tool.
 //!
-//! A batch ends at a pause, or when its tool writes one of its keys again. Helm may wait for minutes, so its batch lasts
-//! from the creation of a release record to that record's next write. A change that names no tool joins the latest batch.
-//! Batches only suggest revisions: the user sees the plan, and no rule of an undo depends on them.
+//! A batch ends at a pause, or when its tool writes one of its keys again. A run of Helm and the deletion of a namespace
+//! may wait for minutes, so their batches outlast a pause. Batches only suggest revisions: the user sees the plan, and
+//! no rule of an undo depends on them.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use objects::escaped_line;
+use objects::{ReadableValue, escaped_line};
 
 use super::findings::detached;
-use super::managers::UNDO_MANAGER;
-use super::relations::ObjectFacts;
+use super::managers::{MANAGERS, UNDO_MANAGER};
+use super::relations::{ObjectFacts, items, text};
 use super::{ChangeStory, RevisionSet, helm, pb};
 
 const PAUSE_MS: u64 = 10_000;
-/// The longest pause within a run of Helm, or between a deletion and the creation that replaces the object.
+/// The longest pause between a tool's change and one that names no tool, such as the deletion of `apply --prune`.
+const SHORT_PAUSE_MS: u64 = 2000;
+/// The longest pause within a run of Helm or a namespace's deletion, and before a deleted object is made anew.
 const LONG_PAUSE_MS: u64 = 900_000;
 /// Older batches are dropped, and a batch remembers no further keys.
 const BATCHES_MAX: usize = 200;
 const KEYS_MAX: usize = 1000;
 
-/// The verb of an unreadable edit, which may have begun a deletion.
-pub(super) const OPAQUE: &str = "changed or marked";
+/// What a change does to its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteKind {
+    Creation,
+    Edit,
+    /// It cannot be read, and may have begun a deletion.
+    OpaqueEdit,
+    /// Helm notes in a release's record that it is still at work.
+    Progress,
+    Deletion,
+}
 
 /// What a batch needs of one change.
 #[derive(Clone, Debug)]
 pub struct BatchEntry {
     pub key: Bytes,
     pub moment: pb::Moment,
-    pub(super) verb: &'static str,
+    pub(super) kind: WriteKind,
     pub(super) tool: String,
+    /// For a deletion: the tools that managed the object, if they are known.
+    pub(super) managers: Vec<String>,
 }
 
 impl BatchEntry {
     pub fn of(story: &ChangeStory) -> BatchEntry {
+        let pb::Change { key, before, after, moment, .. } = &story.change;
         let is_marked = story.changes.fields.iter().any(|field| field.path == "metadata.deletionTimestamp");
-        let is_opaque = story.change.after.as_ref().is_some_and(|version| ObjectFacts::of(&version.value).is_sealed);
-        let verb = match story.verb {
-            _ if is_marked => "deleted",
-            "changed" if is_opaque => OPAQUE,
-            verb => verb,
+        let written = after.as_ref().map_or(&[][..], |version| &version.value);
+        let kind = match story.verb {
+            verb if is_marked || verb == "deleted" => WriteKind::Deletion,
+            "created" => WriteKind::Creation,
+            _ if helm::is_unfinished(key, written) => WriteKind::Progress,
+            _ if ObjectFacts::of(written).is_sealed => WriteKind::OpaqueEdit,
+            _ => WriteKind::Edit,
         };
+
+        // Helm writes as both `Helm` and `helm`.
+        let name = |manager: &str| escaped_line(manager.to_lowercase());
+        let deleted =
+            before.as_ref().filter(|_| kind == WriteKind::Deletion).map(|last| ReadableValue::of(&last.value));
+        let entries = deleted.iter().filter_map(ReadableValue::object).flat_map(|object| items(object, MANAGERS));
         BatchEntry {
-            key: detached(&story.change.key),
-            moment: story.change.moment.unwrap_or_default(),
-            verb,
-            // Helm writes as both `Helm` and `helm`.
-            tool: escaped_line(story.changes.authors.join(", ").to_lowercase()),
+            key: detached(key),
+            moment: moment.unwrap_or_default(),
+            kind,
+            tool: name(&story.changes.authors.join(", ")),
+            managers: entries.map(|entry| name(text(entry, "/manager"))).collect(),
         }
+    }
+
+    /// `/NAME/`, if it deletes a namespace.
+    fn deleted_namespace(&self) -> Option<String> {
+        let (_, name) = str::from_utf8(&self.key).ok()?.rsplit_once("/namespaces/")?;
+        (self.kind == WriteKind::Deletion && !name.contains('/')).then(|| format!("/{name}/"))
     }
 }
 
@@ -59,10 +87,11 @@ pub struct ChangeBatch {
     pub revisions: RevisionSet,
     pub count: u64,
     pub last: pb::Moment,
-    /// The last verb of each key.
-    verbs: HashMap<Bytes, &'static str>,
+    /// The last write of each key.
+    writes: HashMap<Bytes, WriteKind>,
     /// The record of a Helm release that is under way.
     pending: Option<Bytes>,
+    deleted_namespaces: Vec<String>,
 }
 
 /// In the order of their last changes.
@@ -74,41 +103,24 @@ impl ChangeBatches {
     pub fn add(&mut self, entry: BatchEntry) {
         let revision = entry.moment.revision;
         let previous = self.0.last().map_or(0, |batch| batch.last.revision);
-        let begins_release =
-            entry.verb == "created" && entry.tool != UNDO_MANAGER && helm::release_of(&entry.key).is_some();
-        let place = match self.0.len().checked_sub(1) {
-            latest if revision == previous => latest,
-            _ if begins_release => None,
-            _ => self.place_of(&entry),
-        };
+        let place = if revision == previous { self.0.len().checked_sub(1) } else { self.place_of(&entry) };
 
         let mut batch = match place {
             Some(nth) => {
                 let mut batch = self.0.remove(nth);
                 batch.revisions.push(previous, revision);
+                batch.follow_helm(&entry);
                 batch
             }
-            None => ChangeBatch {
-                tool: String::new(),
-                revisions: RevisionSet::span(revision, revision),
-                count: 0,
-                last: entry.moment,
-                verbs: HashMap::new(),
-                pending: None,
-            },
+            None => ChangeBatch::beginning_with(&entry),
         };
 
-        batch.pending.take_if(|record| *record == entry.key);
-        if begins_release && place.is_none() {
-            batch.pending = Some(entry.key.clone());
-            // An encrypted record names no tool.
-            batch.tool = if entry.tool.is_empty() { "helm".to_owned() } else { entry.tool.clone() };
+        if batch.writes.len() < KEYS_MAX {
+            batch.deleted_namespaces.extend(entry.deleted_namespace());
+            batch.writes.insert(entry.key, entry.kind);
         }
         if batch.tool.is_empty() {
             batch.tool = entry.tool;
-        }
-        if batch.verbs.len() < KEYS_MAX {
-            batch.verbs.insert(entry.key, entry.verb);
         }
         batch.count += 1;
         batch.last = entry.moment;
@@ -120,32 +132,95 @@ impl ChangeBatches {
     }
 
     fn place_of(&self, entry: &BatchEntry) -> Option<usize> {
-        let is_within = |batch: &ChangeBatch, pause_ms: u64| entry.moment.time_ms <= batch.last.time_ms + pause_ms;
-        let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| is_within(batch, LONG_PAUSE_MS));
-        if let Some((nth, _)) = recent.clone().find(|(_, batch)| batch.is_continued_by(entry)) {
+        let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
+        // The last batch that wrote this key may have restored it, and so have ended the earlier ones.
+        let related =
+            recent.clone().find(|(_, batch)| batch.is_completed_by(entry) || batch.writes.contains_key(&entry.key));
+        if let Some((nth, _)) = related.filter(|(_, batch)| batch.is_completed_by(entry)) {
             return Some(nth);
         }
+        if begins_run_of_helm(entry) {
+            return None;
+        }
 
-        let (nth, batch) = recent.find(|(_, batch)| entry.tool.is_empty() || batch.tool == entry.tool)?;
-        let is_first_write = match batch.verbs.get(&entry.key) {
-            None | Some(&"deleted") => true,
-            Some(verb) => *verb == OPAQUE && entry.verb == "deleted",
+        let (nth, batch) = recent.find(|(_, batch)| batch.may_have_made(entry))?;
+        let is_first_write = match batch.writes.get(&entry.key) {
+            None | Some(WriteKind::Deletion) => true,
+            Some(earlier) => (*earlier, entry.kind) == (WriteKind::OpaqueEdit, WriteKind::Deletion),
         };
-        ((is_within(batch, PAUSE_MS) && is_first_write) || batch.pending.is_some()).then_some(nth)
+        ((batch.is_within(PAUSE_MS, entry) && is_first_write) || batch.pending.is_some()).then_some(nth)
     }
 }
 
-impl ChangeBatch {
-    /// True if a change completes this batch, whatever other tools have done meanwhile.
-    fn is_continued_by(&self, entry: &BatchEntry) -> bool {
-        let Some((release, _)) = helm::release_of(&entry.key) else {
-            // A deletion and the next creation replace an object.
-            return entry.verb == "created" && self.tool.is_empty() && self.verbs.get(&entry.key) == Some(&"deleted");
-        };
+fn begins_run_of_helm(entry: &BatchEntry) -> bool {
+    matches!(entry.kind, WriteKind::Creation | WriteKind::Progress)
+        && entry.tool != UNDO_MANAGER
+        && helm::release_of(&entry.key).is_some()
+}
 
-        // `helm uninstall` labels a record first, and deletes all records last.
-        let is_of_release = |key: &Bytes| helm::release_of(key).is_some_and(|(other, _)| other == release);
-        self.pending.as_ref().is_some_and(is_of_release)
-            || (entry.verb == "deleted" && self.verbs.keys().any(is_of_release))
+impl ChangeBatch {
+    fn beginning_with(entry: &BatchEntry) -> ChangeBatch {
+        let pending = begins_run_of_helm(entry).then(|| entry.key.clone());
+        ChangeBatch {
+            // An encrypted record names no tool.
+            tool: if pending.is_some() && entry.tool.is_empty() { "helm".to_owned() } else { String::new() },
+            revisions: RevisionSet::span(entry.moment.revision, entry.moment.revision),
+            count: 0,
+            last: entry.moment,
+            writes: HashMap::new(),
+            pending,
+            deleted_namespaces: Vec::new(),
+        }
+    }
+
+    fn is_within(&self, pause_ms: u64, entry: &BatchEntry) -> bool {
+        entry.moment.time_ms <= self.last.time_ms + pause_ms
+    }
+
+    /// Ends a run of Helm at the last write of its record. Helm also writes that record before each hook.
+    fn follow_helm(&mut self, entry: &BatchEntry) {
+        let Some((_, number)) = helm::release_of(&entry.key) else { return };
+        let has_superseded = || self.writes.keys().any(|key| *key != entry.key && helm::release_of(key).is_some());
+        let goes_on = match entry.kind {
+            WriteKind::Progress => true,
+            WriteKind::OpaqueEdit => number > 1 && !has_superseded(),
+            _ => false,
+        };
+        self.pending.take_if(|record| *record == entry.key && !goes_on);
+    }
+
+    /// True if a change belongs to this batch, whatever other tools have done meanwhile.
+    fn is_completed_by(&self, entry: &BatchEntry) -> bool {
+        let release = helm::release_of(&entry.key).map(|(release, _)| release);
+        let is_of_release = |key: &Bytes| release.is_some() && helm::release_of(key).map(|(other, _)| other) == release;
+        let is_inside = |namespace: &String| String::from_utf8_lossy(&entry.key).contains(namespace);
+
+        match entry.kind {
+            _ if entry.tool == UNDO_MANAGER => false,
+            // A deletion and the next creation replace an object.
+            WriteKind::Creation => {
+                release.is_none() && self.tool.is_empty() && self.writes.get(&entry.key) == Some(&WriteKind::Deletion)
+            }
+            // `helm uninstall` labels one record first, and deletes all records last.
+            WriteKind::Deletion => {
+                self.deleted_namespaces.iter().any(is_inside) || self.writes.keys().any(is_of_release)
+            }
+            _ => self.pending.as_ref().is_some_and(is_of_release),
+        }
+    }
+
+    /// True if the batch's tool may have made a change.
+    fn may_have_made(&self, entry: &BatchEntry) -> bool {
+        let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
+        match (self.tool.as_str(), entry.tool.as_str()) {
+            (own, other) if own == other => true,
+            // An object without fields, such as a bare ServiceAccount, names no tool.
+            ("", _) => follows_at_once && self.writes.values().all(|kind| *kind == WriteKind::Creation),
+            (own, "") => {
+                let was_its_object = entry.managers.is_empty() || entry.managers.iter().any(|manager| manager == own);
+                was_its_object && (self.pending.is_some() || (follows_at_once && entry.deleted_namespace().is_none()))
+            }
+            _ => false,
+        }
     }
 }

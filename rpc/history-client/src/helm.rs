@@ -5,9 +5,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
+use objects::ReadableValue;
 use rpc_wire::status;
 
 use super::left_out::LeftOutReason;
+use super::relations::text;
 use super::selection::with_prefix;
 use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope};
@@ -17,6 +19,15 @@ pub(super) fn release_of(key: &[u8]) -> Option<(&str, u64)> {
     let key = str::from_utf8(key).ok().filter(|key| key.contains("/sh.helm.release.v1."))?;
     let (release, number) = key.rsplit_once(".v")?;
     Some((release, number.parse().ok()?))
+}
+
+/// True for a readable record that Helm has written in the middle of a run. Such a record blocks the next upgrade.
+pub(super) fn is_unfinished(key: &[u8], value: &[u8]) -> bool {
+    release_of(key).is_some()
+        && ReadableValue::of(value).object().is_some_and(|record| {
+            let status = text(record, "/metadata/labels/status");
+            status.starts_with("pending-") || status == "uninstalling"
+        })
 }
 
 fn rewritten_record(step: &UndoStep) -> Option<(&str, u64)> {
@@ -49,6 +60,9 @@ pub(super) async fn withhold_superseded(
 
     plan.leave_out(|step| {
         let (release, number) = rewritten_record(step)?;
+        if is_unfinished(&step.key, step.value.as_ref()?) {
+            return Some(LeftOutReason::UnfinishedRelease);
+        }
         newest.get(release).copied().filter(|newest| *newest > number).map(LeftOutReason::NewerRelease)
     });
     Ok(())

@@ -57,6 +57,8 @@ pub enum LeftOutReason {
     HoldsData,
     /// With the number of the Helm release's record that stays.
     NewerRelease(u64),
+    /// The record would go back into the middle of a run of Helm.
+    UnfinishedRelease,
     /// With the key of an object whose chosen change stays.
     MayBeNeeded(Bytes),
 }
@@ -118,6 +120,9 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::NewerRelease(number) => {
                 write!(f, "revision {number} of this Helm release stays; undo that too, or use `helm rollback`")
             }
+            LeftOutReason::UnfinishedRelease => {
+                f.write_str("Helm was still at work then; undo its whole run, from the first write of this record")
+            }
             LeftOutReason::MayBeNeeded(key) => {
                 write!(f, "{} is not undone, and may need it; undo this key alone, or add --force", escaped_line(key))
             }
@@ -150,7 +155,12 @@ impl LeftOutReason {
     pub(super) fn keeps_change(&self) -> bool {
         matches!(
             self,
-            Self::Conflict(_) | Self::Refused(_) | Self::NewerRelease(_) | Self::Unreadable | Self::OtherVersion
+            Self::Conflict(_)
+                | Self::Refused(_)
+                | Self::NewerRelease(_)
+                | Self::UnfinishedRelease
+                | Self::Unreadable
+                | Self::OtherVersion
         )
     }
 

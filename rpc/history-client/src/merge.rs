@@ -149,6 +149,11 @@ impl TreeMerge {
             return None;
         }
 
+        // The edit changed an item's key, such as a host, and a later write changed that key again.
+        if before.has_own_item([after, living]) && after.has_own_item([before, living]) {
+            return None;
+        }
+
         let mut returning = HashMap::<Option<&String>, Vec<&String>>::new();
         let mut neighbour = None;
         for label in &before.labels {
@@ -205,6 +210,11 @@ impl<'a> KeyedList<'a> {
             keyed.labels.push(label);
         }
         Some(keyed)
+    }
+
+    /// True if neither of the others has one of its items.
+    fn has_own_item(&self, others: [&KeyedList<'_>; 2]) -> bool {
+        self.labels.iter().any(|label| others.iter().all(|other| !other.items.contains_key(label)))
     }
 
     fn shared_with(&self, other: &KeyedList<'_>) -> impl Iterator<Item = &String> {

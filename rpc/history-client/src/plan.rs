@@ -124,6 +124,7 @@ impl UndoPlan {
         relations::warn_of_volumes(client, scope, self).await?;
         claims::name_missing(client, scope, self).await?;
         reversal::name_earlier_lives(client, scope, self).await?;
+        reversal::name_cluster_wide_changes(client, scope, self).await?;
         self.note_opaque_values();
         self.note_opaque_workloads(&scope.selection);
         Ok(())

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::status;
 
 use super::bookkeeping::is_bookkeeping;
 use super::client::READS_AT_ONCE;
@@ -155,6 +156,42 @@ pub(super) async fn name_earlier_lives(
             plan.warnings.push((step.key.clone(), warning));
         }
     }
+    Ok(())
+}
+
+/// Warns of the cluster-wide objects that were changed amid the chosen changes of a namespace, such as a chart's ClusterRole.
+pub(super) async fn name_cluster_wide_changes(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let last = scope.changes.0.values().filter_map(BTreeSet::last).max();
+    let Some(&upto) = last.filter(|_| scope.selection.container.is_some()) else { return Ok(()) };
+
+    let all = KeySelection::registry(scope.selection.registry.clone());
+    let request = pb::VersionsRequest {
+        keys: Some(all.keys.clone()),
+        from: scope.to + 1,
+        upto,
+        marks_corrupt: true,
+        ..Default::default()
+    };
+    let mut versions = match client.versions(request).await {
+        Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => return Ok(()),
+        versions => versions?,
+    };
+
+    let mut changed = BTreeSet::new();
+    while let Some(change) = versions.next().await? {
+        let key = detached(&change.key);
+        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.namespace.is_none());
+        if is_cluster_wide && !scope.selection.has(&key) && ChangeStory::new(change).seems_by_user(&all) {
+            changed.insert(key);
+        }
+    }
+
+    let warning = "this cluster-wide object was changed meanwhile, and stays; `sternpost history -A` lists it too";
+    plan.warnings.extend(changed.into_iter().map(|key| (key, warning.to_owned())));
     Ok(())
 }
 

@@ -5,6 +5,7 @@
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
+use crate::batches::WriteKind;
 use crate::merge::reverse_edit;
 use crate::reversal::KeyReversal;
 use crate::update::{ObjectUpdate, TEMPLATE_GENERATION};
@@ -65,6 +66,7 @@ fn only_the_fields_of_an_edit_go_back() {
         "| 'data':{'a':1} | 'data':{'a':1,'b':1} | 'data':{'b':1} |",
         "'data':{'a':1} | 'data':{'a':1,'b':1} | 'data':{'b':1} | |",
         "| 'probe':{'a':1} | 'probe':{'a':1,'b':1} | | probe",
+        "'l':[{'host':1}] | 'l':[{'host':2}] | 'l':[{'host':3}] | 'l':[{'host':1}] | l",
         "'args':[1] | 'args':[1,2] | 'args':[1,2,3] | 'args':[1] | args",
         "| 'metadata':{'finalizers':['a']} | 'metadata':{'finalizers':['a','b']} | 'metadata':{'finalizers':['b']} |",
         "'l':[{'key':1},{'key':2}] | 'l':[{'key':1}] | 'l':[{'key':1},{'key':3}] | 'l':[{'key':1},{'key':2},{'key':3}] |",
@@ -132,6 +134,7 @@ fn two_versions_decide_about_a_key() {
         "deployments/n/a | opaque | other | Unreadable | Write(Some",
         "secrets/n/a | opaque | other | Write(Some | Write(Some",
         "secrets/n/a | 'kind':'Secret' | 'kind':'Secret','immutable':true | Refused | Write(Some",
+        "services/specs/n/a | 'kind':'Service','spec':{'clusterIP':'a'} | 'kind':'Service','spec':{'clusterIP':'b'} | Same | Same",
         "deployments/n/a | 'status':1 | 'status':2 | Same | Same",
         "deployments/n/a | 'apiVersion':'v2' | 'a':1 | OtherVersion | OtherVersion",
         "deployments/n/a | 'a':1 | 'metadata':{'uid':'u','deletionTimestamp':'t'} | NameTaken | NameTaken",
@@ -246,6 +249,12 @@ fn a_batch_is_one_run_of_a_tool() {
         "1:helm:+:1 1:helm:~:1 2:helm:~:1 2::-:a 99::-:1 | 1..2 3..5",
         "1::-:a 2:edit:~:x 3:create:+:a | 2..2 1..1,3..3",
         "1::?:a 3::-:a 60::~:b 61::-:b | 1..2 3..3 4..4",
+        "1:helm:+:2 1:helm:>:2 30:helm:~:a 30:helm:~:1 30:helm:~:2 31:helm:>:2 90::-:a 90::-:2 | 1..5 6..8",
+        "1::+:2 1::?:2 30:helm:~:a 30::?:1 30::?:2 31::?:2 | 1..5 6..6",
+        "1:helm:+:2 2::-:theirs 3:helm:~:2 | 2..2 1..1,3..3",
+        "1:apply:+:/n/a 2::-:/namespaces/n 3:edit:~:x 40::-:/n/a | 1..1 3..3 2..2,4..4",
+        "1::-:/namespaces/n 6::-:/n/a 20:sternpost-undo:+:/n/a 60::-:/n/a | 1..2 3..3 4..4",
+        "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
     ] {
         let [changes, expected] = columns(row);
         let mut batches = ChangeBatches::default();
@@ -254,7 +263,14 @@ fn a_batch_is_one_run_of_a_tool() {
             batches.add(BatchEntry {
                 key: format!("/sh.helm.release.v1.web.v{key}").into(),
                 moment: pb::Moment { revision, time_ms: second.parse::<u64>().unwrap() * 1000 },
-                verb: ["created", "changed", "deleted", batches::OPAQUE]["+~-?".find(sign).unwrap()],
+                managers: Vec::from_iter((key == "theirs").then(|| "other".to_owned())),
+                kind: [
+                    WriteKind::Creation,
+                    WriteKind::Edit,
+                    WriteKind::Deletion,
+                    WriteKind::OpaqueEdit,
+                    WriteKind::Progress,
+                ]["+~-?>".find(sign).unwrap()],
                 tool: tool.to_owned(),
             });
         }

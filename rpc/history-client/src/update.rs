@@ -26,6 +26,7 @@ impl ObjectUpdate {
 
         let planned = new.clone();
         drop_node_ports(&mut new);
+        keep_cluster_ips(&old, &mut new);
 
         let differs = |path: &str| old.pointer(path) != new.pointer(path);
         let has_new_template = differs("/spec/template");
@@ -58,6 +59,23 @@ fn drop_node_ports(object: &mut Value) {
     {
         for port in ports.iter_mut().filter_map(Value::as_object_mut) {
             port.remove("nodePort");
+        }
+    }
+}
+
+/// A Service that was deleted and made anew has other addresses. They stay, as in an update that names none.
+fn keep_cluster_ips(old: &Value, new: &mut Value) {
+    let has_address = |object: &Value| {
+        ["/apiVersion", "/kind"].map(|path| text(object, path)) == ["v1", "Service"]
+            && !["", "None"].contains(&text(object, "/spec/clusterIP"))
+    };
+    if !has_address(old) || !has_address(new) || old.pointer("/spec/ipFamilies") != new.pointer("/spec/ipFamilies") {
+        return;
+    }
+
+    for path in ["/spec/clusterIP", "/spec/clusterIPs"] {
+        if let Some((living, planned)) = old.pointer(path).zip(new.pointer_mut(path)) {
+            planned.clone_from(living);
         }
     }
 }

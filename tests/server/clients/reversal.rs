@@ -183,3 +183,14 @@ async fn replicas_outside_an_autoscalers_bounds_are_an_edit() {
     write_all(&mut client, &[scaled("new", 0)]).await;
     check(&server, "-n a sts/web --dry-run", 0, &["0 -> 8"]);
 }
+
+#[tokio::test]
+async fn half_a_run_of_helm_is_withheld_and_its_cluster_role_is_named() {
+    let (server, mut client) = connected().await;
+    let record =
+        |status| object("secrets/a/sh.helm.release.v1.web.v1", &format!(r#","labels":{{"status":"{status}"}}"#), "");
+    write_all(&mut client, &[record("pending-install"), object("clusterroles/reader", "", ""), record("deployed")])
+        .await;
+    check(&server, "4..4 -n a", 1, &["Helm was still at work then"]);
+    check(&server, "2..4 -n a", 0, &["clusterroles/reader: this cluster-wide object was changed", "wrote 1 key"]);
+}

@@ -18,6 +18,9 @@ pub(super) fn print_commands(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<O
     plan.lost.iter().for_each(|(key, why)| note(format_args!("lost {}", why.line(key))));
     plan.warnings.iter().for_each(|(key, text)| note(format_args!("warning: {}: {text}", escaped_line(key))));
     plan.notes.iter().for_each(|text| note(format_args!("warning: {text}")));
+    if plan.steps.iter().any(|step| step.replaces_object()) {
+        note("kubectl will own the patched fields, so the next server-side apply may need --force-conflicts");
+    }
 
     let mut missing = 0;
     for step in &plan.steps {
