@@ -170,3 +170,15 @@ async fn a_member_serves_with_a_heartbeat_of_several_seconds() {
     let reply = client.put("a", "1", None).await.unwrap();
     assert_eq!(reply.header().unwrap().revision(), 2);
 }
+
+#[tokio::test]
+async fn a_leader_without_followers_flushes_at_its_stop_whatever_its_election_timeout() {
+    let mut fleet = Fleet::found("http", &["--heartbeat-interval=250", "--election-timeout=5000"]).await;
+    let [leader, one, two] = fleet.roles().await;
+    fleet.put(leader, "a", "1").await;
+
+    for nth in [one, two, leader] {
+        fleet.stop(nth).await;
+    }
+    assert!(!fleet.servers[leader].log().contains("without a complete flush"));
+}

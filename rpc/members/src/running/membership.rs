@@ -33,6 +33,9 @@ use rpc_state::state::ServerState;
 /// A call waits this long for a majority, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The part of a stop that a leader may wait for its successor. Requests and the flush need the rest.
+const STEP_DOWN_MAX: Duration = Duration::from_secs(1);
+
 /// A running member.
 #[derive(Debug)]
 pub struct Membership {
@@ -199,7 +202,7 @@ impl Membership {
         if self.leads() && self.view().table.voters().count() > 1 {
             self.handle.hand_over(None).await;
             let succeeded = self.until(|view| view.standing.leader.is_some_and(|leader| leader != self.id()));
-            drop(timeout(self.peers.settings.election, succeeded).await);
+            drop(timeout(self.peers.settings.election.min(STEP_DOWN_MAX), succeeded).await);
         }
     }
 

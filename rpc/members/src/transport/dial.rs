@@ -143,6 +143,9 @@ pub(super) fn request(greeting: PeerGreeting, question: &PeerQuestion, login: Op
 }
 
 pub(super) fn answers(response: Response<Body>) -> Result<PacketStream, DialError> {
+    if response.status().is_server_error() {
+        return Err(DialError::Other(format!("a proxy or another server answers with {}", response.status())));
+    }
     if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
         return Err(DialError::UnknownProtocol);
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster::MemberTable;
 use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
 use futures_util::future::try_join;
@@ -42,14 +43,15 @@ impl Peers {
         let mut tasks = JoinSet::new();
         let mut verdicts = Verdicts::recall(dir);
         loop {
-            let members = self.store.table().members;
+            let MemberTable { members, removed, .. } = self.store.table();
             for id in members.keys().filter(|id| **id != self.own.from) {
                 probes.entry(*id).or_insert_with(|| tasks.spawn(Arc::clone(&self).attend_to(*id)));
             }
             for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
                 probes.remove(&id).iter().for_each(AbortHandle::abort);
-                self.metrics.peers.forget(self.own.from, id);
             }
+            // In each round, because a probe that was under way at the removal sets its gauge again.
+            removed.iter().for_each(|id| self.metrics.peers.forget(self.own.from, *id));
             while tasks.try_join_next().is_some() {}
 
             self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
