@@ -87,6 +87,7 @@ pub struct ChangeBatch {
     pub revisions: RevisionSet,
     pub count: u64,
     pub last: pb::Moment,
+    first: WriteKind,
     /// The last write of each key.
     writes: HashMap<Bytes, WriteKind>,
     /// The record of a Helm release that is under way.
@@ -133,9 +134,17 @@ impl ChangeBatches {
 
     fn place_of(&self, entry: &BatchEntry) -> Option<usize> {
         let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
-        // The last batch that wrote this key may have restored it, and so have ended the earlier ones.
-        let related =
-            recent.clone().find(|(_, batch)| batch.is_completed_by(entry) || batch.writes.contains_key(&entry.key));
+        let is_running = |batch: &ChangeBatch| batch.pending.is_some() && batch.tool == entry.tool;
+        if helm::release_of(&entry.key).is_none()
+            && let Some((nth, _)) = recent.clone().find(|(_, batch)| is_running(batch))
+        {
+            return Some(nth);
+        }
+
+        // The batches before the key's creation concern an earlier life.
+        let related = recent.clone().find(|(_, batch)| {
+            batch.is_completed_by(entry) || batch.writes.get(&entry.key) == Some(&WriteKind::Creation)
+        });
         if let Some((nth, _)) = related.filter(|(_, batch)| batch.is_completed_by(entry)) {
             return Some(nth);
         }
@@ -167,6 +176,7 @@ impl ChangeBatch {
             revisions: RevisionSet::span(entry.moment.revision, entry.moment.revision),
             count: 0,
             last: entry.moment,
+            first: entry.kind,
             writes: HashMap::new(),
             pending,
             deleted_namespaces: Vec::new(),
@@ -193,17 +203,22 @@ impl ChangeBatch {
     fn is_completed_by(&self, entry: &BatchEntry) -> bool {
         let release = helm::release_of(&entry.key).map(|(release, _)| release);
         let is_of_release = |key: &Bytes| release.is_some() && helm::release_of(key).map(|(other, _)| other) == release;
+        let may_delete_records = self.pending.is_some() || self.first != WriteKind::Creation;
         let is_inside = |namespace: &String| String::from_utf8_lossy(&entry.key).contains(namespace);
 
         match entry.kind {
             _ if entry.tool == UNDO_MANAGER => false,
             // A deletion and the next creation replace an object.
             WriteKind::Creation => {
-                release.is_none() && self.tool.is_empty() && self.writes.get(&entry.key) == Some(&WriteKind::Deletion)
+                release.is_none()
+                    && self.tool.is_empty()
+                    && self.deleted_namespaces.is_empty()
+                    && self.writes.get(&entry.key) == Some(&WriteKind::Deletion)
             }
             // `helm uninstall` labels one record first, and deletes all records last.
             WriteKind::Deletion => {
-                self.deleted_namespaces.iter().any(is_inside) || self.writes.keys().any(is_of_release)
+                self.deleted_namespaces.iter().any(is_inside)
+                    || (may_delete_records && self.writes.keys().any(is_of_release))
             }
             _ => self.pending.as_ref().is_some_and(is_of_release),
         }

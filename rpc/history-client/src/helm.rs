@@ -51,6 +51,7 @@ pub(super) async fn withhold_superseded(
         while let Some(record) = records.next().await? {
             if let Some((release, number)) = release_of(&record.key)
                 && !planned.contains(&record.key)
+                && record.after.as_ref().is_some_and(|version| version.mod_revision > scope.to)
             {
                 let known = newest.entry(release.to_owned()).or_default();
                 *known = number.max(*known);

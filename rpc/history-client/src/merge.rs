@@ -150,8 +150,11 @@ impl TreeMerge {
         }
 
         // The edit changed an item's key, such as a host, and a later write changed that key again.
-        if before.has_own_item([after, living]) && after.has_own_item([before, living]) {
-            return None;
+        if before.own_item([after, living]).is_some()
+            && let Some(old) = after.own_item([before, living])
+            && let Some(new) = living.own_item([before, after])
+        {
+            self.conflicts.push(FieldChange { path: path.to_owned(), old: Some(old.clone()), new: Some(new.clone()) });
         }
 
         let mut returning = HashMap::<Option<&String>, Vec<&String>>::new();
@@ -212,9 +215,10 @@ impl<'a> KeyedList<'a> {
         Some(keyed)
     }
 
-    /// True if neither of the others has one of its items.
-    fn has_own_item(&self, others: [&KeyedList<'_>; 2]) -> bool {
-        self.labels.iter().any(|label| others.iter().all(|other| !other.items.contains_key(label)))
+    /// Its first item that neither of the others has.
+    fn own_item(&self, others: [&KeyedList<'_>; 2]) -> Option<&Value> {
+        let label = self.labels.iter().find(|label| others.iter().all(|other| !other.items.contains_key(*label)))?;
+        self.items.get(label).copied()
     }
 
     fn shared_with(&self, other: &KeyedList<'_>) -> impl Iterator<Item = &String> {

@@ -184,7 +184,7 @@ pub(super) async fn name_cluster_wide_changes(
     let mut changed = BTreeSet::new();
     while let Some(change) = versions.next().await? {
         let key = detached(&change.key);
-        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.namespace.is_none());
+        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.home().is_none());
         if is_cluster_wide && !scope.selection.has(&key) && ChangeStory::new(change).seems_by_user(&all) {
             changed.insert(key);
         }

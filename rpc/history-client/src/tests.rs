@@ -66,7 +66,8 @@ fn only_the_fields_of_an_edit_go_back() {
         "| 'data':{'a':1} | 'data':{'a':1,'b':1} | 'data':{'b':1} |",
         "'data':{'a':1} | 'data':{'a':1,'b':1} | 'data':{'b':1} | |",
         "| 'probe':{'a':1} | 'probe':{'a':1,'b':1} | | probe",
-        "'l':[{'host':1}] | 'l':[{'host':2}] | 'l':[{'host':3}] | 'l':[{'host':1}] | l",
+        "'l':[{'host':1}] | 'l':[{'host':2}] | 'l':[{'host':3}] | 'l':[{'host':1},{'host':3}] | l",
+        "'l':[{'host':1}] | 'l':[{'host':2}] | 'l':[] | 'l':[{'host':1}] |",
         "'args':[1] | 'args':[1,2] | 'args':[1,2,3] | 'args':[1] | args",
         "| 'metadata':{'finalizers':['a']} | 'metadata':{'finalizers':['a','b']} | 'metadata':{'finalizers':['b']} |",
         "'l':[{'key':1},{'key':2}] | 'l':[{'key':1}] | 'l':[{'key':1},{'key':3}] | 'l':[{'key':1},{'key':2},{'key':3}] |",
@@ -135,6 +136,7 @@ fn two_versions_decide_about_a_key() {
         "secrets/n/a | opaque | other | Write(Some | Write(Some",
         "secrets/n/a | 'kind':'Secret' | 'kind':'Secret','immutable':true | Refused | Write(Some",
         "services/specs/n/a | 'kind':'Service','spec':{'clusterIP':'a'} | 'kind':'Service','spec':{'clusterIP':'b'} | Same | Same",
+        "services/specs/n/a | 'kind':'Service','spec':{'clusterIP':'a'},'metadata':{'managedFields':[{'fieldsV1':{'f:spec':{'f:clusterIP':{}}}}]} | 'kind':'Service','spec':{'clusterIP':'b'} | Refused | Write(Some",
         "deployments/n/a | 'status':1 | 'status':2 | Same | Same",
         "deployments/n/a | 'apiVersion':'v2' | 'a':1 | OtherVersion | OtherVersion",
         "deployments/n/a | 'a':1 | 'metadata':{'uid':'u','deletionTimestamp':'t'} | NameTaken | NameTaken",
@@ -254,6 +256,10 @@ fn a_batch_is_one_run_of_a_tool() {
         "1:helm:+:2 2::-:theirs 3:helm:~:2 | 2..2 1..1,3..3",
         "1:apply:+:/n/a 2::-:/namespaces/n 3:edit:~:x 40::-:/n/a | 1..1 3..3 2..2,4..4",
         "1::-:/namespaces/n 6::-:/n/a 20:sternpost-undo:+:/n/a 60::-:/n/a | 1..2 3..3 4..4",
+        "1::-:a 20:helm:+:2 20:helm:+:a 20:helm:~:b 20:helm:~:2 | 1..1 2..5",
+        "1:helm:+:2 1:helm:~:1 1:helm:~:2 20::-:1 20::-:2 | 1..3 4..5",
+        "1::-:/namespaces/n 30:create:+:/namespaces/n 31:create:+:/n/a 60::-:/n/a | 1..1 2..3 4..4",
+        "1::-:/namespaces/n 9:apply:~:/n/a 40::-:/n/a | 2..2 1..1,3..3",
         "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
     ] {
         let [changes, expected] = columns(row);

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use objects::internal::{encoded_like, exact_tree};
 use serde_json::Value;
 
-use super::relations::text;
+use super::managers::MANAGERS;
+use super::relations::{items, text};
 use super::validation::{self, ApiRefusal};
 
 /// A DaemonSet's controller takes every pod with this number for current, so no number may be used twice.
@@ -63,13 +64,18 @@ fn drop_node_ports(object: &mut Value) {
     }
 }
 
-/// A Service that was deleted and made anew has other addresses. They stay, as in an update that names none.
+/// A Service that was deleted and made anew has other addresses. They stay, unless the user had chosen the old ones.
 fn keep_cluster_ips(old: &Value, new: &mut Value) {
     let has_address = |object: &Value| {
         ["/apiVersion", "/kind"].map(|path| text(object, path)) == ["v1", "Service"]
             && !["", "None"].contains(&text(object, "/spec/clusterIP"))
     };
-    if !has_address(old) || !has_address(new) || old.pointer("/spec/ipFamilies") != new.pointer("/spec/ipFamilies") {
+    let was_pinned = items(new, MANAGERS).iter().any(|entry| entry.pointer("/fieldsV1/f:spec/f:clusterIP").is_some());
+    if was_pinned
+        || !has_address(old)
+        || !has_address(new)
+        || old.pointer("/spec/ipFamilies") != new.pointer("/spec/ipFamilies")
+    {
         return;
     }
 
