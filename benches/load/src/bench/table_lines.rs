@@ -23,30 +23,24 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
     Line { figure, heading, is_headline: true }
 }
 
+/// The README repeats CPU time and heap of each run, and more of the `first`.
+const fn workload(is_first: bool) -> [Line; 7] {
+    [
+        Line { is_headline: is_first, ..line("p99_ms", "p99 of writes, ms") },
+        line("p999_ms", "p99.9 of writes, ms"),
+        line("event_p99_ms", "p99 of events, ms"),
+        line("longest_pause_ms", "longest pause, ms"),
+        headline("cpu_us", "CPU µs per write"),
+        Line { is_headline: is_first, ..line("written_bytes", "bytes written per write") },
+        headline("heap_mib", "heap, MiB"),
+    ]
+}
+
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         row: "members-1000",
         title: "Kubernetes, 1,000 nodes, three members, mutual TLS",
-        lines: &[
-            line("p50_ms", "median write, ms"),
-            headline("p99_ms", "p99 of writes, ms"),
-            line("p999_ms", "p99.9 of writes, ms"),
-            line("event_p99_ms", "p99 of events, ms"),
-            line("longest_pause_ms", "longest pause, ms"),
-            headline("cpu_us", "CPU µs per write"),
-            line("thread_runs", "runs of a thread per write"),
-            line("peer_messages", "peer messages per write"),
-            headline("written_bytes", "bytes written per write"),
-            headline("heap_mib", "heap, MiB"),
-            line("list_cpu_s", "full list, CPU s"),
-            line("list_p99_ms", "p99 of writes during the list, ms"),
-            line("snapshot_cpu_s", "snapshot, CPU s"),
-            line("snapshot_p99_ms", "p99 of writes during the snapshot, ms"),
-            line("compaction_cpu_s", "compaction, CPU s"),
-            line("compaction_p99_ms", "p99 of writes during the compaction, ms"),
-            line("restart_cpu_s", "restart of a follower, CPU s"),
-            line("restart_p99_ms", "p99 of writes during the restart, ms"),
-        ],
+        lines: &workload(true),
     },
     Section {
         row: "slow-fsync",
@@ -78,21 +72,7 @@ pub(super) const SECTIONS: &[Section] = &[
             line("leader_put_p99_fsyncs", "the same in fsyncs"),
         ],
     },
-    Section {
-        row: "nodes-1000",
-        title: "Kubernetes, 1,000 nodes, one node",
-        lines: &[
-            line("p50_ms", "median write, ms"),
-            line("p99_ms", "p99 of writes, ms"),
-            line("p999_ms", "p99.9 of writes, ms"),
-            line("event_p99_ms", "p99 of events, ms"),
-            line("longest_pause_ms", "longest pause, ms"),
-            headline("cpu_us", "CPU µs per write"),
-            line("thread_runs", "runs of a thread per write"),
-            line("written_bytes", "bytes written per write"),
-            headline("heap_mib", "heap, MiB"),
-        ],
-    },
+    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes, one node", lines: &workload(false) },
     Section {
         row: "idle-apiserver",
         title: "one node under an idle apiserver, extrapolated from 3 minutes",
@@ -102,11 +82,6 @@ pub(super) const SECTIONS: &[Section] = &[
             line("written_mb_per_hour", "MB written per hour"),
             line("resident_mib", "resident memory, MiB"),
         ],
-    },
-    Section {
-        row: "idle-members",
-        title: "three members without clients, mutual TLS",
-        lines: &[line("wake_ups_per_s", "wake-ups per second"), line("cpu_s_per_hour", "CPU s per hour")],
     },
     Section {
         row: "member-put-1",
@@ -140,11 +115,6 @@ pub(super) const SECTIONS: &[Section] = &[
     },
     Section { row: "get-1", title: "get, 300 a second", lines: &[line("cpu_us", "CPU µs")] },
     Section { row: "watch-1000", title: "1000 watches of one prefix", lines: &[line("cpu_us", "CPU µs per event")] },
-    Section {
-        row: "watch-delay",
-        title: "1000 watches of one prefix, 50 puts a second",
-        lines: &[line("p50_ms", "median delay of events, ms"), line("p99_ms", "p99 delay of events, ms")],
-    },
     Section {
         row: "idle-streams",
         title: "put beside idle watch streams",
