@@ -61,8 +61,10 @@ impl BatchEntry {
 
         // Helm writes as both `Helm` and `helm`.
         let name = |manager: &str| escaped_line(manager.to_lowercase());
-        let deleted =
-            before.as_ref().filter(|_| kind == WriteKind::Deletion).map(|last| ReadableValue::of(&last.value));
+        let deleted = match (kind, before) {
+            (WriteKind::Deletion, Some(last)) => Some(ReadableValue::of(&last.value)),
+            _ => None,
+        };
         let entries = deleted.iter().filter_map(ReadableValue::object).flat_map(|object| items(object, MANAGERS));
         BatchEntry {
             key: detached(key),

@@ -165,8 +165,10 @@ pub(super) async fn name_cluster_wide_changes(
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
-    let last = scope.changes.0.values().filter_map(BTreeSet::last).max();
-    let Some(&upto) = last.filter(|_| scope.selection.container.is_some()) else { return Ok(()) };
+    if scope.selection.container.is_none() {
+        return Ok(());
+    }
+    let Some(&upto) = scope.changes.0.values().filter_map(BTreeSet::last).max() else { return Ok(()) };
 
     let all = KeySelection::registry(scope.selection.registry.clone());
     let request = pb::VersionsRequest {
