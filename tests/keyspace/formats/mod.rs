@@ -14,11 +14,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use storage::access::{Access, Permission};
 use storage::fs::RealFs;
 use storage::{
-    At, Environment, Error, Key, KeyRange, Keyspace, Options, Put, PutLease, PutValue, RangeRequest, Revision,
+    At, Clock, Environment, Error, Key, KeyRange, Keyspace, Options, Put, PutLease, PutValue, RangeRequest, Revision,
     SnapshotFile, SnapshotStream, SystemClock, SystemEntropy,
 };
 use tempfile::TempDir;
@@ -318,4 +319,77 @@ fn a_directory_with_the_record_of_its_end_opens_whole_or_not_at_all() {
     std::fs::write(&segment, bytes).unwrap();
     let refusal = Keyspace::open(&short, Options::standard(), environment()).unwrap_err();
     assert!(refusal.to_string().contains("the revisions 4 to 4 are missing"), "{refusal}");
+}
+
+/// The second in which `clock_set_back` got its revision 2.
+const FIRST_PUT_MS: u64 = 1_798_880_374_000;
+
+/// A wall clock that runs from a given time.
+#[derive(Debug)]
+struct PresetClock {
+    start_ms: u64,
+    running: SystemClock,
+}
+
+impl Clock for PresetClock {
+    fn monotonic(&self) -> Duration {
+        self.running.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.start_ms + u64::try_from(self.monotonic().as_millis()).unwrap()
+    }
+}
+
+/// The server of 0.7.0 wrote `clock_set_back`, with one key. By the true time, in seconds after `FIRST_PUT_MS`:
+///
+/// - 0: revision 2; 3: revision 3, with a clock that is 8 hours ahead; 6: the set-back; 9: revision 4;
+/// - in the log alone, 12: revision 5, with a clock that is 40 seconds ahead; 15: the set-back; 18: revision 6.
+#[test]
+fn a_directory_whose_clock_was_set_back_opens_with_its_undated_revisions() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/clock_set_back"), &dir);
+    let report = storage::verify(&dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(4), vec![]));
+
+    let time_ms = |second: u64| FIRST_PUT_MS + second * 1000;
+    let open_at = |second: u64| {
+        let clock = Arc::new(PresetClock { start_ms: time_ms(second), running: SystemClock::new() });
+        let options = Options { segment_bytes: 1 << 14, ballast_bytes: 0, ..Options::standard() };
+        Keyspace::open(&dir, options, Environment { clock, ..environment() }).unwrap()
+    };
+    let versions: [(i64, &str, Option<u64>); 5] = [
+        (2, "right", Some(0)),
+        (3, "hours ahead", None),
+        (4, "right again", Some(9)),
+        (5, "seconds ahead", None),
+        (6, "in the log", Some(18)),
+    ];
+
+    // As stored, then rewritten. Both starts are later than the time of revision 5, so they set nothing back.
+    for start in [600, 1200] {
+        let keyspace = open_at(start);
+        let view = keyspace.history();
+        for (revision, value, second) in versions {
+            assert_eq!(at(&keyspace, revision).unwrap(), [("clock".to_owned(), value.to_owned())]);
+            let written_ms = view.time_of(Revision(revision)).unwrap();
+            assert_eq!(written_ms.map(|written_ms| (written_ms - FIRST_PUT_MS) / 1000), second, "{value}");
+        }
+        assert_eq!(view.undated_at(time_ms(3)).unwrap(), Some(Revision(2)..=Revision(3)));
+        assert_eq!(view.undated_at(time_ms(12)).unwrap(), Some(Revision(4)..=Revision(5)));
+        assert_eq!(view.revision_at(time_ms(20)).unwrap(), Some(Revision(6)));
+        drop(view);
+
+        keyspace.verify().unwrap();
+        keyspace.defragment().wait().unwrap();
+        keyspace.close().unwrap();
+    }
+
+    // Only the stored row of the first set-back tells that this jump reverses it.
+    let keyspace = open_at(8 * 3600);
+    let key = Key::new("after").unwrap();
+    let put = Put { key, value: PutValue::Set("it".into()), lease: PutLease::Detach, prev_kv: false };
+    keyspace.put(put).wait().unwrap();
+    assert_eq!(keyspace.history().undated_at(time_ms(20)).unwrap(), Some(Revision(2)..=Revision(6)));
 }
