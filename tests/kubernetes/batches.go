@@ -76,6 +76,15 @@ func badBatches(t *test) {
 	}
 
 	t.part("a deleted namespace returns by its revisions", func(p *part) {
+		// Without a kubelet the rollout is stuck, and its controller scales the new ReplicaSet up whenever it misses an old
+		// one: during the deletion, or before its cache has them all again. A finished rollout leaves it nothing to scale.
+		s.kubectl(p, m, `patch deploy/web -p {"spec":{"strategy":{"rollingUpdate":{"maxUnavailable":"100%"}}}}`)
+		p.awaitEvery(200*time.Millisecond, time.Minute, "the rollout ends", func() bool {
+			web := p.get(s.a, t.deployments()+"/web")
+			wanted := web.number("spec", "replicas")
+			return web.number("status", "updatedReplicas") == wanted && web.number("status", "replicas") == wanted
+		})
+
 		p.awaitQuiet(s.c)
 		good, first := s.state(p, m), must(s.c.store.revision(p.ctx))+1
 		s.kubectl(p, m, "delete ns "+m.namespace)
