@@ -17,6 +17,7 @@ use storage::log::{Colleagues, ReadIndex, Standing};
 use storage::{Clock, Error, MemberId, Position};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
 use crate::node::{AskedChange, ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
 use crate::store::{OldEntryReader, RaftStore};
@@ -59,6 +60,7 @@ struct Told {
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     broken_links: AtomicU64,
     takes_several_frames: AtomicBool,
+    reluctant: ReluctantMembers,
 }
 
 struct ThreadSurroundings {
@@ -114,6 +116,7 @@ impl ClusterHandle {
             wake: OnceLock::new(),
             broken_links: AtomicU64::new(0),
             takes_several_frames: AtomicBool::new(false),
+            reluctant: node.reluctant.clone(),
         });
         let around = ThreadSurroundings {
             told: Arc::clone(&told),
@@ -194,6 +197,12 @@ impl ClusterHandle {
     /// Lets the committer have several frames in flight. A member of 0.2.0 would end at one that is out of order.
     pub fn allow_several_frames(&self, is_allowed: bool) {
         self.told.takes_several_frames.store(is_allowed, Ordering::Relaxed);
+    }
+
+    /// The members that avoid the leadership. Add this one to make it do so.
+    #[doc(hidden)]
+    pub fn reluctant(&self) -> &ReluctantMembers {
+        &self.told.reluctant
     }
 
     /// Changes a member, if this one leads. Answers the committed table.

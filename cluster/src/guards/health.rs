@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use storage::log::Standing;
 use storage::{AlarmKind, Keyspace, MemberId, Position};
 
+use super::reluctant::ReluctantMembers;
 use crate::handle::ClusterHandle;
 use crate::table::MemberTable;
 
@@ -20,6 +21,8 @@ use crate::table::MemberTable;
 const CATCH_UP_ELECTIONS: u32 = 5;
 /// The election timeouts between two transfers of a leader that cannot be called. Each try holds writes up.
 const TRANSFER_ELECTIONS: u32 = 30;
+/// The same for a leader that avoids the leadership.
+const GIVE_WAY_ELECTIONS: u32 = 5;
 
 /// Why a member is out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -105,6 +108,8 @@ pub struct HealthTable<'a> {
     pub peers: BTreeMap<MemberId, PeerHealth>,
     /// The members that have a NOSPACE alarm. True if only an operator may clear it.
     pub alarms: BTreeMap<MemberId, bool>,
+    /// The members that avoid the leadership.
+    pub reluctant: &'a ReluctantMembers,
 }
 
 /// What a member is to do.
@@ -120,6 +125,8 @@ pub enum HealthAction {
     StepDown,
     /// Transfer it to this member, because a quorum cannot call the leader. Lease renewals need to.
     TransferTo(MemberId),
+    /// Transfer it to this member, because the leader avoids the leadership.
+    GiveWayTo(MemberId),
     /// Clear the NOSPACE alarm of a removed member.
     ClearAlarm(MemberId),
     /// Clear the NOSPACE that an absent member has raised itself. If the quota is reached, the next put raises it again.
@@ -163,12 +170,27 @@ impl HealthRules {
             }
         } else if leads {
             actions.extend(table.needless_alarms());
-            if let Some(successor) = table.callable_successor().filter(|_| now >= self.next_transfer) {
-                self.next_transfer = now + TRANSFER_ELECTIONS * election;
-                actions.push(HealthAction::TransferTo(successor));
-            }
+            actions.extend(self.transfer(now, election, table));
         }
         actions
+    }
+
+    /// The transfer that a leader in service is to begin.
+    fn transfer(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<HealthAction> {
+        if now < self.next_transfer {
+            return None;
+        }
+
+        let successor = table.callable_successor()?;
+        if !table.own.is_callable {
+            self.next_transfer = now + TRANSFER_ELECTIONS * election;
+            Some(HealthAction::TransferTo(successor))
+        } else if table.reluctant.contains(table.id) && !table.reluctant.contains(successor) {
+            self.next_transfer = now + GIVE_WAY_ELECTIONS * election;
+            Some(HealthAction::GiveWayTo(successor))
+        } else {
+            None
+        }
     }
 
     fn stall(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<Stall> {
@@ -248,11 +270,11 @@ impl HealthTable<'_> {
         })
     }
 
-    /// `None` while a quorum can call this member.
+    /// The best other voter that serves, and that a quorum can call.
     fn callable_successor(&self) -> Option<MemberId> {
-        let candidates = self.members.voters().filter(|_| !self.own.is_callable);
+        let candidates = self.members.voters().filter(|id| *id != self.id);
         let fit =
             candidates.filter_map(|id| Some((id, self.health_of(id).filter(|it| it.is_callable && it.serves())?)));
-        fit.max_by_key(|(_, health)| health.applied).map(|(id, _)| id)
+        fit.max_by_key(|(id, health)| (!self.reluctant.contains(*id), health.applied)).map(|(id, _)| id)
     }
 }

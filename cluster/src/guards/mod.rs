@@ -8,6 +8,7 @@ pub mod identity;
 pub mod last_copy;
 pub mod quorum;
 #[doc(hidden)]
+pub mod reluctant;
 pub mod renewal;
 #[cfg(test)]
 mod tests;

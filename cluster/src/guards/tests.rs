@@ -14,6 +14,7 @@ use super::defect::{Defect, keep_files, store_departure};
 use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use super::identity::{Claim, Kinship, Mismatch, PeerGreeting, PeerRefusal, Reception, ServerIdentity};
 use super::quorum::{LeaveDesk, LeaveRequest};
+use super::reluctant::ReluctantMembers;
 use crate::records::LogPoint;
 use crate::tests::simulation::new_store;
 use crate::{Departure, MemberChange, MemberRow, MemberTable, Publication};
@@ -266,11 +267,11 @@ const WELL: MemberHealth = MemberHealth {
 };
 
 /// The actions of the leader A within 6 s. Members without a report are absent, and C has raised NOSPACE.
-fn actions(own: MemberHealth, reports: &[(MemberId, MemberHealth)]) -> Vec<HealthAction> {
+fn actions(own: MemberHealth, reports: &[(MemberId, MemberHealth)], reluctant: &ReluctantMembers) -> Vec<HealthAction> {
     let absent = [B, C].map(|id| (id, PeerHealth::Absent));
     let peers = absent.into_iter().chain(reports.iter().map(|(id, it)| (*id, PeerHealth::Reported(*it)))).collect();
     let standing = Standing { term: 1, leader: Some(A) };
-    let table = HealthTable { id: A, standing, members: &table(), own, peers, alarms: [(C, false)].into() };
+    let table = HealthTable { id: A, standing, members: &table(), own, peers, alarms: [(C, false)].into(), reluctant };
 
     let mut rules = HealthRules::default();
     let mut all = Vec::new();
@@ -297,7 +298,30 @@ fn the_health_of_the_quorum_decides() {
         (full, [(B, WELL), (C, WELL)], &[SetStall(Some(Stall::VolumeFull)), ShedLog, StepDown]),
         (hidden, [(B, hidden), (C, WELL)], &[TransferTo(C)]),
     ] {
-        assert_eq!(actions(own, &reports), expected, "{own:?} {reports:?}");
+        assert_eq!(actions(own, &reports, &ReluctantMembers::default()), expected, "{own:?} {reports:?}");
+    }
+}
+
+#[test]
+fn a_reluctant_leader_gives_way_only_to_a_willing_voter_that_serves() {
+    use HealthAction::*;
+    let ahead = MemberHealth { applied: Position(9), ..WELL };
+    let stalled = MemberHealth { stall: Some(Stall::VolumeFull), ..WELL };
+    let hidden = MemberHealth { is_callable: false, ..WELL };
+
+    for (ids, own, reports, expected) in [
+        (&[A][..], WELL, [(B, ahead), (C, WELL)], &[GiveWayTo(B)][..]),
+        (&[A, B], WELL, [(B, ahead), (C, WELL)], &[GiveWayTo(C)]),
+        (&[A, B, C], WELL, [(B, WELL), (C, WELL)], &[]),
+        (&[A], WELL, [(B, stalled), (C, hidden)], &[]),
+        (&[A], WELL, [(LEARNER, WELL), (C, stalled)], &[]),
+        (&[C], hidden, [(B, WELL), (C, ahead)], &[TransferTo(B)]),
+        (&[C], hidden, [(B, hidden), (C, WELL)], &[TransferTo(C)]),
+    ] {
+        let reluctant = ReluctantMembers::default();
+        ids.iter().for_each(|id| reluctant.set(*id, true));
+
+        assert_eq!(actions(own, &reports, &reluctant), expected, "{ids:?} {own:?} {reports:?}");
     }
 }
 

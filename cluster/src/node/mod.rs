@@ -32,6 +32,7 @@ use self::pace::Pace;
 use self::proposals::Proposals;
 use self::syncs::Unsynced;
 use self::votes::Canvass;
+use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
 use crate::raft_lines;
 use crate::reads::PendingReads;
@@ -131,6 +132,7 @@ pub(crate) trait Surroundings {
 pub(crate) struct RaftNode {
     pub(crate) raw: RawNode<RaftStore>,
     pub(crate) view: ClusterView,
+    pub(crate) reluctant: ReluctantMembers,
     store: RaftStore,
     settings: NodeSettings,
     reads: PendingReads,
@@ -193,6 +195,7 @@ impl RaftNode {
         Ok(RaftNode {
             raw: new_raft(settings, &store)?,
             view: ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) },
+            reluctant: ReluctantMembers::default(),
             store,
             settings,
             reads: PendingReads::new(settings.id, hard.starts),
@@ -277,6 +280,7 @@ impl RaftNode {
     fn tick(&mut self) -> Result<(), Error> {
         self.ticks += 1;
         self.raw.tick();
+        self.forget_silent_leader();
         if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
             self.reads.ask_again();
             self.asked_for_arrival.clear();
@@ -301,6 +305,14 @@ impl RaftNode {
         self.store.shorten_at_rest(upto.min(self.everywhere));
         self.store.trim(upto, self.settings.tail_bytes);
         self.store.check_reads()
+    }
+
+    /// Raft forgets a leader only when it campaigns. So a learner that is cut off would report its leader for ever.
+    fn forget_silent_leader(&mut self) {
+        let raft = &mut self.raw.raft;
+        if raft.state == StateRole::Follower && !raft.promotable() && raft.pass_election_timeout() {
+            raft.leader_id = raft::INVALID_ID;
+        }
     }
 
     fn receive(&mut self, from: MemberId, message: PeerMessage) -> Result<(), Departure> {
@@ -358,6 +370,7 @@ impl RaftNode {
             }
             MessageType::MsgHeartbeatResponse => {
                 self.note_hold(message);
+                self.reluctant.set(MemberId(message.from), notes::is_reluctant(message));
                 self.note_presence(message);
             }
             _ => {}
@@ -375,7 +388,10 @@ impl RaftNode {
                 notes::set_is_commit_everywhere(message, message.commit <= self.everywhere);
                 self.holds.name_one(message, self.leads(), self.ticks);
             }
-            MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false, self.ticks),
+            MessageType::MsgHeartbeatResponse => {
+                notes::set_is_reluctant(message, self.reluctant.contains(self.settings.id));
+                self.holds.name_one(message, false, self.ticks);
+            }
             MessageType::MsgRequestPreVoteResponse => {
                 notes::set_has_just_had_leader(message, self.has_just_had_leader())
             }
@@ -411,7 +427,7 @@ impl RaftNode {
 
     fn best_successor(&self) -> Option<MemberId> {
         let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));
-        others.max_by_key(|id| (self.matched(*id), self.heard.get(id)))
+        others.max_by_key(|id| (!self.reluctant.contains(*id), self.matched(*id), self.heard.get(id)))
     }
 
     fn leads(&self) -> bool {

@@ -68,6 +68,15 @@ pub(super) fn hold(message: &Message) -> Option<(MemberId, u64)> {
     (message.commit_term > 0).then_some((MemberId(message.commit_term), message.index))
 }
 
+/// Answers to a heartbeat: the member avoids the leadership.
+pub(super) fn set_is_reluctant(message: &mut Message, is_reluctant: bool) {
+    message.reject_hint = is_reluctant.into();
+}
+
+pub(super) fn is_reluctant(message: &Message) -> bool {
+    message.reject_hint > 0
+}
+
 /// Answers to a pre-vote: the voter has had a leader within an election timeout.
 pub(super) fn set_has_just_had_leader(message: &mut Message, has_had: bool) {
     message.reject_hint = has_had.into();

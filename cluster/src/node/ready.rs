@@ -74,6 +74,10 @@ impl RaftNode {
             self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
         }
 
+        if self.lets_others_campaign() {
+            self.raw.raft.msgs.retain(|message| message.msg_type != MessageType::MsgRequestPreVote);
+        }
+
         // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
         self.raw.raft.msgs.retain(|message| {
             let place = (message.term, message.index);

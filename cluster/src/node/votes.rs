@@ -16,6 +16,8 @@ use super::{RaftNode, notes};
 /// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
 /// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
 const YIELDS_MAX: usize = 3;
+/// The election timeouts without a leader in which a reluctant member asks for no votes. The others campaign twice.
+const RELUCTANT_ELECTIONS: usize = 2;
 
 /// The answers to this member's pre-vote.
 #[derive(Default)]
@@ -27,6 +29,8 @@ pub(super) struct Canvass {
     led_at: Option<usize>,
     /// The campaigns that were given up since then.
     yields: usize,
+    /// The last tick at which a candidate had a worse log than this member.
+    refused_at: Option<usize>,
 }
 
 impl RaftNode {
@@ -38,6 +42,9 @@ impl RaftNode {
         let sent = raft.msgs.len();
         drop(raft.step(request));
 
+        if is_worse {
+            self.canvass.refused_at = Some(self.ticks);
+        }
         if is_worse && raft.msgs.len() == sent {
             let (commit, commit_term) = raft.raft_log.commit_info();
             let refusal = Message { from: raft.id, to, term: raft.term, reject: true, ..Message::default() };
@@ -60,6 +67,18 @@ impl RaftNode {
 
     pub(super) fn has_just_had_leader(&self) -> bool {
         self.canvass.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
+    }
+
+    /// True while a reluctant member asks for no votes. It does not wait for a candidate that it has had to refuse.
+    ///
+    /// A longer election timeout would not do: a member also withholds its vote until that has passed.
+    pub(super) fn lets_others_campaign(&self) -> bool {
+        let is_recent = |tick: usize| self.ticks - tick <= RELUCTANT_ELECTIONS * self.settings.election_ticks;
+
+        self.raw.raft.state == StateRole::PreCandidate
+            && self.reluctant.contains(self.settings.id)
+            && is_recent(self.canvass.led_at.unwrap_or(0))
+            && !self.canvass.refused_at.is_some_and(is_recent)
     }
 
     /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.

@@ -49,6 +49,13 @@ pub(super) fn is_proposal(message: &Message) -> bool {
 impl Bench {
     /// A cluster that `A` leads.
     pub(super) fn new() -> Bench {
+        Bench::with_learner(None)
+    }
+
+    pub(super) fn with_learner(learner: Option<MemberId>) -> Bench {
+        let mut table = MemberTable::founding([A, B, C].map(|id| (id, Vec::new())));
+        table.members.iter_mut().for_each(|(id, row)| row.is_learner = learner == Some(*id));
+
         let mut bench = Bench {
             disks: BTreeMap::new(),
             nodes: BTreeMap::new(),
@@ -60,7 +67,7 @@ impl Bench {
         };
         for id in [A, B, C] {
             let (disk, store) = new_store();
-            store.found(Position(0), MemberTable::founding([A, B, C].map(|id| (id, Vec::new())))).unwrap();
+            store.found(Position(0), table.clone()).unwrap();
             bench.disks.insert(id, disk);
             bench.start_on(id, store);
         }

@@ -8,5 +8,6 @@ mod formats;
 mod grown_log;
 mod network;
 mod pauses;
+mod reluctant;
 mod rules;
 pub(crate) mod simulation;

@@ -75,7 +75,9 @@ impl PausingCluster {
         let view = self.bench.nodes[&id].view.clone();
         let peers = ALL.map(|id| (id, PeerHealth::Reported(self.health(id)))).into();
         let own = self.health(id);
-        let table = HealthTable { id, standing: view.standing, members: &view.table, own, peers, alarms: [].into() };
+        let reluctant = &self.bench.nodes[&id].reluctant.clone();
+        let table =
+            HealthTable { id, standing: view.standing, members: &view.table, own, peers, alarms: [].into(), reluctant };
 
         let server = self.servers.get_mut(&id).unwrap();
         for action in server.rules.tick(self.now, ELECTION, &table) {

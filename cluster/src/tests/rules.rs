@@ -486,3 +486,17 @@ fn a_read_through_a_follower_needs_no_heartbeat_unless_the_question_lacks_its_te
     bench.release();
     assert_eq!(index.try_recv(), Ok(bench.store(A).committed()));
 }
+
+#[test]
+fn a_learner_has_no_leader_while_it_is_cut_off() {
+    let mut bench = Bench::with_learner(Some(C));
+    bench.pass(2 * ELECTION_TICKS);
+    assert_eq!(bench.leader_of(C), Some(A));
+
+    bench.holds_back = |message| message.to == C.0;
+    bench.pass(2 * ELECTION_TICKS);
+    assert_eq!(bench.leader_of(C), None);
+
+    bench.release();
+    assert_eq!(bench.leader_of(C), Some(A));
+}

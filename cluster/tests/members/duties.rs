@@ -154,6 +154,7 @@ impl World {
             own: process.health(),
             peers: view.table.members.keys().map(|id| (*id, probe(*id).unwrap_or(PeerHealth::Absent))).collect(),
             alarms: HealthTable::alarms_of(&process.keyspace, false),
+            reluctant: process.handle.reluctant(),
         })
     }
 
@@ -169,7 +170,7 @@ impl World {
                 HealthAction::SetVolumeNeeded(is_needed) => keyspace.set_volume_needed(is_needed),
                 HealthAction::ShedLog => handle.shed_log(),
                 HealthAction::StepDown => drop(at_once(handle.hand_over(None))),
-                HealthAction::TransferTo(successor) => drop(at_once(handle.hand_over(Some(successor)))),
+                HealthAction::TransferTo(to) | HealthAction::GiveWayTo(to) => drop(at_once(handle.hand_over(Some(to)))),
                 HealthAction::ClearAlarm(member) => {
                     at_once(keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
                 }

@@ -58,6 +58,8 @@ pub struct MemberSettings {
     pub limits: Limits,
     pub heartbeat: Duration,
     pub election: Duration,
+    /// `--avoid-leadership`.
+    pub avoids_leadership: bool,
     /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
     pub sizes_log_by_volume: bool,
     /// `--enable-lease-checkpoint`.

@@ -119,6 +119,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         },
         heartbeat,
         election,
+        avoids_leadership: is_given(matches, "avoid-leadership"),
         checkpoints_leases: is_given(matches, "enable-lease-checkpoint") || has_gate(matches, "LeaseCheckpoint"),
         sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: compare_interval.filter(|interval| !interval.is_zero()),

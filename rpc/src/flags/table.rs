@@ -104,6 +104,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(CLUSTER, "force-new-cluster-on", Kind::Text, "NAME", "", "As --force-new-cluster, but only on the member with this name; for members that share their flags"),
     flag(CLUSTER, "rejoin", Kind::Switch, "BOOL", "false",
         "Let the cluster replace this member if its directory is empty or its WAL is lost; bootstrap only if all members are empty"),
+    flag(CLUSTER, "avoid-leadership", Kind::Switch, "BOOL", "false", "Lead only until another voter can take over; for a member on a small machine"),
     flag(CLUSTER, "set-member-localaddr", Kind::Switch, "BOOL", "false",
         "Call other members from the IP address in --initial-advertise-peer-urls, as --feature-gates=SetMemberLocalAddr=true does"),
     flag(CLUSTER, "enable-lease-checkpoint", Kind::Switch, "BOOL", "false",

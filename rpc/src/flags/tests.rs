@@ -92,6 +92,7 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--force-new-cluster", "force_new_cluster: true"),
     ("--force-new-cluster-on=default", "force_new_cluster: true"),
     ("--rejoin", "rejoins: true"),
+    ("--avoid-leadership", "avoids_leadership: true"),
     (
         "--set-member-localaddr --initial-advertise-peer-urls=http://127.0.0.1:1,http://192.0.2.1:1",
         "source: Some(192.0.2.1)",

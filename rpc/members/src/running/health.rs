@@ -79,6 +79,7 @@ impl Membership {
             own: self.health(),
             peers: self.others().into_iter().map(|id| (id, self.peers.health_of(id))).collect(),
             alarms: HealthTable::alarms_of(&self.keyspace, self.has_sticky_alarms),
+            reluctant: self.handle.reluctant(),
         })
     }
 
@@ -138,6 +139,11 @@ impl Membership {
             HealthAction::TransferTo(successor) => {
                 let to = self.peers.label(successor);
                 info!(%to, "this member hands the leadership on, because a quorum cannot call it");
+                self.handle.hand_over(Some(successor)).await;
+            }
+            HealthAction::GiveWayTo(successor) => {
+                let to = self.peers.label(successor);
+                info!(%to, "this member hands the leadership on, because it has --avoid-leadership");
                 self.handle.hand_over(Some(successor)).await;
             }
             HealthAction::ClearAlarm(member) => {

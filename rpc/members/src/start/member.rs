@@ -103,6 +103,7 @@ pub(crate) fn serve(
     own.incarnation = Some(environment.entropy.next_u64());
     let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
+    handle.reluctant().set(node.id, peers.settings.avoids_leadership);
     peers.handle.get_or_init(|| handle.clone());
 
     let has_others = store.table().members.len() > 1;
