@@ -1,4 +1,4 @@
-# What the scripts in pages/ share: the blocks of their page, certificates, three members and a writer.
+# What the scripts in pages/ share: the blocks of their page, certificates, members, their links, an apiserver and a writer.
 # shellcheck shell=bash
 
 set -E
@@ -150,6 +150,65 @@ start_cluster() {
     local name
     for name in a b c; do start "$1" "$name" --initial-cluster "$PEER_URLS" "${@:2}"; done
     healthy a b c
+}
+
+id_of() {
+    sternpost member list | awk -F ', ' -v name="$1" '$3 == name { print $1 }'
+}
+
+# metric NAME METRIC
+metric() {
+    curl --silent --max-time 5 --cacert ca.crt --cert client.crt --key client.key "https://${ADDRESS[$1]}:2379/metrics" |
+        awk -v metric="$2" '$1 == metric { print $2 }'
+}
+
+# has_metric NAME METRIC VALUE
+has_metric() {
+    [ "$(metric "$1" "$2")" = "$3" ]
+}
+
+# Links. Only a script that calls mend_links gets the right to change its network.
+
+# drop_packets MATCH...: in the words of nft.
+drop_packets() {
+    nft "add table ip links; add chain ip links input { type filter hook input priority 0; }; add rule ip links input $* drop"
+}
+
+# cut_link NAME OTHER...: in both directions. The members need --set-member-localaddr. Clients still reach them.
+cut_link() {
+    local other pair
+    for other in "${@:2}"; do
+        pair="{ ${ADDRESS[$1]}, ${ADDRESS[$other]} }"
+        drop_packets ip saddr "$pair" ip daddr "$pair" tcp dport 2380
+        drop_packets ip saddr "$pair" ip daddr "$pair" tcp sport 2380
+    done
+}
+
+mend_links() {
+    nft delete table ip links
+}
+
+# An apiserver
+
+api() {
+    curl --silent --fail --max-time 10 --cacert ca.crt --cert client.crt --key client.key "https://127.0.0.1:6443$1" "${@:2}"
+}
+
+# create RESOURCE NAME
+create() {
+    api "/api/v1/namespaces/default/$1" --json '{"metadata": {"name": "'"$2"'"}, "involvedObject": {"namespace": "default"}}' >/dev/null
+}
+
+# restart_apiserver URLS [FLAG...]
+restart_apiserver() {
+    [ -e accounts.key ] || openssl genrsa -out accounts.key 2048
+    [ ! -e apiserver.pid ] || stop apiserver KILL
+    kube-apiserver --etcd-servers "$1" --etcd-cafile ca.crt --etcd-certfile client.crt --etcd-keyfile client.key \
+        --tls-cert-file server.crt --tls-private-key-file server.key --client-ca-file ca.crt --advertise-address 10.0.0.1 \
+        --service-account-issuer https://runbook --service-account-key-file accounts.key --service-account-signing-key-file accounts.key \
+        --service-cluster-ip-range 10.96.0.0/24 "${@:2}" 2>>apiserver.log &
+    echo $! >apiserver.pid
+    await api /readyz
 }
 
 # Two releases

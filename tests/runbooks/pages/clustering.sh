@@ -19,10 +19,6 @@ certify() {
     issue "$1" -subj /CN=member -addext "subjectAltName=IP:${ADDRESS[$1]}"
 }
 
-id_of() {
-    sternpost member list | awk -F ', ' -v name="$1" '$3 == name { print $1 }'
-}
-
 # has_voters N: the cluster has N members, and all have started and vote.
 has_voters() {
     sternpost member list | awk -F ', ' -v n="$1" '$2 == "started" && $NF == "false" { voters++ } END { exit NR != n || voters != n }'
