@@ -1,4 +1,4 @@
-//! A backup keeps up with steady writes. The row `backup` of `benches/run` measures its cost.
+//! A backup keeps up with steady writes.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! What the rows are called, and what they do.
 
 use crate::bench::rows::{
-    Group, Row, backup, cold_start, history, idle, large, many_keys, members, put, read, restore, slow_fsync, tool,
-    watch,
+    Group, Row, cold_start, idle, large, many_keys, members, put, read, restore, slow_fsync, watch,
 };
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
@@ -57,32 +56,6 @@ pub(super) const GROUPS: &[Group] = &[
             work: |cell| Box::pin(put::cas(cell, 10 * 1024)),
         }],
     ),
-    Group {
-        name: "tool",
-        servers: BOTH,
-        rows: &[
-            Row {
-                name: "tool-get",
-                about: "etcd's benchmark tool: get of 1 KiB, 1000 clients on 100 connections",
-                work: |cell| Box::pin(tool::get(cell)),
-            },
-            Row {
-                name: "tool-put",
-                about: "the same with puts",
-                work: |cell| Box::pin(tool::put(cell, tool::MANY_CLIENTS)),
-            },
-            Row {
-                name: "tool-put-1",
-                about: "the same with one client",
-                work: |cell| Box::pin(tool::put(cell, tool::ONE_CLIENT)),
-            },
-            Row {
-                name: "tool-keepalive",
-                about: "keep-alives of 1000 clients on 100 connections",
-                work: |cell| Box::pin(tool::keep_alive(cell)),
-            },
-        ],
-    },
     alone(
         BOTH,
         &[Row {
@@ -201,22 +174,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "cold-start",
             about: "puts of 64 clients, 30 s after a start with an empty page cache and 50 reads a second; needs root",
             work: |cell| Box::pin(cold_start::puts(cell)),
-        }],
-    ),
-    alone(
-        &[Kind::Sternpost],
-        &[Row {
-            name: "history",
-            about: "CPU time of lists and of a mix of requests, with kept history and without",
-            work: |cell| Box::pin(history::cost(cell)),
-        }],
-    ),
-    alone(
-        &[Kind::Sternpost],
-        &[Row {
-            name: "backup",
-            about: "p99 of 2000 puts of 1 KiB a second, with an encrypted backup to a directory and without",
-            work: |cell| Box::pin(backup::cost(cell)),
         }],
     ),
 ];

@@ -1,9 +1,7 @@
 //! The rows: what each measures. Those of a group share a server and what it was filled with.
 
-mod backup;
 mod catalogue;
 mod cold_start;
-mod history;
 mod idle;
 mod large;
 mod many_keys;
@@ -12,7 +10,6 @@ mod put;
 mod read;
 mod restore;
 mod slow_fsync;
-mod tool;
 mod watch;
 
 use std::future::Future;
