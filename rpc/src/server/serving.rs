@@ -152,8 +152,11 @@ impl ServingNode {
     }
 
     pub(super) async fn drain_and_close(&mut self) -> ExitCode {
+        if let Some(backup) = &self.backup {
+            backup.prepare_stop().await;
+        }
+
         let mut end = Instant::now() + STOP;
-        self.backup.iter().for_each(RunningBackup::prepare_stop);
         self.node.step_down().await;
         self.refuse_new_work();
         if timeout(DRAIN, &mut self.connections).await.is_err() {

@@ -169,6 +169,27 @@ async fn the_interval_and_an_orderly_stop_upload_unasked_and_an_idle_server_writ
 }
 
 #[tokio::test]
+async fn a_stop_right_after_a_start_uploads_the_last_changes() {
+    let place = Place::directory();
+    let mut server = place.start(&[]).await;
+    server.kill();
+
+    // On a busy machine the last piece may miss its time, but not at every stop.
+    for attempt in 0..3 {
+        server.start_again().await;
+        put(&server, "a", attempt.to_string()).await;
+        let contents = Contents::of(&server).await;
+        server.terminate();
+        assert!(server.wait().await.success());
+
+        if place.restored(&[]).await == contents {
+            return;
+        }
+    }
+    panic!("{}", server.log());
+}
+
+#[tokio::test]
 async fn pruning_keeps_two_fulls_and_an_operator_can_remove_a_forgotten_value() {
     let place = Place::directory();
     let server = place.start(&["--backup-keep=1ms"]).await;

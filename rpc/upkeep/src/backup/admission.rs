@@ -19,7 +19,7 @@ use super::owner_watch::LOOK_INTERVAL;
 use crate::backup::work::BackupWork;
 
 /// The time that a running owner has for its refusal.
-const REFUSAL_WAIT: Duration = LOOK_INTERVAL.saturating_mul(3);
+pub(super) const REFUSAL_WAIT: Duration = LOOK_INTERVAL.saturating_mul(3);
 /// Each listing is followed by a question, a claim or the end. Only another store's claims cause more than three.
 const LISTINGS_MAX: usize = 6;
 

@@ -86,8 +86,14 @@ impl RunningBackup {
         RunningBackup { reports: tokio::spawn(Arc::clone(&work).keep_in_touch()).abort_handle(), work }
     }
 
-    /// Call it before the server hands its leadership over.
-    pub fn prepare_stop(&self) {
+    /// Call it before the server hands its leadership over. Soon after a start, it waits for the admission to the prefix.
+    pub async fn prepare_stop(&self) {
+        let desk = &self.work.desk;
+        if self.work.keyspace().keeps_time() && desk.read(|state| state.extent.success_ms == 0) {
+            // `finish` reports a failure.
+            drop(timeout(admission::REFUSAL_WAIT, desk.upload_now(false)).await);
+        }
+
         self.work.is_stopping.store(true, Ordering::Relaxed);
     }
 
