@@ -13,6 +13,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetRange, MultipartId, MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
+use tracing::warn;
 
 use super::clouds::CloudClient;
 use super::guards::Outages;
@@ -85,16 +86,19 @@ impl BlockingClient {
         Err(if may_pass { CallError::Unavailable(line) } else { ArchiveError::Bucket(line).into() })
     }
 
-    /// Repeats a step of a multipart upload after any failure, because its failure discards all earlier parts.
+    /// Repeats a later part of a multipart upload after any failure, because its failure discards all earlier parts.
     async fn insist<T, F>(&self, limit: Duration, call: impl Fn() -> F) -> Result<T, ArchiveError>
     where
         F: Future<Output = object_store::Result<T>>,
     {
-        let mut pauses = patience::pauses();
+        let mut pauses = patience::pauses().enumerate();
         let attempts = async {
             loop {
                 match (self.within(limit, call()).await, pauses.next()) {
-                    (Err(_), Some(pause)) => tokio::time::sleep(pause).await,
+                    (Err(error), Some((attempt, pause))) => {
+                        report_first_failure(attempt, &error);
+                        tokio::time::sleep(pause).await;
+                    }
                     (outcome, _) => return outcome.map_err(ArchiveError::from),
                 }
             }
@@ -102,6 +106,12 @@ impl BlockingClient {
         let limit = limit + patience::PAUSES_MAX;
         let too_slow = || ArchiveError::Bucket(format!("{}: no part taken within {} s", self.url, limit.as_secs()));
         tokio::time::timeout(limit, attempts).await.unwrap_or_else(|_| Err(too_slow()))
+    }
+}
+
+fn report_first_failure(attempt: usize, error: &CallError) {
+    if attempt == 0 {
+        warn!(%error, retry_seconds = patience::PAUSES_MAX.as_secs(), "the upload of a full snapshot is interrupted");
     }
 }
 
@@ -114,9 +124,11 @@ pub(super) fn one_line(error: &object_store::Error) -> String {
     let printable = |letter: char| if letter.is_control() { ' ' } else { letter };
     let shortened = |text: String| text.chars().map(printable).take(ERROR_CHARS_MAX).collect::<String>();
     let line = error.to_string();
-    // The library passes S3's answer on only as text.
-    if line.contains("<Code>NoSuchBucket</Code>") {
-        return "the bucket does not exist (NoSuchBucket): create it, or check its name and the endpoint".to_owned();
+    // The library passes the cloud's answer on only as text.
+    for (place, code) in [("bucket", "NoSuchBucket"), ("container", "ContainerNotFound")] {
+        if line.contains(&format!("<Code>{code}</Code>")) {
+            return format!("the {place} does not exist ({code}): create it, or check its name and the endpoint");
+        }
     }
 
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last().map(ToString::to_string);
@@ -250,6 +262,10 @@ impl PartUpload for CloudUpload {
         let nth = self.sent.len();
         self.sending = Some(self.target.client.runtime.spawn(async move {
             let send = || target.store.put_part(&target.path, &target.id, nth, part.clone().into());
+            if nth == 0 {
+                // No earlier part is at stake, so the caller learns of a failure at once.
+                return Ok(target.client.within(upload_timeout(&part), send()).await?);
+            }
             target.client.insist(upload_timeout(&part), send).await
         }));
         Ok(())
@@ -259,11 +275,14 @@ impl PartUpload for CloudUpload {
         self.await_part()?;
 
         let UploadTarget { client, store, path, id } = self.target.as_ref();
-        let mut pauses = patience::pauses();
+        let mut pauses = patience::pauses().enumerate();
         loop {
             let joined = client.wait(COMPLETION_TIMEOUT, store.complete_multipart(path, id, self.sent.clone()));
             match (joined, pauses.next()) {
-                (Err(CallError::Unavailable(_)), Some(pause)) => std::thread::sleep(pause),
+                (Err(error @ CallError::Unavailable(_)), Some((attempt, pause))) => {
+                    report_first_failure(attempt, &error);
+                    std::thread::sleep(pause);
+                }
                 (joined, _) => return joined.map(|_| self.is_complete = true).map_err(ArchiveError::from),
             }
         }

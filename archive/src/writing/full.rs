@@ -106,7 +106,8 @@ fn carried(error: impl Into<ArchiveError>) -> io::Error {
     io::Error::other(error.into())
 }
 
-/// Sends parts of one size, as some makes of S3 demand. A small object takes one request.
+/// Sends parts of one size, as some makes of S3 demand. A small object has a single part, so that the first
+/// backup shows whether the bucket takes parts.
 struct PartWriter<'a> {
     bucket: &'a Bucket,
     path: String,
@@ -123,25 +124,20 @@ impl<'a> PartWriter<'a> {
         PartWriter { bucket, path, part_bytes, part: Vec::new(), upload: None, bytes: 0, failure: None }
     }
 
-    fn send_part(&mut self) -> Result<(), ArchiveError> {
+    fn send_part(&mut self) -> Result<&mut dyn PartUpload, ArchiveError> {
         let upload = match &mut self.upload {
             Some(upload) => upload,
             none => none.insert(self.bucket.put_in_parts(&self.path)?),
         };
-        upload.add(std::mem::take(&mut self.part).into())
+        upload.add(std::mem::take(&mut self.part).into())?;
+        Ok(upload.as_mut())
     }
 
     /// Returns the size of the object.
-    fn finish(self) -> Result<u64, ArchiveError> {
-        self.failure.map_or(Ok(()), Err)?;
-        match self.upload {
-            None => self.bucket.put(&self.path, self.part.into())?,
-            Some(mut upload) => {
-                upload.add(self.part.into())?;
-                let sent = upload.complete();
-                self.bucket.confirm(&self.path, self.bytes, sent)?;
-            }
-        }
+    fn finish(mut self) -> Result<u64, ArchiveError> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        let sent = self.send_part()?.complete();
+        self.bucket.confirm(&self.path, self.bytes, sent)?;
         Ok(self.bytes)
     }
 }

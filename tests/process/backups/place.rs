@@ -10,8 +10,13 @@ use kit::support::program::{Run, number, sternpost};
 use kit::support::server::Server;
 use tempfile::TempDir;
 
+/// `test-secret` in base64.
+pub(super) const AZURE_KEY: &str = "dGVzdC1zZWNyZXQ=";
+
 /// With these no library looks for other credentials, and no proxy is used.
-pub(super) const VARIABLES: [(&str, &str); 5] = [
+pub(super) const VARIABLES: [(&str, &str); 7] = [
+    ("AZURE_STORAGE_ACCOUNT_NAME", "test"),
+    ("AZURE_STORAGE_ACCOUNT_KEY", AZURE_KEY),
     ("GOOGLE_BEARER_TOKEN", "test-token"),
     ("AWS_ACCESS_KEY_ID", "test-key"),
     ("AWS_SECRET_ACCESS_KEY", "test-secret"),

@@ -1,4 +1,4 @@
-//! SeaweedFS, rclone and MinIO as the bucket, and standard tools as the reader. The script `run` installs them.
+//! SeaweedFS, rclone, MinIO and Azurite as the bucket, and standard tools as the reader. The script `run` installs them.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -10,11 +10,11 @@ use kit::support::program::{Run, program};
 use kit::support::server::{Server, free_port};
 use kit::{Rng, seed};
 
-use super::place::{Contents, Place, VARIABLES, check_has, noise, put, sample, upload};
+use super::place::{AZURE_KEY, Contents, Place, VARIABLES, check_has, noise, put, sample, upload};
 
 const NO_TOOLS: &str = "tests/process/backups/run installs its tools";
 
-/// The directory with `weed`, `rclone`, `minio`, `age` and `etcdutl`.
+/// The directory with `weed`, `rclone`, `minio`, `azurite-blob`, `node`, `age` and `etcdutl`.
 fn tools() -> Option<PathBuf> {
     std::env::var_os("STERNPOST_TEST_BACKUP_TOOLS").map(PathBuf::from)
 }
@@ -108,6 +108,29 @@ async fn seaweedfs_keeps_a_backup_whole() {
     }
     let _server = BucketServer::start(&mut command, port).await;
     signed_put(port, "bucket", &[]);
+    check_whole_life(&place).await.unwrap();
+}
+
+#[tokio::test]
+async fn azurite_keeps_a_backup_whole() {
+    const CREATE_CONTAINER: &str = "const azure = require('@azure/storage-blob');
+        const key = new azure.StorageSharedKeyCredential('test', process.env.AZURE_STORAGE_ACCOUNT_KEY);
+        new azure.BlobServiceClient(process.argv[1], key).createContainer('bucket');";
+
+    let Some(tools) = tools() else { return kit::skip(NO_TOOLS) };
+    let port = free_port();
+    let endpoint = format!("http://127.0.0.1:{port}/test");
+    let place = Place { url: "az://bucket/prod".to_owned(), endpoint: Some(endpoint.clone()), ..Place::directory() };
+
+    let mut command = Command::new(tools.join("node"));
+    command.arg(tools.join("azurite-blob")).current_dir(place.scratch.path());
+    command.args(["--disableTelemetry", "--blobHost", "127.0.0.1", "--blobPort", &port.to_string()]);
+    let _server = BucketServer::start(command.env("AZURITE_ACCOUNTS", format!("test:{AZURE_KEY}")), port).await;
+    check_has(&place.run("list", &[]).unwrap_err(), "the container does not exist");
+
+    let mut create = Command::new(tools.join("node"));
+    create.envs(VARIABLES).env("NODE_PATH", tools.join("../lib/node_modules"));
+    create.args(["--eval", CREATE_CONTAINER, &endpoint]).run().printed();
     check_whole_life(&place).await.unwrap();
 }
 

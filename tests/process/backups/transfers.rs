@@ -81,10 +81,26 @@ async fn a_restore_outlasts_an_overloaded_bucket_broken_connections_and_an_unrea
 }
 
 #[tokio::test]
-async fn a_refused_part_does_not_discard_a_full() {
+async fn the_first_backup_of_an_empty_store_shows_that_parts_are_refused() {
+    let bucket = MockBucket::start();
+    fail_first(&bucket, usize::MAX, ("PUT", "partNumber="), Fault::Status(403));
+    let mut server = Place::s3(bucket.port).prepare(&[]);
+    server.start_again().await;
+
+    check_has(&server.await_line("the backup fails").await, "OnPurpose");
+    check_has(&server.run("backup now").unwrap_err(), "OnPurpose");
+    assert_eq!(bucket.names("/full/"), [""; 0]);
+
+    bucket.heal();
+    server.await_line("wrote a full backup").await;
+}
+
+#[tokio::test]
+async fn a_refused_part_is_logged_and_does_not_discard_a_full() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&[]).await;
+    bucket.take_requests();
     let value = noise(&mut Rng::new(seed()), 1 << 20);
     for nth in 0..9 {
         put(&server, &nth.to_string(), value.clone()).await;
@@ -93,6 +109,7 @@ async fn a_refused_part_does_not_discard_a_full() {
     fail_first(&bucket, 2, ("PUT", "partNumber=2"), Fault::Status(400));
     upload(&server, "--full");
     assert_eq!(bucket.take_requests().iter().filter(|request| request.contains("partNumber=1")).count(), 1);
+    check_has(&server.await_line("the upload of a full snapshot is interrupted").await, "OnPurpose");
     check_has(&place.restore(&[]).unwrap().1, "keys=9");
 }
 
