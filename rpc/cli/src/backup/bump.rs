@@ -93,7 +93,7 @@ impl Bump {
             Bump::OfMember => Some(format!(
                 "all members raise the revision by {BUMP}. If the cluster was restored before, since this state, that reuses \
                  revisions: then empty the directory, and restore every member with --bump-revision {}",
-                above_all(end, highest, now_ms).max(2 * BUMP)
+                above_restored_members(end, highest, now_ms)
             )),
             Bump::AboveAll if may_get_lower_later(end, highest, now_ms) => Some(LOWER_REVISION_WARNING.to_owned()),
             Bump::AboveAll | Bump::Exact(_) => None,
@@ -123,6 +123,11 @@ fn above_all(end: Point, highest: Revision, now_ms: u64) -> i64 {
     } else {
         now - end.revision.0
     }
+}
+
+/// The amount for members that were restored before. Their step may have led past the clock, so this adds one.
+fn above_restored_members(end: Point, highest: Revision, now_ms: u64) -> i64 {
+    above_all(end, highest, now_ms).saturating_add(BUMP)
 }
 
 /// True if a later state of the store may be restored with a smaller lead on the clock. An idle store's lead shrinks most.
@@ -227,6 +232,22 @@ mod tests {
 
         let revision = revision_after(2, saved_ms, RESTORED_BY_0_5_0, saved_ms + DAY_MS);
         assert!(revision > RESTORED_BY_0_5_0 + DAILY_WRITES);
+    }
+
+    #[test]
+    fn the_bump_that_members_print_outruns_their_restore_of_an_hour_ago() {
+        for lead in [-100 * BUMP, -BUMP, -BUMP / 2, -1, 0, BUMP, 100 * BUMP] {
+            let end = Point { revision: Revision(clock_revision(day(0)) + lead), time_ms: day(0) };
+            let mut earlier = BUMP;
+
+            for hour in 1..=48 {
+                let advice =
+                    Bump::OfMember.advice_at(end, end.revision, day(0) + hour * DAY_MS / 24).expect("an advice");
+                let printed: i64 = advice.rsplit(' ').next().and_then(|word| word.parse().ok()).expect("a number");
+                assert!(printed > earlier + DAILY_WRITES / 24, "lead {lead}, hour {hour}");
+                earlier = printed;
+            }
+        }
     }
 
     #[test]
