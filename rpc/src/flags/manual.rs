@@ -1,8 +1,11 @@
 //! `sternpost manual DIR`: writes man pages and shell completions, from the tables of `--help`.
 
 use std::io;
+use std::path::Path;
 
+use clap::Command;
 use clap_complete::Shell;
+use clap_mangen::Man;
 use rpc_cli::{self, Stop};
 use rpc_state::metrics::build::VERSION;
 
@@ -23,9 +26,39 @@ pub(super) fn run(arguments: &[String]) -> Stop {
 fn write(dir: &str) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let server = super::grammar::command().no_binary_name(false).version(VERSION);
-    let program = server.subcommands(rpc_cli::all()).disable_help_subcommand(true);
+    let mut program = server.subcommands(rpc_cli::all()).disable_help_subcommand(true);
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         clap_complete::generate_to(shell, &mut program.clone(), "sternpost", dir)?;
     }
-    clap_mangen::generate_to(program, dir)
+
+    program.build();
+    write_pages(&program, Path::new(dir))
+}
+
+fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        write_pages(subcommand, dir)?;
+    }
+
+    let page = Man::new(command.clone());
+    let mut roff = Vec::new();
+    page.render(&mut roff)?;
+    // The library has no option for the heading of the text that ends `--help`.
+    let text = String::from_utf8_lossy(&roff).replace("\n.SH EXTRA\n", "\n.SH NOTES\n");
+    std::fs::write(dir.join(page.get_filename()), text)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_level_of_commands_has_a_page_with_its_notes() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        super::write(&dir.path().to_string_lossy())?;
+
+        for name in ["sternpost.1", "sternpost-defrag.1", "sternpost-backup-restore.1"] {
+            let page = std::fs::read_to_string(dir.path().join(name))?;
+            assert!(page.contains(".SH NOTES") && !page.contains("EXTRA"), "{page}");
+        }
+        Ok(())
+    }
 }

@@ -48,10 +48,11 @@ pub(crate) fn run(args: &DefragArgs) -> Result<(), CommandError> {
 /// Returns the number of failures.
 async fn of_endpoints(connection: &Connection) -> Result<u64, CommandError> {
     let targets = connection.targets()?;
+    let mut notes = SpaceNotes::default();
     let mut failures = 0;
     for target in &targets {
         let outcome = match Client::connect(&connection.at(std::slice::from_ref(&target.typed))).await {
-            Ok(client) => defragment(&client, &target.typed).await,
+            Ok(client) => defragment(&client, &target.typed, &mut notes).await,
             Err(error) => Err(error),
         };
         if targets.len() == 1 {
@@ -66,6 +67,7 @@ async fn of_endpoints(connection: &Connection) -> Result<u64, CommandError> {
 async fn of_members(client: &Client) -> Result<u64, CommandError> {
     let listed = client.members().await?;
     let asked = listed.header.unwrap_or_default().member_id;
+    let mut notes = SpaceNotes::default();
     let mut failures = 0;
     for member in &listed.members {
         if member.name.is_empty() && member.id != asked {
@@ -75,10 +77,10 @@ async fn of_members(client: &Client) -> Result<u64, CommandError> {
 
         let name = member.client_ur_ls.first().map_or_else(|| format!("{:x}", member.id), escaped_line);
         let outcome = if member.id == asked {
-            defragment_member(client, &name).await
+            defragment_member(client, &name, &mut notes).await
         } else {
             match client.reach(member).await {
-                Ok((other, _)) => defragment_member(&other, &name).await,
+                Ok((other, _)) => defragment_member(&other, &name, &mut notes).await,
                 Err(error) => Err(error),
             }
         };
@@ -95,7 +97,7 @@ fn report(name: &str, outcome: Result<(), CommandError>) -> u64 {
 }
 
 /// Gives a member up whose disk stalls meanwhile, so that the others get their turn.
-async fn defragment_member(client: &Client, name: &str) -> Result<(), CommandError> {
+async fn defragment_member(client: &Client, name: &str, notes: &mut SpaceNotes) -> Result<(), CommandError> {
     let stall = async {
         let mut stalled_looks = 0;
         loop {
@@ -113,30 +115,47 @@ async fn defragment_member(client: &Client, name: &str) -> Result<(), CommandErr
     };
 
     tokio::select! {
-        done = defragment(client, name) => done,
+        done = defragment(client, name, notes) => done,
         refusal = stall => Err(format!("{}; it may still finish by itself", client.explain(refusal)).into()),
     }
 }
 
-async fn defragment(client: &Client, name: &str) -> Result<(), CommandError> {
+async fn defragment(client: &Client, name: &str, notes: &mut SpaceNotes) -> Result<(), CommandError> {
     let begun = Instant::now();
     let call = client.call("/etcdserverpb.Maintenance/Defragment", DefragmentRequest {});
     let answer = client::within(WORK_TIMEOUT, call).await;
     let DefragmentResponse { .. } = answer.map_err(|refusal| client.explain(failure(refusal)))?;
     summarize(format!("Finished defragmenting etcd member[{name}]. took {}", go_text::duration(begun.elapsed())));
 
-    let Some(space) = space(client).await else { return Ok(()) };
-    let share =
-        |bytes: u64| format!("{} of the {} in use", size::text(bytes as f64), size::text(space.used_bytes as f64));
-    if is_notable(space.old_revision_bytes, &space) {
-        let share = share(space.old_revision_bytes);
-        let flags = client.connection().repeated();
-        note(format_args!("old revisions take {share}: run `sternpost compact{flags}` first"));
-    }
-    if is_notable(space.history_bytes, &space) {
-        note(format_args!("kept history takes {}: {}", share(space.history_bytes), history_advice(&space, client)));
-    }
+    notes.print_new(client).await;
     Ok(())
+}
+
+/// The notes that were printed. Members hold the same data, so each note is printed once.
+#[derive(Default)]
+struct SpaceNotes {
+    old_revisions: bool,
+    history: bool,
+}
+
+impl SpaceNotes {
+    async fn print_new(&mut self, client: &Client) {
+        let Some(space) = space(client).await else { return };
+        let share =
+            |bytes: u64| format!("{} of the {} in use", size::text(bytes as f64), size::text(space.used_bytes as f64));
+
+        if !self.old_revisions && is_notable(space.old_revision_bytes, &space) {
+            self.old_revisions = true;
+            let share = share(space.old_revision_bytes);
+            let flags = client.connection().repeated();
+            note(format_args!("old revisions take {share}: run `sternpost compact{flags}` first"));
+        }
+
+        if !self.history && is_notable(space.history_bytes, &space) {
+            self.history = true;
+            note(format_args!("kept history takes {}: {}", share(space.history_bytes), history_advice(&space, client)));
+        }
+    }
 }
 
 /// The usual advice, to name a voter, would leave the learner's file as large as it is.
