@@ -1,8 +1,8 @@
 //! The real binary: killed again and again, stopped in order, refused a start, filled with keys.
 
 mod backups;
+mod commands;
 mod configured;
-mod first_steps;
 mod machine;
 mod member_folder;
 mod members;

@@ -8,7 +8,7 @@ use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, SimFs};
 use storage::{KeyRange, Options, RangeRequest};
 
 use super::{Checked, open, put, tiny};
-use crate::embedded::environment::never_flushing;
+use crate::harness::environment::never_flushing;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut rng = Rng::new(seed);

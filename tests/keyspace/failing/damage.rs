@@ -9,7 +9,7 @@ use storage::fs::sim::SimFs;
 use storage::{KeyRange, RangeRequest};
 
 use super::{Checked, look, open, put};
-use crate::embedded::environment::never_flushing;
+use crate::harness::environment::never_flushing;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let (mut rng, mut written, original) = (Rng::new(seed), Vec::new(), SimFs::new());

@@ -9,7 +9,7 @@ use storage::fs::sim::SimFs;
 use storage::{Error, Keyspace, LeaseId};
 
 use super::{Checked, DIR, environment, put};
-use crate::embedded::environment::{HandClock, never_flushing};
+use crate::harness::environment::{HandClock, never_flushing};
 
 const LEASE: LeaseId = LeaseId(7);
 

@@ -16,7 +16,7 @@ use storage::{
 
 use super::after::list_at;
 use super::{DIR, environment, text, tiny};
-use crate::embedded::environment::HandClock;
+use crate::harness::environment::HandClock;
 
 const LEASE: LeaseId = LeaseId(7);
 

@@ -30,7 +30,7 @@ use storage::fs::FileSystem;
 use storage::fs::sim::SimFs;
 use storage::{Environment, Error, Key, Keyspace, Options, Put, PutLease, PutReply, PutValue};
 
-use crate::embedded::environment::{Counting, HandClock, never_flushing};
+use crate::harness::environment::{Counting, HandClock, never_flushing};
 
 /// All right, or what is wrong.
 type Checked = Result<(), Box<dyn std::error::Error + Send + Sync>>;

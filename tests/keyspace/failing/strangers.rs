@@ -10,7 +10,7 @@ use storage::log::MemoryLog;
 use storage::{Error, Keyspace, LogId, Options, Position, Revision};
 
 use super::{Checked, DIR, environment, open, put, tiny};
-use crate::embedded::environment::never_flushing;
+use crate::harness::environment::never_flushing;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut rng = Rng::new(seed);

@@ -12,10 +12,10 @@ use storage::failpoints::{Action, Point, Scope};
 
 use super::life::Life;
 use super::{Checked, crashes, damage, garbage, guarded, leases, strangers};
-use crate::embedded::crash::images;
-use crate::embedded::driver::Embedded;
-use crate::embedded::environment::{always_flushing, never_flushing};
-use crate::embedded::histories;
+use crate::harness::crash::images;
+use crate::harness::driver::Embedded;
+use crate::harness::environment::{always_flushing, never_flushing};
+use crate::harness::histories;
 
 /// A suite for one seed. It fails with an error or a panic.
 type Suite = fn(&Arc<Scope>, u64) -> Checked;

@@ -1,4 +1,4 @@
-//! What a new user meets first: the commands for keys and for maintenance, and the server's hints at its ways in.
+//! The commands for keys and for maintenance, and the server's hints at its ways in.
 
 mod reading;
 mod running;

@@ -20,7 +20,7 @@ use futures_core::Stream;
 use storage::fs::SimFs;
 use storage::{Environment, Keyspace, KeyspaceBuilder, Options, Put, Revision};
 
-use crate::embedded::environment::{HandClock, never_flushing};
+use crate::harness::environment::{HandClock, never_flushing};
 
 /// A simulated disk, and a clock that is set by hand.
 struct Machine {
