@@ -20,7 +20,7 @@ use crate::base::{Base, Snapshot};
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
-use crate::engine::maintain::test_pace::Pace;
+use crate::engine::maintain::test_turns::TestTurns;
 use crate::engine::pauses::Pauses;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
@@ -114,9 +114,9 @@ pub(crate) struct Shared {
     pub(crate) refusals: AtomicUsize,
     /// Callers that wait for the sweep.
     pub(crate) sweep_waiters: AtomicUsize,
-    pub(crate) room: DataVolume,
+    pub(crate) volume: DataVolume,
     /// When the maintenance thread works.
-    pub(crate) pace: Pace,
+    pub(crate) test_turns: TestTurns,
     /// Requests for a step of a scrub, each with the bytes to read at most.
     pub(crate) scrubs: Requests<usize, ScrubStep>,
     /// Requests to the committer for a step of `Log::erase`.
@@ -136,11 +136,11 @@ impl Shared {
         sequencer: Sequencer,
         clock: Arc<dyn Clock>,
         meters: Meters,
-        room: DataVolume,
+        volume: DataVolume,
         base: Base,
     ) -> Shared {
         let pauses = Arc::new(Pauses::default());
-        room.ballast.io.time_by({
+        volume.ballast.io.time_by({
             let pauses = Arc::clone(&pauses);
             let clock = Arc::clone(&clock);
             move || pauses.running(clock.monotonic())
@@ -166,8 +166,8 @@ impl Shared {
             unasked_rewrite: Mutex::default(),
             refusals: AtomicUsize::new(0),
             sweep_waiters: AtomicUsize::new(0),
-            room,
-            pace: Pace::new(options.tuning.by_turns),
+            volume,
+            test_turns: TestTurns::new(options.tuning.by_turns),
             scrubs: Requests::default(),
             erasures: Requests::default(),
             base: Mutex::new(Arc::new(base)),
@@ -404,7 +404,7 @@ impl Shared {
 
     /// True if this member is alone, or leads the term that was applied last.
     pub(crate) fn keeps_time(&self) -> bool {
-        self.sequencer.keeps_time(self.room.member, || self.published().term)
+        self.sequencer.keeps_time(self.volume.member, || self.published().term)
     }
 
     /// Waits until `failure` gives an error.

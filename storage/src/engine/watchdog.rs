@@ -127,7 +127,7 @@ impl Drop for Withdrawal<'_> {
 impl Shared {
     /// The call to the disk that has been running longest, however young it is.
     pub(crate) fn oldest_disk_wait(&self) -> Option<DiskWait> {
-        let (operation, path, age) = self.room.ballast.io.oldest()?;
+        let (operation, path, age) = self.volume.ballast.io.oldest()?;
         Some(DiskWait { operation, path: path.to_path_buf(), age })
     }
 

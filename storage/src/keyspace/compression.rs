@@ -23,7 +23,7 @@ impl Keyspace {
             }
         });
         shared.wait_for_base(|head| {
-            if head.compression_asked.is_none() || shared.pace.is_by_turns() {
+            if head.compression_asked.is_none() || shared.test_turns.is_by_turns() {
                 return Some(Ok(()));
             }
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)

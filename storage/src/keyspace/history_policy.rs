@@ -21,7 +21,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         shared.publish_base(|head| head.retention.ask_for(policy));
         shared.wait_for_base(|head| {
-            if !head.retention.policy_waits() || shared.pace.is_by_turns() {
+            if !head.retention.policy_waits() || shared.test_turns.is_by_turns() {
                 return Some(Ok(()));
             }
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)

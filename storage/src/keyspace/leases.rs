@@ -123,7 +123,7 @@ impl Keyspace {
     pub fn checkpoint_leases(&self) -> Pending<()> {
         let shared = &self.inner.shared;
         let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());
-        let own_term = standing.filter(|standing| standing.leader == Some(shared.room.member));
+        let own_term = standing.filter(|standing| standing.leader == Some(shared.volume.member));
 
         match own_term.filter(|_| shared.lease_clock.wants_checkpoint()) {
             Some(standing) => {

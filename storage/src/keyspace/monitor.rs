@@ -104,7 +104,7 @@ impl Monitor {
     /// Runs until `ended`, and must be unparked then.
     pub(super) fn run(monitor: &Mutex<Monitor>, shared: &Shared, ended: &dyn Fn() -> bool) {
         // Tests that schedule by turns, or that hold the clock, expect no spontaneous writes.
-        if shared.pace.is_by_turns() {
+        if shared.test_turns.is_by_turns() {
             return;
         }
 
@@ -152,7 +152,7 @@ impl Monitor {
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
         let is_log_whole = has_frames && self.files().are_in_place() && !self.files().is_cut();
-        let has_ballast = shared.room.ballast.is_in_place();
+        let has_ballast = shared.volume.ballast.is_in_place();
         let is_amiss = !is_log_whole || !has_ballast || !self.are_other_files_in_place();
         self.is_settling = is_amiss && !self.is_settling;
         if self.is_settling {
@@ -175,7 +175,7 @@ impl Monitor {
             self.files().check_directory()?;
         }
         if !has_ballast {
-            shared.room.ballast.begin_anew();
+            shared.volume.ballast.begin_anew();
             shared.wake_maintenance();
             self.files().report("the ballast was deleted or truncated; the store reserves its space again".to_owned());
         }

@@ -245,13 +245,13 @@ pub(super) fn start(
     let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, log.as_mut(), bounds));
     let replayed = replayed.and_then(|replayed| replayed).map_err(|error| shared.base().explained(error));
     let accepted = replayed.and_then(|frames| {
-        shared.room.ballast.drop_holes();
+        shared.volume.ballast.drop_holes();
         directory.accept().map(|()| frames)
     });
     let frames_replayed = accepted.inspect_err(|_| shared.base().halt())?;
     shared.base().keep_verdict(verdict_note);
     space::measure(&shared)
-        .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
+        .map_err(|error| Error::io(format!("looking for room beside {}", shared.volume.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
     let writer = new_writer(&state, directory.identity, environment);
@@ -384,7 +384,7 @@ impl Threads {
             shared,
             move || maintain::run(&for_base, &base_ended, scrub, &sweep_rows),
             |shared| {
-                shared.pace.end();
+                shared.test_turns.end();
                 let error = shared.over().unwrap_or(Error::Stopped);
                 shared.scrubs.answer_all(&Err(error.clone()));
                 shared.rewrites.answer_all(&Err(error));

@@ -42,7 +42,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
             with_steps_ahead(shared, state, log, bounds, step)?
         };
     }
-    shared.publish_frame(|head| head.take_over(state, shared.room.member));
+    shared.publish_frame(|head| head.take_over(state, shared.volume.member));
     shared.publish_access(state);
     Ok(replayed)
 }

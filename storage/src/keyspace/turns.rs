@@ -10,7 +10,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         // An old view would keep files of values for one more turn.
         drop(self.inner.hub.viewing.lock());
-        let done = shared.pace.give(|| shared.nudge());
+        let done = shared.test_turns.give(|| shared.nudge());
         self.rest();
         done
     }

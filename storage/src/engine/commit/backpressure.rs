@@ -119,7 +119,7 @@ fn flush_fill(shared: &Shared) -> f64 {
         return 1.0;
     }
 
-    let [lot, ..] = shared.room.member.0.to_le_bytes();
+    let [lot, ..] = shared.volume.member.0.to_le_bytes();
     1.0 - f64::from(lot) / f64::from(u8::MAX) / 4.0
 }
 

@@ -130,7 +130,7 @@ impl Committer {
         let now = self.shared.clock.monotonic();
         self.shared.publish_frame(|head| {
             let compacted = head.compacted;
-            head.take_over(&self.state, self.shared.room.member);
+            head.take_over(&self.state, self.shared.volume.member);
             failpoint!(PublishHalf);
             if head.compacted > compacted {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);

@@ -8,7 +8,7 @@ mod partial_flush;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
 pub(crate) mod scrub;
-pub(crate) mod test_pace;
+pub(crate) mod test_turns;
 mod value_files;
 
 use std::ops::RangeInclusive;
@@ -97,7 +97,7 @@ impl Maintenance<'_> {
 
             self.free_parts();
             if ends_turn {
-                self.shared.pace.done(piece);
+                self.shared.test_turns.done(piece);
             }
         }
     }
@@ -105,7 +105,7 @@ impl Maintenance<'_> {
     /// Only tests make the thread wait here. Returns false for a scrub or the end, which need no turn.
     fn await_turn(&self, ended: &dyn Fn() -> bool) -> bool {
         self.shared.wait_for_base(|head| {
-            let has_turn = self.shared.pace.has_turn();
+            let has_turn = self.shared.test_turns.has_turn();
             let may_run = has_turn || matches!(self.next(head, true, ended), Some(Next::Scrub | Next::End));
             may_run.then_some(has_turn)
         })
@@ -126,7 +126,7 @@ impl Maintenance<'_> {
         }
         self.remove_value_files()?;
 
-        let timeout = self.shared.pace.sleep_time(self.patience());
+        let timeout = self.shared.test_turns.sleep_time(self.patience());
         let next = self.shared.wait_for_base_at_most(timeout, |head| self.next(head, let_go, ended));
         Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
         Pacer::set_brisk(!self.shared.rewrites.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0);
@@ -274,7 +274,7 @@ impl Maintenance<'_> {
         shared.queue.poke();
         self.update_space()?;
         if !self.stuck {
-            std::thread::park_timeout(shared.pace.sleep_time(RETRY));
+            std::thread::park_timeout(shared.test_turns.sleep_time(RETRY));
         }
         Ok(())
     }

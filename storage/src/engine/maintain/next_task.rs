@@ -82,7 +82,7 @@ pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Ne
 }
 
 impl Next {
-    /// The task's name for `Pace`; `None` if the task needs no turn.
+    /// The task's name for `TestTurns`; `None` if the task needs no turn.
     pub(super) fn piece(&self) -> Option<&'static str> {
         match self {
             Next::Flush => Some("flush"),

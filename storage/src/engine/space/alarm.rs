@@ -38,7 +38,7 @@ pub(crate) fn stop_puts(shared: &Shared, shortage: Shortage) -> Result<(), Error
 
 /// Queues the alarm unless it is raised or queued. If the queue is full, a later call retries.
 fn raise(shared: &Shared) -> Result<(), Error> {
-    let mut queued = lock(&shared.room.queued_alarm.0);
+    let mut queued = lock(&shared.volume.queued_alarm.0);
     if queued.as_mut().is_some_and(|outcome| matches!(outcome.try_recv(), Err(TryRecvError::Empty))) {
         return Ok(());
     }
@@ -46,7 +46,7 @@ fn raise(shared: &Shared) -> Result<(), Error> {
     if shared.published().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
         return Ok(());
     }
-    let command = Command::OutOfRoom(shared.room.member, true);
+    let command = Command::OutOfRoom(shared.volume.member, true);
     let bytes = command.bytes()?;
     let (reply, outcome) = oneshot::channel();
     let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply), called: None });
@@ -103,7 +103,7 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
 
     if has_room && !quorum_lacks_room(shared) {
         // If the queue is full, a later review retries.
-        drop(shared.queue.push(Queued::unanswered(Command::OutOfRoom(shared.room.member, false))?));
+        drop(shared.queue.push(Queued::unanswered(Command::OutOfRoom(shared.volume.member, false))?));
     }
     Ok(())
 }

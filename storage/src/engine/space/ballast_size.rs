@@ -17,7 +17,7 @@ pub(crate) fn cover_large_frame(shared: &Shared) {
     drop(head);
 
     // After an error, the maintenance thread tries again.
-    if is_large && let Ok(volume) = shared.room.fs.volume(&shared.room.path) {
+    if is_large && let Ok(volume) = shared.volume.fs.volume(&shared.volume.path) {
         restore(shared, volume);
     }
 }
@@ -25,7 +25,7 @@ pub(crate) fn cover_large_frame(shared: &Shared) {
 /// Call this before deletions are counted. They take far more space than their requests, so a measurement of half a
 /// second ago is too old. Only the maintenance thread can tell that space has come back.
 pub(crate) fn look_before_deleting(shared: &Shared) {
-    let Ok(volume) = shared.room.fs.volume(&shared.room.path) else { return };
+    let Ok(volume) = shared.volume.fs.volume(&shared.volume.path) else { return };
     let mut head = shared.published();
     head.disk.note_free_at_most(volume.free);
     let has_extra = extra_bytes(&head) > 0;
@@ -38,7 +38,7 @@ pub(crate) fn look_before_deleting(shared: &Shared) {
 
 /// Gives the ballast the size that the changes in memory need, as far as the volume allows.
 pub(super) fn restore(shared: &Shared, volume: Volume) {
-    let ballast = &shared.room.ballast;
+    let ballast = &shared.volume.ballast;
     let for_segment = grown_segment_bytes(shared);
     let head = shared.published();
     // Under the lock, so that an older figure replaces no newer one.

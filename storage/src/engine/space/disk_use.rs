@@ -238,7 +238,7 @@ impl DiskUse {
     }
 
     pub(crate) fn resume_margin(&self) -> u64 {
-        self.limits.useful(self.sizes.available)
+        self.limits.resume_margin(self.sizes.available)
     }
 
     /// True if the store has stopped taking puts, and takes them again by itself once there is useful room.

@@ -17,11 +17,11 @@ const SEGMENTS_BESIDE: u64 = 3;
 const LOG_SHARE: u64 = 8;
 const FLUSH_SHARE: u64 = 10;
 /// The space for puts at which the alarm clears itself: a fraction of the available space, up to a maximum.
-const USEFUL_SHARE: u64 = 32;
-const USEFUL_BYTES_MAX: u64 = 64 << 20;
+const RESUME_SHARE: u64 = 32;
+const RESUME_BYTES_MAX: u64 = 64 << 20;
 /// Further caps on that space: fractions of the quota and of the volume's capacity for data.
-const USEFUL_SHARE_OF_QUOTA: u64 = 16;
-const USEFUL_SHARE_OF_CAPACITY: u64 = 2;
+const RESUME_SHARE_OF_QUOTA: u64 = 16;
+const RESUME_SHARE_OF_CAPACITY: u64 = 2;
 
 /// The share of the ballast that deletions leave to the sweep.
 const SWEEP_SHARE_OF_BALLAST: u64 = 4;
@@ -101,9 +101,9 @@ impl Limits {
     }
 
     /// With less space remaining, a refused put raises the alarm. With at least this much, the alarm clears itself.
-    pub(super) fn useful(&self, available: u64) -> u64 {
-        let of_volume = (available / USEFUL_SHARE).min(self.capacity(available, 0) / USEFUL_SHARE_OF_CAPACITY);
-        of_volume.min(self.quota / USEFUL_SHARE_OF_QUOTA).clamp(1, USEFUL_BYTES_MAX)
+    pub(super) fn resume_margin(&self, available: u64) -> u64 {
+        let of_volume = (available / RESUME_SHARE).min(self.capacity(available, 0) / RESUME_SHARE_OF_CAPACITY);
+        of_volume.min(self.quota / RESUME_SHARE_OF_QUOTA).clamp(1, RESUME_BYTES_MAX)
     }
 }
 
@@ -148,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_useful_is_a_share_of_the_available_space_and_of_the_quota() {
-        let useful = |mib: u64, quota: u64| Limits { quota: quota * MIB, ..standard() }.useful(mib * MIB) / MIB;
-        assert_eq!([useful(64, 2048), useful(1000, 160), useful(1 << 30, 1 << 30)], [2, 10, 64]);
-        assert_eq!(standard().useful(0), 1);
+    fn the_resume_margin_is_a_share_of_the_available_space_and_of_the_quota() {
+        let margin = |mib: u64, quota: u64| Limits { quota: quota * MIB, ..standard() }.resume_margin(mib * MIB) / MIB;
+        assert_eq!([margin(64, 2048), margin(1000, 160), margin(1 << 30, 1 << 30)], [2, 10, 64]);
+        assert_eq!(standard().resume_margin(0), 1);
     }
 }

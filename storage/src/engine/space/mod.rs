@@ -61,7 +61,7 @@ impl DataVolume {
 /// free space would not match the size of the file. Errors: those of the file system.
 pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
     let asked = shared.published().disk.waits().measurements_asked;
-    let volume = shared.room.fs.volume(&shared.room.path);
+    let volume = shared.volume.fs.volume(&shared.volume.path);
     shared.published().disk.note_measured(asked, volume.as_ref().ok().copied());
     volume
 }

@@ -7,15 +7,15 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
 use crate::log::StoredFrame;
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::place;
 use crate::log::local::segment::{FRAMES_AT, Segment};
-use crate::log::local::window::Window;
 
 /// A reader that moves forward through one segment. It holds no lock, so the log may trim and reuse the segment: reads
 /// then fail with `Corrupt`.
 #[derive(Debug)]
 pub struct FrameReader {
-    window: Window,
+    buffer: ReadBuffer,
     path: PathBuf,
     log: LogId,
     next: Position,
@@ -27,7 +27,14 @@ pub struct FrameReader {
 impl FrameReader {
     pub(super) fn of(segment: &Segment, log: LogId, end: Position) -> Result<FrameReader, Error> {
         let path = segment.path.clone();
-        Ok(FrameReader { window: Window::of(segment)?, path, log, next: segment.header.first, offset: FRAMES_AT, end })
+        Ok(FrameReader {
+            buffer: ReadBuffer::of(segment)?,
+            path,
+            log,
+            next: segment.header.first,
+            offset: FRAMES_AT,
+            end,
+        })
     }
 
     /// True if [`FrameReader::read`] can still get to this position.
@@ -43,12 +50,12 @@ impl FrameReader {
         assert!(self.reaches(position), "{position} is outside {}..{}", self.next, self.end);
 
         while self.next < position {
-            let head = self.window.head(self.offset)?.map_err(|reason| self.corruption(reason))?;
-            self.offset += self.window.layout.stretch(head.len) as u64;
+            let head = self.buffer.head(self.offset)?.map_err(|reason| self.corruption(reason))?;
+            self.offset += self.buffer.layout.stretch(head.len) as u64;
             self.next = self.next.next();
         }
 
-        let found = self.window.frame(self.offset)?.map_err(|reason| self.corruption(reason))?;
+        let found = self.buffer.frame(self.offset)?.map_err(|reason| self.corruption(reason))?;
         if (found.head.log, found.head.position) != (self.log, position) {
             return Err(self.corruption(format!("frame {}, expected {position}", found.head.position)));
         }

@@ -14,6 +14,7 @@ use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::frame_reader::FrameReader;
 use crate::log::local::growth::SegmentGrowth;
 use crate::log::local::open_files::OpenFiles;
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{Recovery, place};
 use crate::log::local::refusal::{RefusedStep, WalRefusal, is_refusal};
 use crate::log::local::sectors::{Layout, Use, data_offset};
@@ -21,7 +22,6 @@ use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Se
 use crate::log::local::skip_damage::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
-use crate::log::local::window::Window;
 use crate::log::local::{recover, segment, skip_damage, spares};
 use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
@@ -268,7 +268,7 @@ impl LocalLog {
         let begun = now();
         let written = segment.file.write_direct(offset, &self.sectors);
         if let Some(error) = written.as_ref().err().filter(|error| is_refusal(error))
-            && Window::of(segment).and_then(|mut window| window.first_written(offset)) == Ok(None)
+            && ReadBuffer::of(segment).and_then(|mut buffer| buffer.first_written(offset)) == Ok(None)
         {
             self.files.note_refusal(WalRefusal::new(RefusedStep::Append, &segment.path, error));
             return Err(AppendError::Full);
@@ -652,18 +652,18 @@ impl LocalLog {
         let first = self.segments.get(number).map_or(position, |segment| segment.header.first);
         let begin = self.begin.filter(|begin| begin.segment == first && begin.first <= position);
         let (mut at, mut offset) = begin.map_or((first, FRAMES_AT), |begin| (begin.first, begin.offset));
-        let Some(mut window) = self.window(number)? else { return Ok((number, offset)) };
+        let Some(mut buffer) = self.read_buffer(number)? else { return Ok((number, offset)) };
         while at < position {
-            let head = window.head(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
-            offset += window.layout.stretch(head.len) as u64;
+            let head = buffer.head(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
+            offset += buffer.layout.stretch(head.len) as u64;
             at = at.next();
         }
-        self.bytes_read += window.bytes_read;
+        self.bytes_read += buffer.bytes_read;
         Ok((number, offset))
     }
 
-    fn window(&self, number: usize) -> Result<Option<Window>, Error> {
-        self.segments.get(number).map(Window::of).transpose()
+    fn read_buffer(&self, number: usize) -> Result<Option<ReadBuffer>, Error> {
+        self.segments.get(number).map(ReadBuffer::of).transpose()
     }
 
     fn damage(&self, number: usize, offset: u64, reason: String) -> Error {
@@ -680,10 +680,10 @@ impl LocalLog {
     ) -> Result<Position, Error> {
         let (number, mut offset) = self.locate(from)?;
         let after = self.segments.get(number + 1).map_or(self.end, |next| next.header.first);
-        let Some(mut window) = self.window(number)? else { return Ok(after) };
+        let Some(mut buffer) = self.read_buffer(number)? else { return Ok(after) };
         let mut position = from;
         while position < after && (frames.is_empty() || *budget > 0) {
-            let found = window.frame(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
+            let found = buffer.frame(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
             if found.head.position != position || found.head.log != self.id {
                 return Err(self.damage(number, offset, format!("frame {}, expected {position}", found.head.position)));
             }
@@ -692,7 +692,7 @@ impl LocalLog {
             offset = found.next;
             position = position.next();
         }
-        self.bytes_read += window.bytes_read;
+        self.bytes_read += buffer.bytes_read;
         let next = if position < after { offset } else { FRAMES_AT };
         self.cursor = (position < self.end).then_some((position, next));
         Ok(position)

@@ -7,6 +7,7 @@ mod growth;
 mod lengths;
 mod local_log;
 mod open_files;
+mod read_buffer;
 mod recover;
 mod refusal;
 mod repair;
@@ -19,7 +20,6 @@ mod spares;
 mod tail;
 mod twins;
 mod value_files;
-mod window;
 
 pub(crate) use end_file::{EndFile, LogEnd};
 pub use frame_reader::FrameReader;

@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem, OpenMode};
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::sectors::{SECTOR, SECTOR_BYTES, is_zero};
 use crate::log::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Naming, Segment, error_at};
 use crate::log::local::spares::Spare;
 use crate::log::local::tail::{Tail, judge};
-use crate::log::local::window::Window;
 use crate::log::local::{segment, spares, twins};
 
 /// The state of the walk over all frames.
@@ -94,11 +94,11 @@ pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(Position, Pat
 /// True if a segment file holds at most a header: a valid one, or part of `intended`.
 pub(super) fn is_without_frames(fs: &dyn FileSystem, path: &Path, intended: Header) -> Result<bool, Error> {
     let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
-    let mut window = Window::new(file, path, intended.layout)?;
-    let intended = Header { len: window.len, ..intended };
+    let mut buffer = ReadBuffer::new(file, path, intended.layout)?;
+    let intended = Header { len: buffer.len, ..intended };
     let complete =
-        window.get(0, SECTOR)?.is_some_and(|sector| matches!(Header::decode(sector), HeaderSector::Valid(_)));
-    let written = if complete { window.first_written(SECTOR_BYTES)? } else { window.written_beside(&intended)? };
+        buffer.get(0, SECTOR)?.is_some_and(|sector| matches!(Header::decode(sector), HeaderSector::Valid(_)));
+    let written = if complete { buffer.first_written(SECTOR_BYTES)? } else { buffer.written_beside(&intended)? };
     Ok(written.is_none())
 }
 
@@ -140,22 +140,22 @@ impl LogWalk {
     /// Checks a segment from its first frame on.
     pub(super) fn segment(&mut self, segment: &Segment, next: Option<&Segment>) -> Result<Tail, Error> {
         self.offset = FRAMES_AT;
-        let mut window = LogWalk::whole(segment)?;
-        let gap = window.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
+        let mut buffer = LogWalk::whole(segment)?;
+        let gap = buffer.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
         if gap.is_some_and(|gap| !is_zero(gap)) {
             return Err(Error::corrupt(place(&segment.path, 0), "what follows the header is not zero"));
         }
-        self.rest(segment, next, window)
+        self.rest(segment, next, buffer)
     }
 
-    /// Opens a window on a segment, and checks that the file was not truncated.
-    pub(super) fn whole(segment: &Segment) -> Result<Window, Error> {
-        let window = Window::of(segment)?;
-        if window.len < segment.header.len {
-            let reason = format!("{} bytes are left of {}", window.len, segment.header.len);
-            return Err(Error::corrupt(place(&segment.path, window.len), reason));
+    /// Opens a segment for reading, and checks that the file was not truncated.
+    pub(super) fn whole(segment: &Segment) -> Result<ReadBuffer, Error> {
+        let buffer = ReadBuffer::of(segment)?;
+        if buffer.len < segment.header.len {
+            let reason = format!("{} bytes are left of {}", buffer.len, segment.header.len);
+            return Err(Error::corrupt(place(&segment.path, buffer.len), reason));
         }
-        Ok(window)
+        Ok(buffer)
     }
 
     /// Checks a segment from the current offset on.
@@ -163,22 +163,22 @@ impl LogWalk {
         &mut self,
         segment: &Segment,
         next: Option<&Segment>,
-        mut window: Window,
+        mut buffer: ReadBuffer,
     ) -> Result<Tail, Error> {
         self.last = None;
-        let bad = self.frames_of(segment, &mut window)?;
+        let bad = self.frames_of(segment, &mut buffer)?;
         let tail = match next {
-            Some(next) => self.handed_over(segment, next, &mut window, bad).map(|()| Tail::Clean),
-            None => self.ended(segment, &mut window),
+            Some(next) => self.handed_over(segment, next, &mut buffer, bad).map(|()| Tail::Clean),
+            None => self.ended(segment, &mut buffer),
         };
-        self.bytes_read += window.bytes_read;
+        self.bytes_read += buffer.bytes_read;
         tail
     }
 
     /// Walks over the good frames and says why there is no further one.
-    fn frames_of(&mut self, segment: &Segment, window: &mut Window) -> Result<String, Error> {
+    fn frames_of(&mut self, segment: &Segment, buffer: &mut ReadBuffer) -> Result<String, Error> {
         loop {
-            let found = match window.frame(self.offset)? {
+            let found = match buffer.frame(self.offset)? {
                 Ok(found) => found,
                 Err(reason) => return Ok(reason),
             };
@@ -197,9 +197,9 @@ impl LogWalk {
     }
 
     /// Checks that the next segment continues exactly where this one ends.
-    fn handed_over(&self, from: &Segment, to: &Segment, window: &mut Window, bad: String) -> Result<(), Error> {
+    fn handed_over(&self, from: &Segment, to: &Segment, buffer: &mut ReadBuffer, bad: String) -> Result<(), Error> {
         let damaged = |reason| Err(Error::corrupt(place(&from.path, self.offset), reason));
-        if window.first_written(self.offset)?.is_some() {
+        if buffer.first_written(self.offset)?.is_some() {
             return damaged(bad);
         }
         if self.position != to.header.first {
@@ -215,8 +215,8 @@ impl LogWalk {
         Ok(())
     }
 
-    fn ended(&self, segment: &Segment, window: &mut Window) -> Result<Tail, Error> {
-        match judge(window, self.offset, self.log, self.position)? {
+    fn ended(&self, segment: &Segment, buffer: &mut ReadBuffer) -> Result<Tail, Error> {
+        match judge(buffer, self.offset, self.log, self.position)? {
             Tail::Damaged { offset, reason } => Err(Error::corrupt(place(&segment.path, offset), reason)),
             tail => Ok(tail),
         }
@@ -232,9 +232,9 @@ impl LogWalk {
             return damaged(len, "the file ends within a sector, which no segment ever does");
         }
         let header = Header::of_new_file(self.log, self.position, self.digest, len, fs.sector_bytes(path));
-        let mut window = Window::new(file, path, header.layout)?;
-        let written = window.written_beside(&header)?;
-        self.bytes_read += window.bytes_read;
+        let mut buffer = ReadBuffer::new(file, path, header.layout)?;
+        let written = buffer.written_beside(&header)?;
+        self.bytes_read += buffer.bytes_read;
         if let Some(offset) = written {
             return damaged(offset, "the segment has no header, but something was written to it");
         }

@@ -12,8 +12,8 @@ use crate::api::types::{Digest, Position};
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::log::local::local_log::{LocalLog, rounded};
 use crate::log::local::open_files::SETTLE_INTERVAL;
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::segment::{self, FRAMES_AT, HeaderSector, NoSegment, Segment, unless_missing};
-use crate::log::local::window::Window;
 use crate::log::{AppendError, Log};
 
 const COPY_BYTES: u64 = 1 << 20;
@@ -130,14 +130,14 @@ impl LocalLog {
     /// True if the open file has its header, its length and all frames below `end`.
     fn has_frames(&self, segment: &Segment, end: Position) -> bool {
         let header = segment::read_header(&*self.fs, &*segment.file, &segment.path);
-        let Ok(mut window) = Window::of(segment) else { return false };
-        if header != Ok(Some(HeaderSector::Valid(segment.header))) || window.len != segment.header.len {
+        let Ok(mut buffer) = ReadBuffer::of(segment) else { return false };
+        if header != Ok(Some(HeaderSector::Valid(segment.header))) || buffer.len != segment.header.len {
             return false;
         }
 
         let mut offset = FRAMES_AT;
         for position in segment.header.first.0..end.0 {
-            match window.frame(offset) {
+            match buffer.frame(offset) {
                 Ok(Ok(found)) if found.head.position.0 == position => offset = found.next,
                 _ => return false,
             }

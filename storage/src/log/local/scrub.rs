@@ -7,10 +7,10 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover;
 use crate::log::local::recover::place;
 use crate::log::local::segment::{self, FRAMES_AT, HeaderSector, error_at};
-use crate::log::local::window::Window;
 
 /// A walk over the frames of a log, from its first segment to a position that is known to be durable.
 #[derive(Debug)]
@@ -131,7 +131,7 @@ impl LogScrub {
             );
         }
         let walked = match layout {
-            Some(layout) => self.frames(&mut Window::new(file, &path, layout)?, &path, at, end, bytes_max, did)?,
+            Some(layout) => self.frames(&mut ReadBuffer::new(file, &path, layout)?, &path, at, end, bytes_max, did)?,
             None => Walked::Over(None),
         };
         // If the name is gone, the file was reused as another segment during the read. That is not damage.
@@ -144,7 +144,7 @@ impl LogScrub {
 
     fn frames(
         &self,
-        window: &mut Window,
+        buffer: &mut ReadBuffer,
         path: &Path,
         mut at: ScrubPlace,
         end: Position,
@@ -152,11 +152,11 @@ impl LogScrub {
         did: &mut LogScrubbed,
     ) -> Result<Walked, Error> {
         while at.next < end {
-            if did.bytes_read + window.bytes_read >= bytes_max as u64 && did.frames > 0 {
-                did.bytes_read += window.bytes_read;
+            if did.bytes_read + buffer.bytes_read >= bytes_max as u64 && did.frames > 0 {
+                did.bytes_read += buffer.bytes_read;
                 return Ok(Walked::Pause(at));
             }
-            let found = window.frame(at.offset)?.and_then(|found| {
+            let found = buffer.frame(at.offset)?.and_then(|found| {
                 let log = found.head.log;
                 let position = found.head.position;
                 let right = log == self.id && position == at.next;
@@ -178,7 +178,7 @@ impl LogScrub {
                 }
             }
         }
-        did.bytes_read += window.bytes_read;
+        did.bytes_read += buffer.bytes_read;
         Ok(Walked::Over(at.digest))
     }
 

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{FoundFile, LogWalk, RecoveryPlan, list, open_segment, place};
 use crate::log::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind};
 use crate::log::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment, error_at};
 use crate::log::local::tail::Tail;
 use crate::log::local::twins;
-use crate::log::local::window::Window;
 
 /// The position up to which base holds the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,11 +136,11 @@ fn from_footing(
     segment: &Segment,
     after: Option<&Segment>,
 ) -> Result<Tail, Error> {
-    let mut window = LogWalk::whole(segment)?;
+    let mut buffer = LogWalk::whole(segment)?;
     begin.segment = segment.header.first;
-    begin.offset = footing(&mut window, segment, walk.log, begin.first)?;
+    begin.offset = footing(&mut buffer, segment, walk.log, begin.first)?;
     walk.offset = begin.offset;
-    walk.rest(segment, after, window)
+    walk.rest(segment, after, buffer)
 }
 
 /// Opens a segment that holds no needed frame, so that a later trim removes it.
@@ -159,18 +159,18 @@ fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) ->
 ///
 /// Examines every sector, even inside frames of known length: a misplaced header gives a wrong end, and the wanted
 /// frame may start before that end.
-fn footing(window: &mut Window, segment: &Segment, log: LogId, wanted: Position) -> Result<u64, Error> {
+fn footing(buffer: &mut ReadBuffer, segment: &Segment, log: LogId, wanted: Position) -> Result<u64, Error> {
     let layout = segment.header.layout;
     let mut at = FRAMES_AT;
     // The position and offset of the next frame, according to the last intact header.
     let mut next = (segment.header.first, FRAMES_AT);
     while next != (wanted, at) {
-        let Some(sector) = window.get(at, SECTOR)? else {
+        let Some(sector) = buffer.get(at, SECTOR)? else {
             let reason = format!("no intact frame says where position {wanted} begins, which is not in base");
             return Err(Error::corrupt(place(&segment.path, next.1), reason));
         };
         if layout.kind(sector) == SectorKind::First
-            && let Ok(head) = window.head(at)?
+            && let Ok(head) = buffer.head(at)?
             && head.log == log
             && head.position >= next.0
         {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
 use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::sectors::{BLOCK_BYTES, SECTOR, SECTOR_BYTES, SectorKind};
 use crate::log::local::segment::{AHEAD, FRAMES_AT};
-use crate::log::local::window::Window;
 
 /// How the newest segment ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,50 +34,50 @@ pub(super) enum Tail {
 ///
 /// A 4096-byte physical sector may be destroyed while it is written; it then counts as missing. Corruption across all
 /// 4096 bytes looks the same. Corruption of a bit, a byte or one 512-byte sector does not.
-pub(super) fn judge(window: &mut Window, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
-    let layout = window.layout;
-    let Some(sector) = window.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
+pub(super) fn judge(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
+    let layout = buffer.layout;
+    let Some(sector) = buffer.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
     let kind = layout.kind(sector);
     let longest = if offset == FRAMES_AT { LARGE_FRAME_LEN_MAX } else { MAX_FRAME_LEN };
     let reach = match kind {
-        SectorKind::Damaged if window.is_lost(offset)? => offset + layout.stretch(longest) as u64,
+        SectorKind::Damaged if buffer.is_lost(offset)? => offset + layout.stretch(longest) as u64,
         SectorKind::Blank => offset + layout.stretch(longest) as u64,
-        SectorKind::First => match reach(window, offset, log, position)? {
+        SectorKind::First => match reach(buffer, offset, log, position)? {
             Ok(reach) => reach,
             Err(reason) => return Ok(Tail::Damaged { offset, reason }),
         },
         SectorKind::Next | SectorKind::Damaged => return Ok(damaged(offset, "no frame begins here")),
     };
-    scan(window, offset, reach)
+    scan(buffer, offset, reach)
 }
 
 /// The offset at which the frame would end. Its first sector was written and holds the whole header, so the header must
 /// be valid.
-fn reach(window: &mut Window, offset: u64, log: LogId, position: Position) -> Result<Result<u64, String>, Error> {
-    let head = match window.head(offset)? {
+fn reach(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Result<u64, String>, Error> {
+    let head = match buffer.head(offset)? {
         Ok(head) => head,
         Err(reason) => return Ok(Err(reason)),
     };
-    let reach = offset + window.layout.filled(head.len) as u64;
+    let reach = offset + buffer.layout.filled(head.len) as u64;
     Ok(if head.log != log || head.position != position {
         Err(format!("a frame of log {} at position {}, expected {log} and {position}", head.log, head.position))
-    } else if reach > window.len {
+    } else if reach > buffer.len {
         Err(format!("a frame of {} bytes does not fit into the segment", head.len))
     } else {
         Ok(reach)
     })
 }
 
-fn scan(window: &mut Window, offset: u64, reach: u64) -> Result<Tail, Error> {
-    let layout = window.layout;
+fn scan(buffer: &mut ReadBuffer, offset: u64, reach: u64) -> Result<Tail, Error> {
+    let layout = buffer.layout;
     let mut missing = false;
     let mut touched = offset;
     let mut at = offset;
     // The frame was written together with its padding and the zeros behind it.
     let written = reach.next_multiple_of(AHEAD);
-    while let Some(sector) = window.get(at, SECTOR)? {
+    while let Some(sector) = buffer.get(at, SECTOR)? {
         let kind = layout.kind(sector);
-        if kind == SectorKind::Damaged && at < written && window.is_lost(at)? {
+        if kind == SectorKind::Damaged && at < written && buffer.is_lost(at)? {
             missing |= at < reach;
             at += BLOCK_BYTES;
             touched = at;
@@ -90,7 +90,7 @@ fn scan(window: &mut Window, offset: u64, reach: u64) -> Result<Tail, Error> {
             SectorKind::Damaged => false,
         };
         if !allowed {
-            return intruder(window, offset, at);
+            return intruder(buffer, offset, at);
         }
         missing |= kind == SectorKind::Blank && at < reach;
         at += SECTOR_BYTES;
@@ -108,8 +108,8 @@ fn scan(window: &mut Window, offset: u64, reach: u64) -> Result<Tail, Error> {
 }
 
 /// Describes data at `at` that a torn frame cannot explain.
-fn intruder(window: &mut Window, offset: u64, at: u64) -> Result<Tail, Error> {
-    let found = match window.head(at)? {
+fn intruder(buffer: &mut ReadBuffer, offset: u64, at: u64) -> Result<Tail, Error> {
+    let found = match buffer.head(at)? {
         Ok(head) => format!("the frame at position {} follows at offset {at}", head.position),
         Err(_) => format!("what follows at offset {at} is not of the frame's"),
     };

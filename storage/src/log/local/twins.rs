@@ -10,12 +10,12 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::FileSystem;
 use crate::log::local::LocalLog;
+use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{FoundFile, open_segment};
 use crate::log::local::sectors;
 use crate::log::local::segment::{FRAMES_AT, Segment, error_at};
 use crate::log::local::tail::{Tail, judge};
 use crate::log::local::value_files::RETIRED;
-use crate::log::local::window::Window;
 
 /// True if a value file has the segment's number and all of its frames. Errors: `Corrupt` if it lacks some; `Io`.
 pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<bool, Error> {
@@ -23,7 +23,7 @@ pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, l
     let FoundFile::Segment(values) = open_segment(fs, &twin, first, log)? else {
         return Err(mixture(&twin, "it has no header"));
     };
-    if Window::of(&values)?.len < values.header.len {
+    if ReadBuffer::of(&values)?.len < values.header.len {
         return Err(mixture(&twin, "it is cut short"));
     }
 
@@ -67,17 +67,17 @@ impl LocalLog {
 
 /// The offset behind the last frame, if the segment looks like one that is still being written. `None` for a damaged one.
 fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
-    let mut window = Window::of(segment)?;
+    let mut buffer = ReadBuffer::of(segment)?;
     let mut position = segment.header.first;
     let mut offset = FRAMES_AT;
 
-    while let Ok(frame) = window.frame(offset)? {
+    while let Ok(frame) = buffer.frame(offset)? {
         position = position.next();
         offset = frame.next;
     }
 
-    let tail = judge(&mut window, offset, segment.header.log, position)?;
-    let is_damaged = window.len < segment.header.len || matches!(tail, Tail::Damaged { .. });
+    let tail = judge(&mut buffer, offset, segment.header.log, position)?;
+    let is_damaged = buffer.len < segment.header.len || matches!(tail, Tail::Damaged { .. });
     Ok((!is_damaged).then_some(offset))
 }
 
@@ -90,11 +90,11 @@ fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error
 /// The digest of each frame before the first damage.
 fn intact_frames(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Vec<Digest>, Error> {
     let FoundFile::Segment(segment) = open_segment(fs, path, first, log)? else { return Ok(Vec::new()) };
-    let mut window = Window::of(&segment)?;
+    let mut buffer = ReadBuffer::of(&segment)?;
     let mut digests = Vec::new();
     let mut offset = FRAMES_AT;
 
-    while let Ok(frame) = window.frame(offset)? {
+    while let Ok(frame) = buffer.frame(offset)? {
         digests.push(segment.header.digest.chain(&frame.bytes));
         offset = frame.next;
     }

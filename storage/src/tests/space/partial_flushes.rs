@@ -29,7 +29,7 @@ fn with_stored_keys(by_turns: bool) -> (Machine, Keyspace) {
     keyspace.close().unwrap();
 
     let keyspace = Keyspace::open(&dir(), options(by_turns), machine.environment()).unwrap();
-    await_that("the ballast is there", &keyspace, || keyspace.inner.shared.room.ballast.bytes() == 3 * MIB);
+    await_that("the ballast is there", &keyspace, || keyspace.inner.shared.volume.ballast.bytes() == 3 * MIB);
     (machine, keyspace)
 }
 
@@ -110,7 +110,7 @@ fn one_frame_with_more_keys_than_free_pages_is_flushed_if_they_share_their_pages
 #[test]
 fn the_ballast_grows_for_one_frame_of_scattered_keys_until_that_is_flushed() {
     let (machine, keyspace) = with_stored_keys(false);
-    let ballast = &keyspace.inner.shared.room.ballast;
+    let ballast = &keyspace.inner.shared.volume.ballast;
     let scattered = || (0..STORED_KEYS).step_by(2).map(|number| put(&long_name(number), "new"));
     put_all(&keyspace, scattered());
     assert!(ballast.bytes() > 3 * MIB);
@@ -207,7 +207,7 @@ fn with_many_keys() -> (Machine, Keyspace) {
     }
     keyspace.defragment().wait().unwrap();
     keyspace.flush().unwrap();
-    await_that("the ballast is there", &keyspace, || keyspace.inner.shared.room.ballast.bytes() == 6 * MIB);
+    await_that("the ballast is there", &keyspace, || keyspace.inner.shared.volume.ballast.bytes() == 6 * MIB);
     await_that("the old file is gone", &keyspace, || keyspace.inner.shared.published().disk.sizes().beside_bytes == 0);
     (machine, keyspace)
 }

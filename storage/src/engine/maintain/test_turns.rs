@@ -9,7 +9,7 @@ use crate::locks::lock;
 
 /// Decides whether the maintenance thread runs freely or waits for turns.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct TestTurns {
     by_turns: bool,
     turn: Mutex<Turn>,
     changed: Condvar,
@@ -25,9 +25,9 @@ enum Turn {
     Ended,
 }
 
-impl Pace {
-    pub(crate) fn new(by_turns: bool) -> Pace {
-        Pace { by_turns, ..Pace::default() }
+impl TestTurns {
+    pub(crate) fn new(by_turns: bool) -> TestTurns {
+        TestTurns { by_turns, ..TestTurns::default() }
     }
 
     /// True if work waits for turns.

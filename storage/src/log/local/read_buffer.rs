@@ -21,7 +21,7 @@ const UNREADABLE: u8 = 0xff;
 
 /// A view of a file that moves forward.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct ReadBuffer {
     file: Arc<dyn File>,
     path: PathBuf,
     pub(super) layout: Layout,
@@ -43,16 +43,16 @@ pub(super) struct FoundFrame {
     pub(super) next: u64,
 }
 
-impl Window {
+impl ReadBuffer {
     /// A view of a segment's frames.
-    pub(super) fn of(segment: &Segment) -> Result<Window, Error> {
-        Window::new(segment.file.clone(), &segment.path, segment.header.layout)
+    pub(super) fn of(segment: &Segment) -> Result<ReadBuffer, Error> {
+        ReadBuffer::new(segment.file.clone(), &segment.path, segment.header.layout)
     }
 
-    pub(super) fn new(file: Arc<dyn File>, path: &Path, layout: Layout) -> Result<Window, Error> {
+    pub(super) fn new(file: Arc<dyn File>, path: &Path, layout: Layout) -> Result<ReadBuffer, Error> {
         let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
         let len = len - len % SECTOR_BYTES;
-        Ok(Window {
+        Ok(ReadBuffer {
             file,
             path: path.to_owned(),
             layout,
