@@ -28,6 +28,19 @@ impl Committer {
         self.shared.publish_base(Published::freeze);
     }
 
+    /// Tells the pacer how urgent a running flush is.
+    pub(super) fn pace_flush(&self) {
+        let head = self.shared.published();
+        let fill = if head.sources.frozen.is_none() {
+            0.0
+        } else if head.disk.puts_lack_space() {
+            1.0
+        } else {
+            current_bounds(&self.shared, &head, self.bounds).fill(&head.sources.active)
+        };
+        Pacer::set_fill(fill);
+    }
+
     /// Lets the log give up its spare files, because a flush was asked for and nothing is left to flush.
     pub(super) fn rest(&mut self) {
         self.at_rest = true;
@@ -87,12 +100,11 @@ impl Committer {
     }
 }
 
-/// The state of the changes in memory. Also tells the pacer how urgent a running flush is.
+/// The state of the changes in memory.
 pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memory {
     let active = &head.sources.active;
     let current = current_bounds(shared, head, bounds);
     if head.sources.frozen.is_none() {
-        Pacer::set_fill(0.0);
         let is_due = current.fill(active) >= flush_fill(shared)
             || is_tight(head)
             || overstates_data(head)
@@ -100,9 +112,7 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
         return if is_due { Memory::FlushIsDue } else { Memory::Free };
     }
 
-    let fill = current.fill(active);
-    Pacer::set_fill(if head.disk.puts_lack_space() { 1.0 } else { fill });
-    match Pacer::frame_delay(fill) {
+    match Pacer::frame_delay(current.fill(active)) {
         Some(Duration::ZERO) => Memory::Free,
         Some(delay) => Memory::NearlyFull(delay),
         None if !head.disk.is_commit_blocked() => Memory::Full,

@@ -24,6 +24,9 @@ use crate::log::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
 use crate::log::{FramePlace, StoredFrame};
 use crate::read::tally::Turnover;
 
+/// Stands in a single node's frame for a command that was moved out for `apply`. It is never logged or applied.
+const TAKEN: Command = Command::Compact(0);
+
 impl Committer {
     /// Encodes a frame for the log. A single node appends and applies it; a member does that when it comes back.
     pub(super) fn commit(&mut self, mut frame: OwnFrame) -> Result<(), Error> {
@@ -54,7 +57,7 @@ impl Committer {
         }
 
         // A single node never needs the commands again, so `apply` gets them without a copy.
-        let taken = frame.commands.iter_mut().map(|queued| std::mem::replace(&mut queued.command, Command::Compact(0)));
+        let taken = frame.commands.iter_mut().map(|queued| std::mem::replace(&mut queued.command, TAKEN));
         let commands: Vec<Command> = taken.chain(expiries).collect();
         self.planner.window.add(frame);
         self.append(&header, &mut buffer, &commands, values)

@@ -1,4 +1,10 @@
-//! The committer thread. It carries out the steps that `planner/` chooses, and waits in one place.
+//! The committer thread. It carries out the steps that `planner/` chooses.
+//!
+//! It waits for work in one place, `Committer::wait`. Apart from its disk I/O, it also blocks:
+//!
+//! - for the hub, before it applies a compaction that it has read from the log (`frames.rs`);
+//! - for a flush, at an orderly stop and before it replaces a log that has lost frames (`backpressure.rs`);
+//! - before it retries an append to a full log, and before it repairs the log at a stop (`local_log.rs`).
 //!
 //! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
 //! apply would cost a lone client one more wake-up per put.
@@ -84,6 +90,7 @@ impl Committer {
 
     fn serve(&mut self) -> Result<(), Error> {
         loop {
+            self.pace_flush();
             match self.next_step()? {
                 Step::Commit(frame) => self.commit(frame)?,
                 Step::Propose(proposal) => self.propose(proposal),
