@@ -1,17 +1,37 @@
-//! The planner chooses each step of the committer. It holds every command from the queue to its reply, and does no I/O.
+//! The planner chooses each step of the committer, and holds every command from the queue to its reply.
 //!
-//! ```text
-//! queue ──> parking ──> ready ──> frame draft ──> window ──> reply
-//!           space       memory    limits          the log
-//! ```
+//! It writes to no file and never sleeps. It reads the database file, but only through `Store`.
 //!
 //! A *round* begins whenever the committer takes commands from the queue, even none. It admits them with the parked
-//! ones, and ends when all that were admitted are in frames. Expiries and the time get one try in each round.
+//! ones, and ends when all that were admitted are in frames. Parked commands and frames in flight outlast it.
+//!
+//! ```text
+//! stage            the commands are in      the steps that the stage may need
+//!
+//!                  the queue
+//! 1 take               │
+//!                  round.arrived
+//! 2 admit              ├<──> parking        Trim, once, before a command is parked
+//!                    ready <────────┐
+//! 3 plan_frames        │            │       Wait for space for deletions, for the window, then for memory
+//!                  a frame draft ───┤       Commit; stage 3 repeats until `ready` is empty
+//!                      │            │
+//!                    window ────────┘       Propose, on a member
+//! 4 end_round          │                    Wait for the next round, or Stop
+//!                  their replies
+//! ```
+//!
+//! Commands return to `ready` if the deletions of their draft lack space, or if their frame is void. Stage 3 also adds
+//! the store's own work: the expiries that are due, one stage of a large expiry, and the time.
+//!
+//! At every step, four things come before the round: an abrupt stop, a flush, a committed frame of a shared log, and a
+//! proposal. `Planner::choose` has that order. `invariants.rs` has the rules that debug builds check after each step.
 
 mod conditions;
 mod deletion_wait;
 mod footprint;
 mod frame_draft;
+mod invariants;
 mod parking;
 mod staged_expiry;
 mod store;
@@ -175,6 +195,10 @@ impl Planner {
             if self.lacks_room || self.flush_asked.is_some() {
                 wait.shorten(RETRY);
             }
+        }
+
+        if cfg!(debug_assertions) {
+            self.check_invariants(&step, &state);
         }
         Ok(step)
     }
@@ -515,7 +539,9 @@ impl Planner {
 
         // Expiries that leave no room for the first command must not do so again.
         if intake == Intake::All {
-            self.round.owes_expiries = (1..ready_before).contains(&self.ready.len());
+            let has_made_progress = self.ready.len() < ready_before;
+            let needs_another_frame = !self.ready.is_empty();
+            self.round.owes_expiries = has_made_progress && needs_another_frame;
         }
         self.memory_wait = None;
         frame.times.taken = self.round.frame_begun.take().unwrap_or(state.now);

@@ -101,6 +101,11 @@ impl Window {
         self.slots.is_empty()
     }
 
+    /// True if every frame in flight has been proposed at least once.
+    pub(super) fn is_all_proposed(&self) -> bool {
+        self.slots.iter().all(|slot| slot.sent.is_some())
+    }
+
     /// Oldest first.
     pub(crate) fn frames(&self) -> impl Iterator<Item = &OwnFrame> {
         self.slots.iter().map(|slot| &slot.frame)

@@ -1,0 +1,85 @@
+//! The rules that hold whenever the planner has chosen a step.
+
+use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
+use crate::engine::commit::planner::{Awaited, Memory, OwnFrame, Planner, Step, StoreState, TopUp, Wait};
+use crate::engine::queue::{QueueEnd, Queued};
+
+impl Planner {
+    /// Panics if a rule is broken. `step` was chosen for `state`, and is not carried out yet.
+    pub(super) fn check_invariants(&self, step: &Step, state: &StoreState) {
+        if state.peers.is_none() {
+            assert!(self.window.is_empty(), "a single node has no frame in flight between two steps");
+        }
+
+        match step {
+            Step::Commit(frame) => {
+                self.check_frame(frame, state);
+                self.check_overlap(frame, state);
+            }
+            Step::Propose(_) => assert!(self.window.is_all_proposed(), "a proposal leaves no new frame behind"),
+            Step::Follow => {
+                assert!(
+                    state.peers.is_some_and(|peers| peers.has_committed_frame),
+                    "only a committed frame is applied"
+                );
+                assert!(!matches!(state.memory, Memory::Full | Memory::Stuck), "a committed frame waits for memory");
+            }
+            Step::Flush | Step::Rest => assert!(state.frozen.is_none(), "a running flush comes first"),
+            Step::Trim => assert!(self.round.arrived.is_some(), "the log is trimmed before the admission"),
+            Step::Wait(wait) => self.check_wait(*wait),
+            Step::Stop(QueueEnd::Orderly) => {
+                self.check_round_is_over();
+                let is_drained = !state.has_queued && self.parking.is_empty() && self.window.is_empty();
+                assert!(is_drained, "every command has its reply before an orderly stop");
+            }
+            Step::Stop(QueueEnd::Abrupt) => assert!(state.end.is_some(), "the committer stops only on request"),
+        }
+    }
+
+    fn check_frame(&self, frame: &OwnFrame, state: &StoreState) {
+        assert!(self.round.arrived.is_none(), "the admission comes before the frames");
+        assert!(state.memory != Memory::Full, "a frame waits for memory");
+
+        if state.memory == Memory::Stuck {
+            let needs_no_memory = frame.commands.iter().all(|queued| queued.command.needs_no_memory());
+            assert!(needs_no_memory && frame.expiries.is_empty(), "nothing is added while memory and disk are full");
+        }
+        if self.own_deletions.is_some() {
+            let only_renews = frame.commands.iter().all(Queued::is_renewal);
+            assert!(only_renews && frame.expiries.is_empty(), "only renewals pass the deletions that wait");
+        }
+    }
+
+    fn check_overlap(&self, frame: &OwnFrame, state: &StoreState) {
+        if self.window.is_empty() {
+            return;
+        }
+
+        assert!(state.peers.is_some_and(|peers| peers.takes_several_frames), "the cluster allows frames to overlap");
+        assert!(self.window.is_all_proposed(), "a frame is proposed before the next is planned");
+        assert!(frame.expiries.is_empty(), "expiries are planned on the effects of all earlier frames");
+        assert!(self.window.frames().count() < FRAMES_MAX, "the window has a place for the frame");
+        assert!(self.window.commands().count() + frame.commands.len() <= COMMANDS_MAX, "only small frames overlap");
+    }
+
+    fn check_wait(&self, wait: Wait) {
+        match wait.awaited {
+            Awaited::Commands if self.round.top_up == TopUp::Taking => {
+                assert!(self.round.arrived.is_none(), "a top-up overwrites no commands");
+            }
+            Awaited::Commands => self.check_round_is_over(),
+            Awaited::Window => assert!(!self.window.is_empty(), "only a frame in flight can free a place"),
+            Awaited::Slowdown | Awaited::Flush { .. } | Awaited::DeletionSpace(_) => {}
+        }
+
+        if wait.timeout.is_none() {
+            let is_idle = wait.awaited == Awaited::Commands && self.window.is_empty() && !self.lacks_room;
+            assert!(is_idle, "only an idle committer sleeps without a timeout");
+        }
+    }
+
+    fn check_round_is_over(&self) {
+        assert!(self.round.arrived.is_none() && self.ready.is_empty(), "a round leaves no admitted command behind");
+        assert!(self.round.owed_stage.is_none() && self.own_deletions.is_none(), "a round leaves no deletion behind");
+    }
+}
