@@ -25,4 +25,3 @@ pub(crate) mod pacer;
 mod page;
 pub(crate) mod panics;
 pub(crate) mod verdict;
-mod xxh3;

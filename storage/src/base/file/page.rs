@@ -15,7 +15,7 @@
 
 use std::ops::Range;
 
-use crate::base::file::xxh3;
+use twox_hash::XxHash3_128;
 
 pub(super) const PAGE_BYTES: u64 = 4096;
 const PAGES_PER_REGION: u64 = 1 << 20;
@@ -173,7 +173,7 @@ impl TreePage<'_> {
             BRANCH => self.end_of_keys(self.keys())?,
             _ => return None,
         };
-        u32_at(&xxh3::low_half(self.bytes.get(..end)?)?.to_le_bytes(), 0)
+        u32_at(&XxHash3_128::oneshot(self.bytes.get(..end)?).to_le_bytes(), 0)
     }
 
     /// The children of a branch.
