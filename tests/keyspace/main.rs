@@ -23,8 +23,8 @@ use storage::{Keyspace, LeaseId, Options, Status};
 use harness::driver::Embedded;
 use harness::environment::{HandClock, always_flushing, never_flushing, open};
 use harness::histories::Ends;
-use harness::memory::Memory;
 use harness::mutations;
+use harness::plain_fs::PlainFs;
 
 #[test]
 fn random_requests_are_answered_as_the_model_answers() {
@@ -234,12 +234,12 @@ fn a_lease_takes_its_keys_with_it_when_its_time_is_over_and_not_before() {
 
 #[test]
 fn downtime_does_not_shorten_a_lease() {
-    let (memory, clock) = (Arc::new(Memory::default()), Arc::new(HandClock::default()));
-    let keyspace = open(&memory, &clock, never_flushing());
+    let (disk, clock) = (Arc::new(PlainFs::default()), Arc::new(HandClock::default()));
+    let keyspace = open(&disk, &clock, never_flushing());
     keyspace.lease_grant(Some(LeaseId(7)), 100).wait().expect("granted");
     keyspace.close().expect("it closes");
     clock.advance(Duration::from_secs(1000));
-    let keyspace = open(&memory, &clock, never_flushing());
+    let keyspace = open(&disk, &clock, never_flushing());
     let time = keyspace.lease_time_to_live(LeaseId(7), false).expect("the disk is there").expect("the lease is there");
     assert!(time.ttl >= 99 && time.granted_ttl == 100, "{time:?}");
     keyspace.close().expect("it closes");

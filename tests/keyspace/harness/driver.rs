@@ -17,12 +17,12 @@ use storage::{
 
 use super::convert;
 use super::environment::{HandClock, open};
-use super::memory::Memory;
+use super::plain_fs::PlainFs;
 
 /// A keyspace in this process.
 pub struct Embedded {
     pub keyspace: Keyspace,
-    memory: Arc<Memory>,
+    disk: Arc<PlainFs>,
     pub clock: Arc<HandClock>,
     options: Options,
     streams: BTreeMap<usize, Opened>,
@@ -39,9 +39,9 @@ struct Opened {
 impl Embedded {
     /// A fresh keyspace.
     pub fn new(options: Options) -> Embedded {
-        let (memory, clock) = (Arc::new(Memory::default()), Arc::new(HandClock::default()));
-        let keyspace = open(&memory, &clock, options.clone());
-        Embedded { keyspace, memory, clock, options, streams: BTreeMap::new(), opened: 0, rewrites: Vec::new() }
+        let (disk, clock) = (Arc::new(PlainFs::default()), Arc::new(HandClock::default()));
+        let keyspace = open(&disk, &clock, options.clone());
+        Embedded { keyspace, disk, clock, options, streams: BTreeMap::new(), opened: 0, rewrites: Vec::new() }
     }
 
     /// The limits from the next start on.
@@ -226,13 +226,13 @@ impl Driver for Embedded {
 
     /// A kill leaves the files as they are at one moment, also in the middle of a flush.
     fn reopen(&mut self, killed: bool) -> bool {
-        let image = killed.then(|| Arc::new(self.memory.image()));
+        let image = killed.then(|| Arc::new(self.disk.image()));
         self.keyspace.close().expect("it closes");
         let stopped = |rewrite: Pending<Shrunk>| rewrite.wait().err().is_none_or(|error| error == Error::Stopped);
         assert!(self.rewrites.drain(..).all(stopped));
         self.streams.clear();
-        self.memory = image.unwrap_or_else(|| self.memory.clone());
-        self.keyspace = open(&self.memory, &self.clock, self.options.clone());
+        self.disk = image.unwrap_or_else(|| self.disk.clone());
+        self.keyspace = open(&self.disk, &self.clock, self.options.clone());
         true
     }
 

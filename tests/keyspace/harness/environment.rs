@@ -8,7 +8,7 @@ use std::time::Duration;
 use kit::Rng;
 use storage::{Clock, Entropy, Environment, Keyspace, Options};
 
-use super::memory::Memory;
+use super::plain_fs::PlainFs;
 
 /// A clock that moves when it is told to.
 #[derive(Debug, Default)]
@@ -77,8 +77,8 @@ pub fn always_flushing() -> Options {
 }
 
 /// A keyspace on a file system, with a clock. It compresses values, as the server does.
-pub fn open(memory: &Arc<Memory>, clock: &Arc<HandClock>, options: Options) -> Keyspace {
-    let environment = Environment { fs: memory.clone(), clock: clock.clone(), entropy: Arc::new(Counting::default()) };
+pub fn open(disk: &Arc<PlainFs>, clock: &Arc<HandClock>, options: Options) -> Keyspace {
+    let environment = Environment { fs: disk.clone(), clock: clock.clone(), entropy: Arc::new(Counting::default()) };
     let keyspace = Keyspace::open(Path::new("/keyspace"), options, environment).expect("the keyspace opens");
     keyspace.compress_values(true).expect("the disk has room");
     keyspace

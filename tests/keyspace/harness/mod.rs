@@ -1,4 +1,4 @@
-//! A keyspace in this process, on a file system in memory and a clock that is set by hand.
+//! A keyspace in this process, on a simulated disk and a clock that is set by hand.
 
 #![allow(unreachable_pub, reason = "a part of the test that is written like a library")]
 #![allow(
@@ -15,8 +15,8 @@ pub mod crash;
 pub mod driver;
 pub mod environment;
 pub mod histories;
-pub mod memory;
 pub mod mutations;
+pub mod plain_fs;
 pub mod planting;
 pub mod planting_in_watches;
 pub mod viewing;
