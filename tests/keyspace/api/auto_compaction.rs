@@ -1,7 +1,5 @@
 //! A keyspace that compacts and defragments by itself.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use storage::fs::FileSystem;
 use storage::{Clock, DeleteRange, Error, KeyRange, WatchSpec};
 
@@ -200,36 +198,18 @@ fn an_early_compaction_takes_only_the_oldest_revisions_and_spares_a_running_list
     assert!((revisions[4]..revisions[15]).contains(&compacted), "{compacted}");
 }
 
-/// A clock whose time of day can be wrong.
-#[derive(Debug)]
-struct SkewedClock {
-    right: Arc<HandClock>,
-    ahead_ms: AtomicU64,
-}
-
-impl Clock for SkewedClock {
-    fn monotonic(&self) -> Duration {
-        self.right.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.right.wall_ms() + self.ahead_ms.load(Ordering::SeqCst)
-    }
-}
-
 #[test]
 fn revisions_age_after_a_write_under_a_clock_that_was_ahead() {
     let machine = Machine::new();
-    let clock = Arc::new(SkewedClock { right: machine.clock.clone(), ahead_ms: AtomicU64::new(365 * 86_400_000) });
-    let environment = Environment { clock: clock.clone(), ..Environment::system() };
-    let keyspace = machine.builder().environment(environment).auto_compact(MINUTE).open().unwrap();
+    machine.clock.set_ahead(Duration::from_secs(365 * 86_400));
+    let keyspace = machine.builder().auto_compact(MINUTE).open().unwrap();
     put(&keyspace, "a", "1");
 
-    clock.ahead_ms.store(0, Ordering::SeqCst);
+    machine.clock.set_ahead(Duration::ZERO);
     let [_, newest] = ["2", "3"].map(|value| put(&keyspace, "a", value));
     eventually(|| {
         machine.pass(&keyspace, 1);
         keyspace.status().compacted == newest
     });
-    assert!(clock.monotonic() >= MINUTE);
+    assert!(machine.clock.monotonic() >= MINUTE);
 }

@@ -12,21 +12,29 @@ use super::plain_fs::PlainFs;
 
 /// A clock that moves when it is told to.
 #[derive(Debug, Default)]
-pub struct HandClock(AtomicU64);
+pub struct HandClock {
+    now_ms: AtomicU64,
+    ahead_ms: AtomicU64,
+}
 
 impl HandClock {
     pub fn advance(&self, by: Duration) {
-        self.0.fetch_add(by.as_millis() as u64, Ordering::SeqCst);
+        self.now_ms.fetch_add(by.as_millis() as u64, Ordering::SeqCst);
+    }
+
+    /// Makes the wall clock wrong by so much.
+    pub fn set_ahead(&self, by: Duration) {
+        self.ahead_ms.store(by.as_millis() as u64, Ordering::SeqCst);
     }
 }
 
 impl Clock for HandClock {
     fn monotonic(&self) -> Duration {
-        Duration::from_millis(self.0.load(Ordering::SeqCst))
+        Duration::from_millis(self.now_ms.load(Ordering::SeqCst))
     }
 
     fn wall_ms(&self) -> u64 {
-        1_700_000_000_000 + self.0.load(Ordering::SeqCst)
+        1_700_000_000_000 + self.now_ms.load(Ordering::SeqCst) + self.ahead_ms.load(Ordering::SeqCst)
     }
 }
 
