@@ -17,6 +17,8 @@ mod refusal;
 mod revocation;
 mod server;
 mod signatures;
+#[cfg(test)]
+mod tests;
 mod trusted;
 
 pub use certificate::{CertificateSummary, ParsedCertificate, for_webpki};

@@ -10,6 +10,8 @@
 
 #[cfg(feature = "support")]
 mod busy_threads;
+#[cfg(feature = "pki")]
+pub mod chains;
 #[cfg(feature = "model")]
 pub mod model;
 #[cfg(feature = "pki")]

@@ -34,6 +34,22 @@ impl Rng {
         (0..len.div_ceil(8)).flat_map(|_| self.number().to_le_bytes()).take(len).collect()
     }
 
+    /// `bytes` with a few of them changed, removed or doubled.
+    pub fn mutated(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let mut bytes = bytes.to_vec();
+        for _ in 0..=self.below(2) {
+            let at = self.below(bytes.len());
+            let byte = bytes.remove(at);
+            let replacement = match self.below(8) {
+                0 => vec![],
+                1 => vec![byte, byte],
+                _ => vec![byte ^ (1 << self.below(8))],
+            };
+            bytes.splice(at..at, replacement);
+        }
+        bytes
+    }
+
     /// True `percent` times of 100.
     pub fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent

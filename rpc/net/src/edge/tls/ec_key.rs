@@ -107,7 +107,6 @@ mod tests {
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PublicKeyData};
     use rustls::crypto::ring::sign::any_supported_type;
 
-    use super::super::chain_tests::mutated;
     use super::*;
 
     /// The key without its point: in SEC1, and in PKCS#8 with and without the inner name of the curve.
@@ -160,7 +159,7 @@ mod tests {
         for _ in 0..size(50, 500, 5000) {
             let curve = *rng.pick(&NamedCurve::ALL);
             for key in without_point(curve, &rng.bytes(32)) {
-                let bytes = mutated(key.secret_der(), &mut rng);
+                let bytes = rng.mutated(key.secret_der());
                 for key in [PrivateKeyDer::Pkcs8(bytes.clone().into()), PrivateKeyDer::Sec1(bytes.into())] {
                     let completed = with_public_point(key.clone_key());
                     assert!(completed == key || any_supported_type(&completed).is_ok());
