@@ -23,6 +23,9 @@ pub(crate) enum CommandError {
     /// The same for a wrong name or password, which no retry mends.
     #[error("{0}")]
     LoginRefused(String),
+    /// The same for a learner of etcd, which runs but takes no login.
+    #[error("{0}")]
+    LoginAtLearner(String),
     /// The flags do not fit together.
     #[error("{0}; see --help")]
     Usage(String),

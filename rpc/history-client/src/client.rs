@@ -68,7 +68,7 @@ impl PastError {
     /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
     pub fn remedy(&self) -> Option<&'static str> {
         let PastError::Refused(refusal) = self else { return None };
-        (refusal.message() == status::of(&storage::Error::NoSpace).message()).then_some(
+        status::is_no_space(refusal).then_some(
             "the store is full (NOSPACE), so free space first: delete from the largest prefix in `sternpost top` and run \
              `sternpost compact`, or raise --quota-backend-bytes; then repeat the undo",
         )
@@ -121,7 +121,7 @@ impl ApiClient {
 
     async fn authenticate(&self, login: &AuthenticateRequest) -> Result<Option<AsciiMetadataValue>, Status> {
         match self.send("/etcdserverpb.Auth/Authenticate", Request::new(login.clone())).await {
-            Err(refusal) if refusal.message() == status::auth_not_enabled().message() => Ok(None),
+            Err(refusal) if status::is_auth_disabled(&refusal) => Ok(None),
             replies => Ok(only_reply::<AuthenticateResponse>(replies?).await?.token.parse().ok()),
         }
     }

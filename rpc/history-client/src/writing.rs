@@ -70,11 +70,13 @@ impl UndoPlan {
             }
 
             let reply = match answer {
-                Err(refusal) if count > 1 && (is_too_large(&refusal) || has_too_many_keys(&refusal)) => {
+                Err(refusal)
+                    if count > 1 && (status::is_request_too_large(&refusal) || status::has_too_many_ops(&refusal)) =>
+                {
                     keys_max = count / 2;
                     continue;
                 }
-                Err(refusal) if is_too_large(&refusal) => {
+                Err(refusal) if status::is_request_too_large(&refusal) => {
                     if self.skip_too_large() {
                         continue;
                     }
@@ -136,15 +138,6 @@ impl UndoPlan {
         }
         !is_needed
     }
-}
-
-fn is_too_large(refusal: &tonic::Status) -> bool {
-    refusal.message() == status::of(&storage::Error::RequestTooLarge { size: 0, limit: 0 }).message()
-        || refusal.message().starts_with("grpc: received message larger than max")
-}
-
-fn has_too_many_keys(refusal: &tonic::Status) -> bool {
-    refusal.message() == status::of(&storage::Error::TooManyOps { found: 0, limit: 0 }).message()
 }
 
 /// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.

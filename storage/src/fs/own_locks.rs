@@ -28,6 +28,11 @@ impl HeldHere {
     pub(crate) fn is_cause_of(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|cause| cause.is::<HeldHere>())
     }
+
+    /// The note of the holder, if `error` is about a lock that this process holds.
+    pub(crate) fn note_in(error: &io::Error) -> Option<&str> {
+        Some(&error.get_ref()?.downcast_ref::<HeldHere>()?.0)
+    }
 }
 
 impl fmt::Display for HeldHere {

@@ -22,7 +22,7 @@ use crate::apply::command::Command;
 use crate::data_dir::{Directory, Entry, write_atomic};
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
-use crate::fs::{File, FileSystem, HeldLock, OpenMode};
+use crate::fs::{File, FileSystem, HeldHere, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
 use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
@@ -268,7 +268,7 @@ impl Monitor {
         match self.fs.lock(&path, &self.lock_note) {
             Ok(lock) => self.later_lock = Some(lock),
             // The simulated disk locks names, so the directory's own lock still holds there.
-            Err(error) if error.kind() == ErrorKind::WouldBlock && error.to_string() == self.lock_note => return Ok(()),
+            Err(error) if HeldHere::note_in(&error) == Some(self.lock_note.as_str()) => return Ok(()),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 self.files().lose(&path, DirectoryLoss::Taken);
                 return Ok(());

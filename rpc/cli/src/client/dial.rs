@@ -80,7 +80,7 @@ pub(crate) struct FirstAnswer {
 impl FirstAnswer {
     /// False if a member says that it has none, or that it is still starting, in its answer to `Target::probe`.
     pub(super) fn has_leader(&self) -> bool {
-        let lacks_one = |said: Status| said.message() == status::leaderless().message() || status::is_not_ready(&said);
+        let lacks_one = |said: Status| status::is_leaderless(&said) || status::is_not_ready(&said);
         !status::failure_in(&self.headers).is_some_and(lacks_one)
     }
 }

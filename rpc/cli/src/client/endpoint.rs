@@ -10,8 +10,7 @@ use rpc_history_client::{ApiClient, PastError};
 use rpc_wire::pb::etcdserverpb::{
     AuthenticateRequest, MemberListRequest, MemberListResponse, StatusRequest, StatusResponse,
 };
-use rpc_wire::status;
-use storage::access::AccessError;
+use rpc_wire::status::{self, Denial};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -27,8 +26,6 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this much silence, the next endpoint is probed too: a member that hangs must not use up a short lease.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// How a learner of etcd refuses almost every call, also a login. Sternpost's learners serve them.
-pub(crate) const LEARNER_REFUSAL: &str = "etcdserver: rpc not supported for learner";
 
 /// The endpoint that a command talks to.
 pub(super) struct ChosenEndpoint {
@@ -52,7 +49,7 @@ pub(super) async fn connect(
     if let Some(login) = login {
         let logged_in = log_in(targets, &login).await;
         return logged_in.map_err(|error| match error {
-            CommandError::LoginRefused(_) => error,
+            CommandError::LoginRefused(_) | CommandError::LoginAtLearner(_) => error,
             _ => with_flags(&error.to_string(), &connection.repeated()).into(),
         });
     }
@@ -77,7 +74,10 @@ async fn log_in(
         targets.retain(|target| target.name != endpoint.name);
         if targets.is_empty() || !has_stopped(&client).await {
             outcome.map_err(|refusal| match status::denial_in(&refusal) {
-                Some(status::Denial::Login) => CommandError::LoginRefused(endpoint.explain(&refusal.into())),
+                Some(Denial::Login) => CommandError::LoginRefused(endpoint.explain(&refusal.into())),
+                _ if status::is_learner_refusal(&refusal) => {
+                    CommandError::LoginAtLearner(endpoint.explain(&refusal.into()))
+                }
                 _ => CommandError::Failed(endpoint.explain(&refusal.into())),
             })?;
             return Ok((client, endpoint));
@@ -88,7 +88,7 @@ async fn log_in(
 async fn has_stopped(client: &ApiClient) -> bool {
     let call = client.call("/etcdserverpb.Maintenance/Status", StatusRequest {});
     let answer: Result<StatusResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
-    answer.is_err_and(|refusal| refusal.source().is_some() || refusal.message() == status::stopped().message())
+    answer.is_err_and(|refusal| refusal.source().is_some() || status::is_stopped(&refusal))
 }
 
 /// The first endpoint that has a leader, or else the first that answers. A learner of etcd is the last resort.
@@ -131,7 +131,7 @@ async fn is_learner_of_etcd(channel: Channel) -> bool {
     let client = ApiClient::new(channel);
     let call = client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
     let answer: Result<MemberListResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
-    answer.is_err_and(|refusal| refusal.message() == LEARNER_REFUSAL)
+    answer.is_err_and(|refusal| status::is_learner_refusal(&refusal))
 }
 
 /// A member that hangs would get its `HEAD_START` once more, and a short lease might expire meanwhile.
@@ -152,35 +152,36 @@ impl ChosenEndpoint {
         if let Some(cause) = status::cause_in(refusal) {
             return format!("{endpoint}: {error}: {cause}");
         }
-        let is = |known: AccessError| status::refused(known).message() == refusal.message();
-        let advice = if refusal.message().starts_with("unknown service sternpost.v1.Activity") {
+
+        let denial = status::denial_in(refusal);
+        let advice = if status::lacks_service(refusal, "sternpost.v1.Activity") {
             return format!(
                 "{endpoint} has no counters for top, so it is an older Sternpost, an etcd or a proxy: upgrade it, or name \
                  another member in --endpoints"
             );
-        } else if refusal.message().starts_with("unknown service sternpost.") {
+        } else if status::lacks_service(refusal, "sternpost.") {
             return format!(
                 "{endpoint} has no history service, so it is an etcd or a proxy: name a Sternpost server in --endpoints; \
                  `sternpost import etcd` moves an etcd's data"
             );
-        } else if is(AccessError::UserEmpty) {
+        } else if denial == Some(Denial::Anonymous) {
             "the server has users: give --user NAME:PASSWORD, or set ETCDCTL_USER"
-        } else if is(AccessError::Denied) {
+        } else if denial == Some(Denial::Permission) {
             "give a --user with the right to all of these keys; the commands that maintain the store need the role root"
         } else if status::asks_for_login(refusal) {
             "log in with --user NAME:PASSWORD"
-        } else if refusal.message() == status::login_failed().message() {
+        } else if denial == Some(Denial::Login) {
             "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
         } else if status::is_no_space(refusal) {
             "the store is full, and `sternpost status` shows its space; delete keys, then run `sternpost compact`, and on \
              etcd also `sternpost defrag --cluster` and `sternpost alarm disarm`"
-        } else if refusal.message().ends_with("requested lease not found") {
+        } else if status::is_lease_not_found(refusal) {
             "it has expired, or never existed: `sternpost lease list` prints the IDs"
-        } else if refusal.message().ends_with("member not found") {
+        } else if status::is_member_not_found(refusal) {
             "`sternpost member list` prints the IDs"
-        } else if refusal.message().ends_with("future revision") {
+        } else if status::is_future_revision(refusal) {
             "`sternpost status` shows the current one"
-        } else if refusal.message() == LEARNER_REFUSAL {
+        } else if status::is_learner_refusal(refusal) {
             "name a voter in --endpoints, or promote this member"
         } else if status::is_request_too_large(refusal) {
             "the server's --max-request-bytes sets the limit"
@@ -213,6 +214,7 @@ mod tests {
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use hyper_util::server::conn::auto::Builder;
     use hyper_util::service::TowerToHyperService;
+    use storage::access::AccessError;
     use tokio::net::TcpListener;
     use tokio::sync::Notify;
 
@@ -230,7 +232,7 @@ mod tests {
         fn refusal(self, path: &str) -> Status {
             match (path.ends_with("/Status"), self.is_learner, self.has_leader) {
                 (true, _, false) => status::leaderless(),
-                (false, true, _) => Status::failed_precondition(LEARNER_REFUSAL),
+                (false, true, _) => Status::failed_precondition(status::LEARNER_REFUSAL),
                 _ => status::refused(AccessError::UserEmpty),
             }
         }
@@ -326,6 +328,14 @@ mod tests {
             let (_, chosen) = choose(targets.clone()).await.expect("all answer");
             assert_eq!(targets.iter().position(|target| target.name == chosen.name), Some(expected), "{members:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_login_at_a_learner_of_etcd_has_an_error_of_its_own() {
+        let learner = MockMember { is_learner: true, has_leader: true }.start().await;
+
+        let outcome = log_in(vec![learner], &AuthenticateRequest::default()).await;
+        assert!(matches!(outcome, Err(CommandError::LoginAtLearner(_))));
     }
 
     #[test]

@@ -27,9 +27,10 @@ use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
 
 pub(crate) use dial::Target;
-pub(crate) use endpoint::{CONNECT_TIMEOUT, LEARNER_REFUSAL};
+pub(crate) use endpoint::CONNECT_TIMEOUT;
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;
+pub(crate) use status::LEARNER_REFUSAL;
 
 /// A call fails after this long without its reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

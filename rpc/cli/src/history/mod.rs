@@ -211,7 +211,7 @@ impl Inquiry<'_> {
             return format!("--{flag} is too early: {}{advice}", PastError::from(refusal)).into();
         }
         if let When::Revision(asked) = when
-            && refusal.message().ends_with("future revision")
+            && status::is_future_revision(&refusal)
             && let Ok(pb::ResolveResponse { now: Some(now), .. }) = self.ask_for(When::AgoMs(0), false).await
         {
             return format!("--{flag} {asked} is a future revision: the store is at revision {}", now.revision).into();

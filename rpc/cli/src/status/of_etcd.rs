@@ -6,7 +6,7 @@ use rpc_history_client::pb::overview_member::State;
 use rpc_wire::pb::etcdserverpb::{Member, StatusResponse};
 
 use super::{alarms, grave};
-use crate::client::{Client, LEARNER_REFUSAL};
+use crate::client::Client;
 use crate::error::CommandError;
 use crate::maintenance::is_nearly_full;
 
@@ -26,7 +26,7 @@ pub(super) async fn overview(client: &Client, status: &StatusResponse) -> Result
         let mut row = row(member, answer.as_ref().ok(), status.leader);
         let trouble = match answer {
             // It runs, but takes no login.
-            Err(error) if member.is_learner && error.to_string().contains(LEARNER_REFUSAL) => {
+            Err(CommandError::LoginAtLearner(_)) if member.is_learner => {
                 row.state = State::Up.into();
                 None
             }

@@ -1,5 +1,7 @@
 //! Errors as clients know them: the one place that names gRPC codes and texts.
 
+mod recognition;
+
 use std::fmt::Display;
 
 use cluster::ChangeRefusal;
@@ -12,6 +14,8 @@ use tonic::{Code, Status};
 
 use crate::notice;
 use crate::pb::sternpost::v1::Moment;
+
+pub use recognition::*;
 
 /// The status of a refused or failed request. Clients compare the text, letter by letter.
 pub fn of(error: &Error) -> Status {
@@ -47,7 +51,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::KeyNotFound => (Code::InvalidArgument, "etcdserver: key not found"),
         Error::ValueProvided => (Code::InvalidArgument, "etcdserver: value is provided"),
         Error::LeaseProvided => (Code::InvalidArgument, "etcdserver: lease is provided"),
-        Error::TooManyOps { .. } => (Code::InvalidArgument, "etcdserver: too many operations in txn request"),
+        Error::TooManyOps { .. } => (Code::InvalidArgument, TOO_MANY_OPS),
         Error::DuplicateKey => (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
         Error::InvalidSortOption => (Code::InvalidArgument, "etcdserver: invalid sort option"),
         Error::RequestTooLarge { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
@@ -99,6 +103,7 @@ const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted"
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const NOT_READY: &str = "etcdserver: not ready:";
 const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
+const TOO_MANY_OPS: &str = "etcdserver: too many operations in txn request";
 const CORRUPT: &str = "etcdserver: corrupt cluster";
 const STOPPED: &str = "etcdserver: server stopped";
 
@@ -200,74 +205,9 @@ pub fn no_answer(patience: std::time::Duration) -> Status {
     Status::deadline_exceeded(format!("no answer within {} seconds", patience.as_secs()))
 }
 
-/// True if the same call may succeed later, or at another member.
-pub fn is_passing(status: &Status) -> bool {
-    std::error::Error::source(status).is_some()
-        || [Code::Unavailable, Code::ResourceExhausted, Code::DeadlineExceeded].contains(&status.code())
-}
-
-/// True if the server has met corrupt data.
-pub fn is_corruption(status: &Status) -> bool {
-    status.code() == Code::DataLoss
-}
-
-/// True if a read has asked for a revision that is compacted.
-pub fn is_compacted(status: &Status) -> bool {
-    status.message() == COMPACTED
-}
-
-/// True if the store is full. Nothing was written.
-pub fn is_no_space(status: &Status) -> bool {
-    status.message() == NO_SPACE
-}
-
-/// True if a deletion, or its reply, is too large for the server's memory. Nothing was deleted.
-pub fn is_deletion_too_large(status: &Status) -> bool {
-    let texts = ["too many keys to delete at once", "the answer of a request that writes"];
-    status.code() == Code::ResourceExhausted && texts.iter().any(|text| status.message().contains(text))
-}
-
-/// True if a request exceeds the server's `--max-request-bytes`.
-pub fn is_request_too_large(status: &Status) -> bool {
-    status.message() == REQUEST_TOO_LARGE || status.message().starts_with("grpc: received message larger than max")
-}
-
-/// True if a reply exceeds the client's own limit, or what the server can send.
-pub fn is_reply_too_large(status: &Status) -> bool {
-    status.code() == Code::ResourceExhausted
-        || status.code() == Code::OutOfRange && status.message().contains("message length too large")
-}
-
-/// True if a write that failed so may still have been applied.
-pub fn leaves_outcome_open(status: &Status) -> bool {
-    let open_codes = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled, Code::Internal];
-    // A proxy may answer with any text after it has passed the call on, so the known refusals are listed.
-    let refusals = [leaderless(), refused_change(ChangeRefusal::Unhealthy)];
-    let is_refusal =
-        is_not_ready(status) || is_stalled(status) || refusals.iter().any(|it| it.message() == status.message());
-    std::error::Error::source(status).is_some() || open_codes.contains(&status.code()) && !is_refusal
-}
-
-/// True if a server has refused a call because it, or its disk, is stalled.
-pub fn is_stalled(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.message().starts_with(stalled(&"").message())
-}
-
 /// The failure of a connection to a server.
 pub fn of_transport(error: tower::BoxError) -> Status {
     Status::from_error(error)
-}
-
-/// True if a new login may help.
-pub fn asks_for_login(status: &Status) -> bool {
-    [AccessError::UserEmpty, AccessError::LoginVoid, AccessError::OldRevision]
-        .into_iter()
-        .any(|error| refused(error).message() == status.message())
-}
-
-/// True if the caller lacks a right.
-pub fn denies_permission(status: &Status) -> bool {
-    status.code() == Code::PermissionDenied
 }
 
 /// A client wants to log in, and there are no users.
@@ -306,37 +246,6 @@ pub fn refused_watch(error: AccessError) -> String {
 /// then. etcd's Go client would close a cancelled watch without an error.
 pub fn watch_revoked(error: AccessError) -> Status {
     Status::unavailable(format!("a watch of this stream is no longer permitted: {}", refused(error).message()))
-}
-
-/// Why a caller was turned away.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Denial {
-    /// No token, and no certificate with a name.
-    Anonymous,
-    /// A wrong name or password.
-    Login,
-    /// An unknown, expired or outdated token.
-    Token,
-    Permission,
-}
-
-/// `None` for an error that is not about the caller.
-pub fn denial_in(status: &Status) -> Option<Denial> {
-    // Locks and elections keep only the text of an error.
-    let denials = [
-        (refused(AccessError::UserEmpty), Denial::Anonymous),
-        (login_failed(), Denial::Login),
-        (refused(AccessError::LoginVoid), Denial::Token),
-        (refused(AccessError::OldRevision), Denial::Token),
-        (refused(AccessError::Denied), Denial::Permission),
-    ];
-    denials.into_iter().find(|(known, _)| known.message() == status.message()).map(|(_, denial)| denial)
-}
-
-/// The same for a refusal by the gate. There, the user who is not found is the caller.
-pub fn denial_at_gate(status: &Status) -> Option<Denial> {
-    let is_no_user = status.message() == refused(AccessError::UserNotFound).message();
-    denial_in(status).or(is_no_user.then_some(Denial::Permission))
 }
 
 /// The time in a call's `grpc-timeout` is over.
@@ -504,11 +413,6 @@ pub fn not_grown(why: &str) -> Status {
 /// The server is starting. `stage` says what it does.
 pub fn not_ready(stage: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("{NOT_READY} the server {stage}"))
-}
-
-/// True if a starting server has refused a call before it began.
-pub fn is_not_ready(status: &Status) -> bool {
-    status.message().starts_with(NOT_READY)
 }
 
 /// Refuses a call before it has begun, so that its client tries another endpoint.
