@@ -127,11 +127,11 @@ impl Membership {
             table.members.voters().filter(|id| !table.is_healthy(*id)).map(|id| self.peers.label(id)).collect()
         });
         if refusal != ChangeRefusal::Unhealthy || unwell.is_empty() {
-            return status::refused_change(refusal);
+            return status_of(refusal);
         }
 
         let cause = format!("nothing was changed; first repair or remove the member {}", unwell.join(" and "));
-        status::with_cause(status::refused_change(refusal), &cause)
+        status::with_cause(status_of(refusal), &cause)
     }
 
     /// As `Peers::ask`, for this member too.
@@ -190,7 +190,7 @@ impl Membership {
     /// Hands the leadership to a member, and waits until it leads.
     pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         if !self.leads() {
-            return Err(status::refused_change(ChangeRefusal::NotNow));
+            return Err(status::change_needs_leader());
         }
         self.view().table.voters().find(|id| *id == to).ok_or_else(status::bad_transferee)?;
         self.handle.hand_over(Some(to)).await;
@@ -276,5 +276,18 @@ impl Membership {
             before = now;
             self.until(|view| *view != before).await;
         }
+    }
+}
+
+fn status_of(refusal: ChangeRefusal) -> Status {
+    match refusal {
+        ChangeRefusal::NotNow => status::change_needs_leader(),
+        ChangeRefusal::NotFound => status::member_not_found(),
+        ChangeRefusal::UrlsTaken => status::peer_urls_taken(),
+        ChangeRefusal::NameTaken => status::member_name_taken(),
+        ChangeRefusal::NoLearner => status::not_a_learner(),
+        ChangeRefusal::LearnerBehind => status::learner_behind(),
+        ChangeRefusal::TooFewStarted => status::too_few_started(),
+        ChangeRefusal::Unhealthy => status::unhealthy_cluster(),
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
+use cluster::{MemberChange, MemberRow, MemberTable};
 use parking_lot::Mutex;
 use rpc_wire::status;
 use storage::log::Standing;
@@ -76,15 +76,15 @@ impl SingleNode {
     /// Answers the table after the change.
     pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         let is_own = |url: &String| self.row.lock().peer_urls.contains(url);
-        Err(status::refused_change(match change {
-            MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => ChangeRefusal::UrlsTaken,
+        Err(match change {
+            MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => status::peer_urls_taken(),
             MemberChange::Add(_) => return self.add(id, change).await,
             _ if self.is_retired.load(Ordering::SeqCst) => return Err(status::stopped()),
-            _ if id != self.id => ChangeRefusal::NotFound,
+            _ if id != self.id => status::member_not_found(),
             MemberChange::Move(urls) => return self.move_to(urls).await,
-            MemberChange::Promote => ChangeRefusal::NoLearner,
-            _ => ChangeRefusal::TooFewStarted,
-        }))
+            MemberChange::Promote => status::not_a_learner(),
+            _ => status::too_few_started(),
+        })
     }
 
     async fn move_to(&self, peer_urls: Vec<String>) -> Result<MemberTable, Status> {

@@ -4,7 +4,6 @@ mod recognition;
 
 use std::fmt::Display;
 
-use cluster::ChangeRefusal;
 use http::{HeaderMap, StatusCode};
 use prost::Message;
 use storage::Error;
@@ -359,24 +358,47 @@ pub fn bad_peer_urls() -> Status {
     Status::invalid_argument("etcdserver: given member URLs are invalid")
 }
 
-/// A change of members was not made.
-pub fn refused_change(refusal: ChangeRefusal) -> Status {
-    let (code, text) = match refusal {
-        ChangeRefusal::NotNow => (Code::FailedPrecondition, "not leader"),
-        ChangeRefusal::NotFound => (Code::NotFound, "member not found"),
-        ChangeRefusal::UrlsTaken => (Code::FailedPrecondition, "Peer URLs already exists"),
-        ChangeRefusal::NameTaken => (Code::FailedPrecondition, "another member has this --name"),
-        ChangeRefusal::NoLearner => (Code::FailedPrecondition, "can only promote a learner member"),
-        ChangeRefusal::LearnerBehind => {
-            (Code::FailedPrecondition, "can only promote a learner member which is in sync with leader")
-        }
-        ChangeRefusal::TooFewStarted => (Code::Unknown, "re-configuration failed due to not enough started members"),
-        ChangeRefusal::Unhealthy => (Code::Unavailable, "unhealthy cluster"),
-    };
-    Status::new(code, format!("etcdserver: {text}"))
+/// A change of members was asked of a follower, or during another change.
+pub fn change_needs_leader() -> Status {
+    Status::failed_precondition("etcdserver: not leader")
 }
 
-/// The same for a change that was asked for at the peer port.
+/// No member has the ID.
+pub fn member_not_found() -> Status {
+    Status::not_found("etcdserver: member not found")
+}
+
+/// Another member has one of the peer URLs.
+pub fn peer_urls_taken() -> Status {
+    Status::failed_precondition("etcdserver: Peer URLs already exists")
+}
+
+/// Another member has the name.
+pub fn member_name_taken() -> Status {
+    Status::failed_precondition("etcdserver: another member has this --name")
+}
+
+/// A voter is to be promoted.
+pub fn not_a_learner() -> Status {
+    Status::failed_precondition("etcdserver: can only promote a learner member")
+}
+
+/// A learner is to be promoted before it has caught up.
+pub fn learner_behind() -> Status {
+    Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
+}
+
+/// Too few of the voters after a change of members were ever started.
+pub fn too_few_started() -> Status {
+    Status::unknown("etcdserver: re-configuration failed due to not enough started members")
+}
+
+/// Voters that a change of members needs are silent.
+pub fn unhealthy_cluster() -> Status {
+    Status::unavailable("etcdserver: unhealthy cluster")
+}
+
+/// A change of members that was asked for at the peer port was not made.
 pub fn refused_seat(why: &str) -> Status {
     Status::failed_precondition(why)
 }

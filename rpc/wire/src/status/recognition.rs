@@ -2,13 +2,12 @@
 //!
 //! In etcd's API many causes share a code, so the text identifies an error. Other files ask here, and compare no text.
 
-use cluster::ChangeRefusal;
 use storage::access::AccessError;
 use tonic::{Code, Status};
 
 use super::{
     COMPACTED, NO_SPACE, NOT_READY, REQUEST_TOO_LARGE, STOPPED, TOO_MANY_OPS, auth_not_enabled, leaderless,
-    login_failed, refused, refused_change, stalled,
+    login_failed, refused, stalled, unhealthy_cluster,
 };
 
 /// How a learner of etcd refuses almost every call, also a login. Sternpost's learners serve them.
@@ -56,7 +55,7 @@ pub fn is_reply_too_large(status: &Status) -> bool {
 pub fn leaves_outcome_open(status: &Status) -> bool {
     let open_codes = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled, Code::Internal];
     // A proxy may answer with any text after it has passed the call on, so the known refusals are listed.
-    let refusals = [leaderless(), refused_change(ChangeRefusal::Unhealthy)];
+    let refusals = [leaderless(), unhealthy_cluster()];
     let is_refusal =
         is_not_ready(status) || is_stalled(status) || refusals.iter().any(|it| it.message() == status.message());
     std::error::Error::source(status).is_some() || open_codes.contains(&status.code()) && !is_refusal
