@@ -29,7 +29,7 @@ impl Committer {
         values: FrameValues,
     ) -> Result<(), Error> {
         let mut begun = false;
-        failpoint!(Append, |_| self.refuse_frame(&Error::NoSpace));
+        failpoint!(Append, |_| self.refuse_frame(commands, &Error::NoSpace));
         for _ in 0..ATTEMPTS {
             let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
             match append(self.log.as_mut(), frame, self.state.applied.digest) {
@@ -56,9 +56,9 @@ impl Committer {
                     self.catch_up()?;
                 }
                 Err(AppendError::Full) if self.replace_cut_log()? => {}
-                Err(AppendError::Full) => return self.refuse_frame(&Error::NoSpace),
+                Err(AppendError::Full) => return self.refuse_frame(commands, &Error::NoSpace),
                 Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
-                    return self.refuse_frame(&Error::RequestTooLarge { size, limit });
+                    return self.refuse_frame(commands, &Error::RequestTooLarge { size, limit });
                 }
                 Err(AppendError::TooLarge { size, limit }) => {
                     let reason = format!("a frame of {size} bytes, {limit} allowed");
@@ -83,10 +83,15 @@ impl Committer {
 
     /// Fails the frame of which nothing is in the log. The keyspace goes on.
     #[expect(clippy::unnecessary_wraps, reason = "it ends `append`")]
-    fn refuse_frame(&mut self, error: &Error) -> Result<(), Error> {
+    fn refuse_frame(&mut self, commands: &[Command], error: &Error) -> Result<(), Error> {
         let frame = self.planner.note_refused();
         self.shared.lease_clock.put_back(&frame.expiries, error);
-        frame.commands.into_iter().for_each(|queued| refuse(&self.shared, queued, error.clone()));
+
+        // The frame has only placeholders, and a refusal counts by the kind of its command.
+        for (mut queued, command) in frame.commands.into_iter().zip(commands) {
+            queued.command = command.clone();
+            refuse(&self.shared, queued, error.clone());
+        }
         Ok(())
     }
 

@@ -52,6 +52,7 @@ fn a_full_log_refuses_and_takes_writes_again_when_there_is_room() {
     keyspace.put(put("a", "1")).wait().unwrap();
     log.set_full(true);
     assert_eq!(keyspace.put(put("a", "2")).wait(), Err(Error::NoSpace));
+    assert_eq!(keyspace.inner.shared.refusals.load(Ordering::SeqCst), 1, "a running `close` would report it");
     log.set_full(false);
     assert_eq!(keyspace.put(put("a", "3")).wait().unwrap().revision, Revision(3));
     assert_eq!(get(&keyspace, "a").unwrap().value, "3");
