@@ -7,7 +7,6 @@ pub mod health;
 pub mod identity;
 pub mod last_copy;
 pub mod quorum;
-#[doc(hidden)]
 pub mod reluctant;
 pub mod renewal;
 #[cfg(test)]

@@ -17,6 +17,7 @@ use archive::{Catalog, LineId, Moment, RestoreRequest};
 use clap::{Args, Subcommand};
 use rpc_history_client::pb;
 use rpc_history_client::when::{self, When};
+use rpc_wire::status;
 use storage::Revision;
 
 use crate::client::{self, Connection};
@@ -145,7 +146,7 @@ fn upload_now(args: &NowArgs) -> Result<String, CommandError> {
     client::run(&args.connection, async |client| {
         let request = pb::UploadNowRequest { full: args.full };
         let reply: pb::UploadNowResponse = match client.call("/sternpost.v1.Backup/UploadNow", request).await {
-            Err(refusal) if refusal.message().starts_with("unknown service") => {
+            Err(refusal) if status::lacks_service(&refusal, "") => {
                 return Err("the server is an etcd or an earlier release, and has no backup in a bucket".into());
             }
             reply => reply?,

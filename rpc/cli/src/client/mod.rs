@@ -30,7 +30,6 @@ pub(crate) use dial::Target;
 pub(crate) use endpoint::CONNECT_TIMEOUT;
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;
-pub(crate) use status::LEARNER_REFUSAL;
 
 /// A call fails after this long without its reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

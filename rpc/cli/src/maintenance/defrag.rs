@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{WORK_TIMEOUT, history_advice, is_notable, space};
 use crate::arguments::PlainOutput;
-use crate::client::{self, Client, Connection, LEARNER_REFUSAL};
+use crate::client::{self, Client, Connection};
 use crate::console::{counted, summarize};
 use crate::error::{CommandError, note};
 use crate::go_text;
@@ -160,7 +160,7 @@ impl SpaceNotes {
 
 /// The usual advice, to name a voter, would leave the learner's file as large as it is.
 fn failure(refusal: Status) -> CommandError {
-    if refusal.message() == LEARNER_REFUSAL {
+    if status::is_learner_refusal(&refusal) {
         return "etcd defragments no running learner: promote or remove it, or stop it and run `etcdutl defrag`".into();
     }
     refusal.into()
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn only_a_learner_is_sent_to_etcdutl() {
-        assert!(failure(Status::failed_precondition(LEARNER_REFUSAL)).to_string().contains("`etcdutl defrag`"));
+        assert!(failure(Status::failed_precondition(status::LEARNER_REFUSAL)).to_string().contains("`etcdutl defrag`"));
         assert!(matches!(failure(status::leaderless()), CommandError::Call(_)));
     }
 }
