@@ -123,6 +123,8 @@ pub enum HealthAction {
     ShedLog,
     /// Transfer the leadership, because this member is stalled.
     StepDown,
+    /// The same to a member that avoids the leadership, because no other serves.
+    StepDownTo(MemberId),
     /// Transfer it to this member, because a quorum cannot call the leader. Lease renewals need to.
     TransferTo(MemberId),
     /// Transfer it to this member, because the leader avoids the leadership.
@@ -141,6 +143,8 @@ pub struct HealthRules {
     /// A position that this member lacks, and since when a quorum is known to have applied it.
     behind: Option<(Position, Duration)>,
     is_volume_needed: bool,
+    /// The term of a reluctant leader, and what its successor must have applied.
+    give_way_at: Option<(u64, Position)>,
     /// Actions that last as long as their cause are not repeated before these times.
     next_repeat: Duration,
     next_transfer: Duration,
@@ -166,7 +170,8 @@ impl HealthRules {
         if stall.is_some() {
             actions.extend((table.own.free_space == FreeSpace::None).then_some(HealthAction::ShedLog));
             if leads && table.does_another_serve() {
-                actions.push(HealthAction::StepDown);
+                let last_resort = table.callable_successor().filter(|id| table.reluctant.contains(*id));
+                actions.push(last_resort.map_or(HealthAction::StepDown, HealthAction::StepDownTo));
             }
         } else if leads {
             actions.extend(table.needless_alarms());
@@ -186,11 +191,31 @@ impl HealthRules {
             self.next_transfer = now + TRANSFER_ELECTIONS * election;
             Some(HealthAction::TransferTo(successor))
         } else if table.reluctant.contains(table.id) && !table.reluctant.contains(successor) {
-            self.next_transfer = now + GIVE_WAY_ELECTIONS * election;
-            Some(HealthAction::GiveWayTo(successor))
+            self.give_way(now, election, table, successor)
         } else {
             None
         }
+    }
+
+    /// Waits until the successor has caught up, because a member that lags still serves for a while.
+    fn give_way(
+        &mut self,
+        now: Duration,
+        election: Duration,
+        table: &HealthTable<'_>,
+        successor: MemberId,
+    ) -> Option<HealthAction> {
+        let Some((_, needed)) = self.give_way_at.filter(|(term, _)| *term == table.standing.term) else {
+            self.give_way_at = Some((table.standing.term, table.own.applied));
+            return None;
+        };
+        if table.health_of(successor)?.applied < needed {
+            return None;
+        }
+
+        self.give_way_at = None;
+        self.next_transfer = now + GIVE_WAY_ELECTIONS * election;
+        Some(HealthAction::GiveWayTo(successor))
     }
 
     fn stall(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<Stall> {

@@ -308,10 +308,13 @@ fn a_reluctant_leader_gives_way_only_to_a_willing_voter_that_serves() {
     let ahead = MemberHealth { applied: Position(9), ..WELL };
     let stalled = MemberHealth { stall: Some(Stall::VolumeFull), ..WELL };
     let hidden = MemberHealth { is_callable: false, ..WELL };
+    let full = MemberHealth { free_space: FreeSpace::None, ..WELL };
 
     for (ids, own, reports, expected) in [
         (&[A][..], WELL, [(B, ahead), (C, WELL)], &[GiveWayTo(B)][..]),
         (&[A, B], WELL, [(B, ahead), (C, WELL)], &[GiveWayTo(C)]),
+        (&[A], ahead, [(B, WELL), (C, stalled)], &[]),
+        (&[C], full, [(B, stalled), (C, WELL)], &[SetStall(Some(Stall::VolumeFull)), ShedLog, StepDownTo(C)]),
         (&[A, B, C], WELL, [(B, WELL), (C, WELL)], &[]),
         (&[A], WELL, [(B, stalled), (C, hidden)], &[]),
         (&[A], WELL, [(LEARNER, WELL), (C, stalled)], &[]),

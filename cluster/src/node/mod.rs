@@ -139,6 +139,8 @@ pub(crate) struct RaftNode {
     ticks: usize,
     /// The commit at the last look, one election timeout after the other.
     resting_commit: u64,
+    /// The commits at the last two quarters of an election timeout, the older one first.
+    recent_commits: [u64; 2],
     /// The last entry that every member is known to have.
     pub(crate) everywhere: u64,
     /// Term and index of the last confirmation that was sent since the last heartbeat.
@@ -196,6 +198,7 @@ impl RaftNode {
             raw: new_raft(settings, &store)?,
             view: ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) },
             reluctant: ReluctantMembers::default(),
+            recent_commits: [0; 2],
             store,
             settings,
             reads: PendingReads::new(settings.id, hard.starts),
@@ -285,6 +288,9 @@ impl RaftNode {
             self.reads.ask_again();
             self.asked_for_arrival.clear();
             self.call_the_roll();
+        }
+        if self.ticks.is_multiple_of(self.settings.election_ticks.div_ceil(4)) {
+            self.recent_commits = [self.recent_commits[1], self.raw.raft.raft_log.committed];
         }
         self.count_pre_votes();
         self.compare_disks();
@@ -420,14 +426,16 @@ impl RaftNode {
             return;
         }
 
-        if let Some(to) = to.or(self.best_successor()).filter(|_| self.leads()) {
+        if let Some(to) = to.or(self.best_successor(self.recent_commits[0])).filter(|_| self.leads()) {
             self.raw.transfer_leader(to.0);
         }
     }
 
-    fn best_successor(&self) -> Option<MemberId> {
+    /// The voter with the longest log. One that is willing to lead goes first, if its log reaches `needed`.
+    fn best_successor(&self, needed: u64) -> Option<MemberId> {
+        let is_preferred = |id| !self.reluctant.contains(id) && self.matched(id) >= needed;
         let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));
-        others.max_by_key(|id| (!self.reluctant.contains(*id), self.matched(*id), self.heard.get(id)))
+        others.max_by_key(|id| (is_preferred(*id), self.matched(*id), self.heard.get(id)))
     }
 
     fn leads(&self) -> bool {

@@ -15,7 +15,8 @@ impl RaftNode {
     pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
         self.is_silent = true;
         warn!("no space for the log: this member takes no part in the cluster until its volume has room");
-        if let Some(successor) = self.best_successor().filter(|_| self.leads()) {
+        // The successor gets no further entry.
+        if let Some(successor) = self.best_successor(self.raw.raft.raft_log.last_index()).filter(|_| self.leads()) {
             let order =
                 Message { msg_type: MessageType::MsgTimeoutNow, term: self.raw.raft.term, ..Message::default() };
             around.send(successor, PeerMessage::from_raft(order).into_iter().collect());

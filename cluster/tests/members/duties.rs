@@ -170,7 +170,9 @@ impl World {
                 HealthAction::SetVolumeNeeded(is_needed) => keyspace.set_volume_needed(is_needed),
                 HealthAction::ShedLog => handle.shed_log(),
                 HealthAction::StepDown => drop(at_once(handle.hand_over(None))),
-                HealthAction::TransferTo(to) | HealthAction::GiveWayTo(to) => drop(at_once(handle.hand_over(Some(to)))),
+                HealthAction::StepDownTo(to) | HealthAction::TransferTo(to) | HealthAction::GiveWayTo(to) => {
+                    drop(at_once(handle.hand_over(Some(to))))
+                }
                 HealthAction::ClearAlarm(member) => {
                     at_once(keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
                 }

@@ -136,6 +136,7 @@ impl Membership {
             }
             HealthAction::ShedLog => self.handle.shed_log(),
             HealthAction::StepDown => self.handle.hand_over(None).await,
+            HealthAction::StepDownTo(successor) => self.handle.hand_over(Some(successor)).await,
             HealthAction::TransferTo(successor) => {
                 let to = self.peers.label(successor);
                 info!(%to, "this member hands the leadership on, because a quorum cannot call it");

@@ -204,6 +204,11 @@ impl Membership {
             let succeeded = self.until(|view| view.standing.leader.is_some_and(|leader| leader != self.id()));
             drop(timeout(self.peers.settings.election.min(STEP_DOWN_MAX), succeeded).await);
         }
+
+        // This member serves until its requests have ended, and must not get the leadership meanwhile.
+        if !self.leads() {
+            self.handle.reluctant().set(self.id(), true);
+        }
     }
 
     /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
