@@ -37,7 +37,7 @@ pub(crate) async fn workers(common: &Common, work: Work) -> Result<Vec<Worker>, 
         .zip(shared.take(common.clients))
         .map(|(number, connection)| Worker::new(connection.clone(), work, common, number))
         .collect();
-    if matches!(work, Work::Cas | Work::Kubernetes) {
+    if matches!(work, Work::Cas) {
         Worker::learn_revisions(&mut workers).await?;
     }
     Ok(workers)

@@ -18,10 +18,8 @@ pub(crate) enum Work {
     Cas,
     Get { serializable: bool },
     Pages { limit: i64 },
-    Lists { limit: i64 },
     Counts,
     Stream,
-    Kubernetes,
 }
 
 /// Which key comes next.
@@ -41,10 +39,6 @@ pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
 pub(crate) const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
-
-/// Bytes of the objects that `Kubernetes` puts now and then, and how many there are.
-const OBJECT_BYTES: usize = 10 * 1024;
-const OBJECTS: u64 = 2_000;
 
 /// Keys that a client of `Cas` updates in turn.
 const OWN_KEYS: u64 = 16;
@@ -109,19 +103,12 @@ impl Worker {
             Work::Put { batch, order } => self.put_many(turn, batch, order).await?,
             Work::Cas => self.cas(turn).await?,
             Work::Get { serializable } => self.get(turn, serializable).await?,
-            Work::Lists { limit } => self.list(limit).await?,
             Work::Counts => self.count().await?,
             Work::Stream => self.stream().await?,
             Work::Pages { limit } => {
                 let items = self.page(limit).await?;
                 return Ok(Done { items, complete: self.place.is_none() });
             }
-            Work::Kubernetes => match mix(turn) % 100 {
-                0..80 => self.cas(turn).await?,
-                80..95 => self.get(turn, false).await?,
-                95..97 => self.object(turn).await?,
-                _ => self.list(500).await?,
-            },
         };
         Ok(Done { items, complete: true })
     }
@@ -187,20 +174,8 @@ impl Worker {
         Ok(self.range(&pb::RangeRequest { key, serializable, ..Default::default() }).await?.keys)
     }
 
-    async fn list(&mut self, limit: i64) -> Result<u64, Failure> {
-        Ok(self.range(&pb::RangeRequest { limit, ..everything() }).await?.keys)
-    }
-
     async fn count(&mut self) -> Result<u64, Failure> {
         Ok(self.range(&pb::RangeRequest { count_only: true, ..everything() }).await?.count)
-    }
-
-    /// A put of a large value, of keys behind those that are updated.
-    async fn object(&mut self, turn: u64) -> Result<u64, Failure> {
-        let key = key(self.keys + mix(turn) % OBJECTS);
-        let put = pb::PutRequest { key, value: value(turn, OBJECT_BYTES), ..Default::default() };
-        self.connection.call::<pb::PutResponse>(PUT, &put).await?;
-        Ok(1)
     }
 
     async fn stream(&mut self) -> Result<u64, Failure> {
