@@ -171,7 +171,7 @@ impl World {
                 HealthAction::ShedLog => handle.shed_log(),
                 HealthAction::StepDown => drop(at_once(handle.hand_over(None))),
                 HealthAction::StepDownTo(to) | HealthAction::TransferTo(to) | HealthAction::GiveWayTo(to) => {
-                    drop(at_once(handle.hand_over(Some(to))))
+                    at_once(handle.hand_over(Some(to)));
                 }
                 HealthAction::ClearAlarm(member) => {
                     at_once(keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
