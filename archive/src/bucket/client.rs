@@ -293,9 +293,11 @@ impl Drop for CloudUpload {
     fn drop(&mut self) {
         self.sending.iter().for_each(JoinHandle::abort);
         if !self.is_complete {
-            // If this fails too, the bucket's rule for abandoned uploads frees the parts.
             let UploadTarget { client, store, path, id } = self.target.as_ref();
-            drop(client.wait(ANSWER_TIMEOUT, store.abort_multipart(path, id)));
+            let abortion = async { unless_missing(store.abort_multipart(path, id).await) };
+            if let Err(error) = client.wait(ANSWER_TIMEOUT, abortion) {
+                warn!(%error, "cannot abort a multipart upload; its parts stay until a lifecycle rule removes them");
+            }
         }
     }
 }

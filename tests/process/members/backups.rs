@@ -95,3 +95,28 @@ async fn check_beside_older_members(place: &Place, fleet: &Fleet) {
     assert!(place.run("check", &[]).is_ok() && place.lines() == 1, "{:?}", place.run("list", &[]));
     assert_eq!(place.restored(&[]).await, Contents::of(&fleet.servers[1]).await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
+    let bucket = MockBucket::start();
+    let mut fleet = found(&Place::s3(bucket.port)).await;
+    if has_older_members() {
+        return kit::skip("an older leader has no backup");
+    }
+    upload(&fleet, 0).await;
+    for server in &mut fleet.servers {
+        server.kill();
+    }
+
+    bucket.fail(|method, _| if method == "PUT" { Fault::Stall } else { Fault::None });
+    fleet.start(&[0, 1, 2]).await;
+    bucket.await_stall().await;
+    let [leader, follower, other] = fleet.roles().await;
+    fleet.servers[leader].terminate();
+    fleet.servers[follower].kill();
+    fleet.servers[other].kill();
+
+    fleet.servers[leader].wait().await;
+    let log = fleet.servers[leader].log();
+    assert!(log.contains("the last changes are not in the backup"), "{log}");
+}

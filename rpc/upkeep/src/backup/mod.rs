@@ -88,13 +88,13 @@ impl RunningBackup {
 
     /// Call it before the server hands its leadership over. Soon after a start, it waits for the admission to the prefix.
     pub async fn prepare_stop(&self) {
-        let desk = &self.work.desk;
-        if self.work.keyspace().keeps_time() && desk.read(|state| state.extent.success_ms == 0) {
-            // `finish` reports a failure.
-            drop(timeout(admission::REFUSAL_WAIT, desk.upload_now(false)).await);
-        }
-
         self.work.is_stopping.store(true, Ordering::Relaxed);
+
+        let desk = &self.work.desk;
+        if desk.read(|state| state.is_writer && state.extent.success_ms == 0) {
+            // `finish` reports a failure.
+            drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_PIECE, desk.upload_now(false)).await);
+        }
     }
 
     /// Uploads the last changes, if this server writes and the bucket is quick.
