@@ -100,9 +100,6 @@ async fn check_beside_older_members(place: &Place, fleet: &Fleet) {
 async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
     let bucket = MockBucket::start();
     let mut fleet = found(&Place::s3(bucket.port)).await;
-    if has_older_members() {
-        return kit::skip("an older leader has no backup");
-    }
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
