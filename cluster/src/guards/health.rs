@@ -143,8 +143,8 @@ pub struct HealthRules {
     /// A position that this member lacks, and since when a quorum is known to have applied it.
     behind: Option<(Position, Duration)>,
     is_volume_needed: bool,
-    /// The term of a reluctant leader, and what its successor must have applied.
-    give_way_at: Option<(u64, Position)>,
+    /// What the successor of a reluctant leader must have applied, and by when.
+    give_way_at: Option<(Position, Duration)>,
     /// Actions that last as long as their cause are not repeated before these times.
     next_repeat: Duration,
     next_transfer: Duration,
@@ -205,8 +205,8 @@ impl HealthRules {
         table: &HealthTable<'_>,
         successor: MemberId,
     ) -> Option<HealthAction> {
-        let Some((_, needed)) = self.give_way_at.filter(|(term, _)| *term == table.standing.term) else {
-            self.give_way_at = Some((table.standing.term, table.own.applied));
+        let Some((needed, _)) = self.give_way_at.filter(|(_, deadline)| now <= *deadline) else {
+            self.give_way_at = Some((table.own.applied, now + 2 * election));
             return None;
         };
         if table.health_of(successor)?.applied < needed {

@@ -38,7 +38,7 @@ fn a_wrong_setting_is_refused_in_one_line() {
         (format!("{s3} --backup-to=s3://key:test-secret@bucket"), "", "no credentials"),
         (format!("{s3} --backup-to=s3://bücket"), "", "name of a bucket"),
         (format!("{s3} --backup-to=s3://bucket/a/../b"), "", "its path"),
-        (format!("{s3} --backup-to=az://bucket"), "", "AZURE_STORAGE_ACCOUNT_NAME"),
+        (format!("{s3} --backup-to=az://bucket"), "AZURE_STORAGE_ACCOUNT_NAME=", "AZURE_STORAGE_ACCOUNT_NAME"),
         (format!("{s3} --backup-endpoint=127.0.0.1:1"), "", "must be a URL"),
         (format!("{s3} --backup-endpoint=http://127.0.0.1:99999"), "", "must be a URL"),
         (format!("{s3} --backup-region=é"), "", "a region is"),

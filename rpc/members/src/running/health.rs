@@ -144,7 +144,7 @@ impl Membership {
             }
             HealthAction::GiveWayTo(successor) => {
                 let to = self.peers.label(successor);
-                info!(%to, "this member hands the leadership on, because it has --avoid-leadership");
+                info!(%to, "this member hands the leadership on, because it has --avoid-leadership, or is stopping");
                 self.handle.hand_over(Some(successor)).await;
             }
             HealthAction::ClearAlarm(member) => {

@@ -88,9 +88,14 @@ impl RunningBackup {
 
     /// Call it before the server hands its leadership over. Soon after a start, it waits for the admission to the prefix.
     pub async fn prepare_stop(&self) {
+        let desk = &self.work.desk;
+        // A new leader becomes the writer at the thread's next step.
+        let deadline = Instant::now() + 5 * TICK;
+        while self.work.keyspace().keeps_time() && !desk.read(|state| state.is_writer) && Instant::now() < deadline {
+            sleep(TICK / 10).await;
+        }
         self.work.is_stopping.store(true, Ordering::Relaxed);
 
-        let desk = &self.work.desk;
         if desk.read(|state| state.is_writer && state.extent.success_ms == 0) {
             // `finish` reports a failure.
             drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_PIECE, desk.upload_now(false)).await);
