@@ -25,7 +25,7 @@ const BATCH_KEYS_MAX: i64 = 100_000;
 const NAMED_KEYS_MAX: i64 = 10;
 
 const HELP: &str =
-    "Prints the number of deleted keys. After --prefix on Sternpost, stderr names the command that restores them.
+    "Prints the number of deleted keys. For a range on Sternpost, stderr names the command that restores them.
 At a terminal, the command asks before it deletes every key of the store.
 
 With --batch-size each piece is one revision, and the user needs the right to read the keys.
