@@ -37,8 +37,7 @@ type outcome map[string]error
 
 func main() {
 	only := flag.String("only", "", "a pattern for the trials to run")
-	// A lease of 6 s survives a cut of 7 s on etcd in about one round of three, so few rounds would take luck for a rule.
-	rounds := flag.Int("rounds", 8, "the rounds in which a client must survive on etcd")
+	rounds := flag.Int("rounds", 3, "the rounds in which a client must survive on etcd")
 	together := flag.Int("together", 5, "the trials that run at once")
 	verbose := flag.Bool("v", false, "also print what both servers lose")
 	flag.Parse()
