@@ -5,6 +5,8 @@ services:
     image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.7.0
     pull_policy: never
     restart: unless-stopped
+    # With the last upload of a backup, a stop can take longer than Docker's default of 10 s.
+    stop_grace_period: 30s
     environment:
       ETCD_DATA_DIR: /var/lib/etcd/data
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379

@@ -14,6 +14,8 @@ x-member: &member
   image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.7.0
   pull_policy: never
   restart: unless-stopped
+  # With the last upload of a backup, a stop can take longer than Docker's default of 10 s.
+  stop_grace_period: 30s
   healthcheck:
     test: [CMD, sternpost, health]
     interval: 10s
