@@ -10,7 +10,7 @@ start_writer
 block trial REVISION="$(awk 'END { print $2 }' acknowledged)" >hashes 2>trial.log
 same "$(awk -F ', ' '/:1?2379, / { count[$2]++ } END { for (hash in count) print count[hash] }' hashes)" 2
 test -f before.db
-test ! -e trial
+test ! -e copy
 
 for name in a b c; do
     connect "https://${ADDRESS[$name]}:2379"
