@@ -117,3 +117,38 @@ async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
     let log = fleet.servers[leader].log();
     assert!(log.contains("the last changes are not in the backup"), "{log}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let mut fleet = found(&place).await;
+    upload(&fleet, 0).await;
+    for server in &mut fleet.servers {
+        server.kill();
+    }
+
+    // On a busy machine the last piece may miss its time, but not at every stop.
+    for attempt in 0..3 {
+        bucket.take_requests();
+        fleet.start(&[0, 1, 2]).await;
+        fleet.put(0, "last", &attempt.to_string()).await;
+        let contents = Contents::of(&fleet.servers[0]).await;
+
+        let is_question = |request: &String| request.starts_with("PUT");
+        eventually(async || bucket.take_requests().into_iter().find(is_question).ok_or("the leader has not asked"))
+            .await;
+        for server in &mut fleet.servers {
+            server.terminate();
+        }
+        for server in &mut fleet.servers {
+            assert!(server.wait().await.success());
+        }
+
+        if place.restored(&[]).await == contents {
+            assert_eq!(place.lines(), 1);
+            return;
+        }
+    }
+    panic!("{:#?}", Vec::from_iter(fleet.servers.iter().map(|server| server.log())));
+}

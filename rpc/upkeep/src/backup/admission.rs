@@ -66,9 +66,10 @@ impl Application<'_> {
         // A store that has written since its members started is no copy.
         let mut may_resume = work.desk.read(|state| state.extent.success_ms > 0);
         let mut asked = None;
+        let mut settled = None;
 
         for _ in 0..LISTINGS_MAX {
-            let standing = self.standing()?;
+            let standing = self.standing(settled)?;
             let catalog = &standing.catalog;
             let is_untouched = catalog.is_empty() && catalog.claims.is_empty();
             let own = work.desk.read(|state| state.line.clone());
@@ -77,7 +78,10 @@ impl Application<'_> {
                     let Standing { catalog, stored, current, .. } = standing;
                     return Ok(Verdict::Writes(AdmittedLine { line, catalog, stored, current }.into()));
                 }
-                (Admission::Resume, Some(line)) => asked = Some(self.ask(&standing, Some(line.id))?),
+                (Admission::Resume, Some(line)) => {
+                    asked = Some(self.ask(&standing, Some(line.id))?);
+                    settled = Some(standing.current);
+                }
                 (Admission::Return, Some(line)) => {
                     self.claim(catalog, Claim::Contest(line.id))?;
                     may_resume = true;
@@ -101,7 +105,8 @@ impl Application<'_> {
         Err(ArchiveError::Bucket(format!("other stores keep claiming {}", work.settings.bucket)))
     }
 
-    fn standing(&self) -> Result<Standing, ArchiveError> {
+    /// `settled` is the revision that a quorum had confirmed when the store asked to resume its timeline.
+    fn standing(&self, settled: Option<Revision>) -> Result<Standing, ArchiveError> {
         let work = self.work;
         let catalog = work.settings.bucket.outline()?.without_empty_objects();
         let candidate = work.candidate.lock().clone();
@@ -119,7 +124,16 @@ impl Application<'_> {
         let last_fulls = LinePart { first: outline.and_then(|line| line.fulls().nth_back(1).copied()), last: None };
         let stored = outline.map(|line| work.objects_of(line, last_fulls)).transpose()?;
 
-        let current = work.settled_revision()?;
+        // If nobody has objected or written since the question, no quorum is needed again. The others may have stopped.
+        let is_settled = match (&own, &stored, settled) {
+            (Some(own), Some(stored), Some(settled)) => {
+                catalog.admission(origin_of_writer(own)) == Admission::Resume
+                    && stored.objects.iter().all(|object| object.name.end.revision <= settled)
+            }
+            _ => false,
+        };
+        let current = if is_settled { work.keyspace().revision() } else { work.settled_revision()? };
+
         let child_of = |line| Some(LineParent { line, revision: current });
         let is_misdated = stored.as_ref().is_some_and(|stored| {
             catalog.ownership.owners().eq([stored.id])
@@ -131,10 +145,7 @@ impl Application<'_> {
                 (StoreOrigin::Diverged(key.id), child_of(key.id))
             }
             (Some(key), _) if own.is_none() || is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
-            (Some(key), _) => (
-                StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
-                if stored.is_some() { child_of(key.id) } else { key.parent },
-            ),
+            (Some(key), _) => (origin_of_writer(key), if stored.is_some() { child_of(key.id) } else { key.parent }),
             (None, Some(LineNote::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
             (None, Some(LineNote::Left(line))) => (StoreOrigin::Continues(*line), child_of(*line)),
             (None, _) => (StoreOrigin::Unknown, None),
@@ -224,4 +235,8 @@ impl Application<'_> {
     fn check_interest(&self) -> Result<(), ArchiveError> {
         if self.interest.lasts() { Ok(()) } else { Err(ArchiveError::Cancelled) }
     }
+}
+
+fn origin_of_writer(line: &LineKey) -> StoreOrigin {
+    StoreOrigin::Writes { line: line.id, parent: line.parent.map(|parent| parent.line) }
 }
