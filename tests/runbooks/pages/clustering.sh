@@ -70,6 +70,12 @@ as_member a block convert
 healthy a
 grep 'this member is a single node from now on' a.log
 stop a
+start sternpost a --initial-cluster "$PEER_URLS" --initial-cluster-state existing
+if wait $!; then exit 1; fi
+grep 'to serve this data, list only this server there' a.log
+start sternpost a --initial-cluster a=https://10.0.0.1:2380 --initial-cluster-state existing
+healthy a
+stop a
 start sternpost a --replicated
 healthy a
 stop a

@@ -24,15 +24,10 @@ use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
 
 /// Refuses to convert a single node with the flags of several members.
 pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
-    if settings.initial_cluster.len() > 1 && settings.joins {
-        return Err(StartError::refused(
-            "it is the directory of a single node, and only an empty directory can join a cluster: move it away",
-        ));
-    }
     if settings.initial_cluster.len() > 1 {
         return Err(StartError::refused(
-            "it is the directory of a single node: start it alone with --replicated, \
-             then add the other members, each with an empty directory",
+            "it is the directory of a single node, but --initial-cluster lists several members; to serve this data, list \
+             only this server there, and add others with `sternpost member add`; only an empty directory can join a cluster",
         ));
     }
     Ok(())
