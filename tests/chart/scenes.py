@@ -109,7 +109,7 @@ def values(kubelet):
 
     [members, *_] = objects["Job"]["spec"]["template"]["spec"]["containers"][0]["args"]
     resize = [SERVER, "resize", members.replace("https:", "http:"), "--timeout=0s"]
-    check_failure(lambda: run(*resize), "no listed member runs")
+    check_failure(lambda: run(*resize), "no listed member answers")
     assert "no cluster to resize" in run(*resize, "--if-present")
     passed("the Job passes before a first installation")
 

@@ -18,8 +18,8 @@ type MemberList = BTreeMap<String, Vec<String>>;
 const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
 a voter when it has caught up. Voters that are not in the list are removed; learners from `sternpost member add` stay.
 
-The command calls the peer URLs, with a member's certificate if they need one. Without mutual TLS there, a cluster with
-authentication needs --user with the role root.";
+The command calls the peer URLs, with a member's certificate if they need one. Run it on the host that the certificate
+names. Without mutual TLS at the peer URLs, a cluster with authentication needs --user with the role root.";
 
 #[derive(Args)]
 #[command(after_help = AFTER_HELP, mut_args = |flag| flag.help_heading(None))]

@@ -40,7 +40,7 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
         write_pages(subcommand, dir)?;
     }
 
-    let page = Man::new(command.clone());
+    let page = Man::new(command.clone()).source(format!("sternpost {VERSION}"));
     let mut roff = Vec::new();
     page.render(&mut roff)?;
     // The library has no option for the heading of the text that ends `--help`.
@@ -58,6 +58,7 @@ mod tests {
         for name in ["sternpost.1", "sternpost-defrag.1", "sternpost-backup-restore.1"] {
             let page = std::fs::read_to_string(dir.path().join(name))?;
             assert!(page.contains(".SH NOTES") && !page.contains("EXTRA"), "{page}");
+            assert!(page.contains(&format!("\"sternpost {}\"", super::VERSION)), "{page}");
         }
         Ok(())
     }

@@ -66,6 +66,7 @@ fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     run("--compress-values false").check(2, "--FLAG=false");
     run("grpc-proxy start --endpoints=127.0.0.1:1").check(2, "run `etcd grpc-proxy` with etcd's own program");
     run("gateway start --listen-addr 127.0.0.1:1").check(2, "run `etcd gateway` with etcd's own program");
+    run(".").check(2, "for a data directory, write --data-dir=.");
     run("serve").check(2, "\"serve\" is not a flag, and no command");
     std::fs::write(scratch.path().join("f"), vec![1; 8192 + 32]).expect("a file");
     run("import etcd f --data-dir d").check_refusal("f is damaged: it does not match the SHA-256 at its end");

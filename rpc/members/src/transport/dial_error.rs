@@ -29,6 +29,8 @@ impl DialError {
             DialError::CertificateRefused(cause)
         } else if ["connection closed", "broken pipe", "invalid size"].iter().any(is_closed) {
             DialError::ClosedUnanswered
+        } else if cause.contains("close_notify") {
+            DialError::Other("it closed the connection".to_owned())
         } else {
             DialError::Other(cause)
         }

@@ -167,7 +167,7 @@ impl Resize {
                 Err(why) => format!("{name}: {why}"),
             };
             let states: Vec<_> = self.members.keys().zip(occupants).map(state).collect();
-            format!("no listed member runs: {}", states.join("; "))
+            format!("no listed member answers: {}", states.join("; "))
         })
     }
 
