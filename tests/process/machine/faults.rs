@@ -14,6 +14,11 @@ use super::volume::Volume;
 /// Small bounds, so that the disk is at work all the time.
 const SMALL: &[&str] = &["--recent-changes", "2000", "--recent-bytes", "1048576", "--segment-bytes", "262144"];
 
+fn is_refused_by_wal(refusal: &Status) -> bool {
+    let cause = refusal.metadata().get_bin("sternpost-cause-bin").and_then(|cause| cause.to_bytes().ok());
+    cause.is_some_and(|cause| cause.starts_with(b"the WAL cannot be written"))
+}
+
 /// Clients write until a disk fails that `fail` breaks and `mend` mends.
 async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: impl FnOnce()) {
     let mut server = Server::prepare(SMALL).on(volume.path().join("data"));
@@ -43,9 +48,12 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     let from_the_server = |refusal: &Status| std::error::Error::source(refusal).is_none();
     let watch_end = watch.next().await.expect("a reason").expect_err("its key never changes");
     assert!(from_the_server(&watch_end), "the watch was cut off without a word: {watch_end:?}");
+    assert_eq!(watch_end.code(), Code::Unavailable, "{watch_end:?}");
     // A client that was between two puts meets a closed port instead; that may be all of them.
-    for refusal in outcome.refusals.iter().chain([&watch_end]).filter(|refusal| from_the_server(refusal)) {
-        assert_eq!(refusal.code(), Code::Unavailable, "{refusal:?}");
+    for refusal in outcome.refusals.iter().filter(|refusal| from_the_server(refusal)) {
+        // The fault may hit the creation of a segment before it hits a write.
+        let expected = if is_refused_by_wal(refusal) { Code::ResourceExhausted } else { Code::Unavailable };
+        assert_eq!(refusal.code(), expected, "{refusal:?}");
     }
     mend();
     verify(&server, &what);

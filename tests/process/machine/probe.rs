@@ -8,7 +8,7 @@ use kit::support::client::{Duplex, server_streaming, unary};
 use kit::support::server::Server;
 use kit::wire::*;
 use tokio::task::{JoinHandle, JoinSet};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// A stream of the health service.
 pub struct Health {
@@ -168,6 +168,9 @@ impl Outcome {
                 unary(&channel, "/etcdserverpb.KV/Range", all).await.expect("the server answers");
             let found = reply.kvs.len() as u64;
             assert!((*acknowledged..=acknowledged + 1).contains(&found), "{found} there, {acknowledged} acknowledged");
+            if self.refusals[client].code() == Code::ResourceExhausted {
+                assert_eq!(found, *acknowledged, "a put that was refused for lack of space is there");
+            }
             for (number, kv) in reply.kvs.iter().enumerate() {
                 assert_eq!((&kv.key, &kv.value), (&key(client, number as u64), &vec![7; self.value_bytes]));
             }
