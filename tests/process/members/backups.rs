@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Stdio;
 
+use rustix::process::Signal;
+
 use super::fleet::{Fleet, eventually};
 use crate::backups::mock_bucket::{Fault, MockBucket};
 use crate::backups::place::{Contents, Place};
@@ -23,6 +25,12 @@ async fn found(place: &Place) -> Fleet {
 /// Asks through any member.
 async fn upload(fleet: &Fleet, through: usize) {
     eventually(async || tokio::task::block_in_place(|| fleet.servers[through].run("backup now"))).await;
+}
+
+/// Waits for the first upload after a start, in which the leader asks whether it may resume.
+async fn await_question(bucket: &MockBucket) {
+    let is_question = |request: &String| request.starts_with("PUT");
+    eventually(async || bucket.take_requests().into_iter().find(is_question).ok_or("the leader has not asked")).await;
 }
 
 fn has_older_members() -> bool {
@@ -135,9 +143,7 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
         fleet.put(0, "last", &attempt.to_string()).await;
         let contents = Contents::of(&fleet.servers[0]).await;
 
-        let is_question = |request: &String| request.starts_with("PUT");
-        eventually(async || bucket.take_requests().into_iter().find(is_question).ok_or("the leader has not asked"))
-            .await;
+        await_question(&bucket).await;
         for server in &mut fleet.servers {
             server.terminate();
         }
@@ -151,4 +157,33 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
         }
     }
     panic!("{:#?}", Vec::from_iter(fleet.servers.iter().map(|server| server.log())));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_changes() {
+    let bucket = MockBucket::start();
+    let mut fleet = found(&Place::s3(bucket.port)).await;
+    upload(&fleet, 0).await;
+    for server in &mut fleet.servers {
+        server.kill();
+    }
+
+    bucket.fail(|method, _| if method == "PUT" { Fault::Stall } else { Fault::None });
+    fleet.start(&[0, 1, 2]).await;
+    bucket.await_stall().await;
+    let [leader, follower, other] = fleet.roles().await;
+    fleet.servers[leader].signal(Signal::STOP);
+    bucket.heal();
+
+    // The successor's piece has the revision that the old leader knows.
+    eventually(async || fleet.client(follower).await.lease_grant(600, None).await).await;
+    upload(&fleet, follower).await;
+    fleet.servers[follower].kill();
+    fleet.servers[other].kill();
+    let pieces = bucket.names("/piece/");
+
+    fleet.servers[leader].terminate();
+    fleet.servers[leader].signal(Signal::CONT);
+    fleet.servers[leader].wait().await;
+    assert_eq!(bucket.names("/piece/"), pieces, "{}", fleet.servers[leader].log());
 }

@@ -66,10 +66,9 @@ impl Application<'_> {
         // A store that has written since its members started is no copy.
         let mut may_resume = work.desk.read(|state| state.extent.success_ms > 0);
         let mut asked = None;
-        let mut settled = None;
 
         for _ in 0..LISTINGS_MAX {
-            let standing = self.standing(settled)?;
+            let standing = self.standing()?;
             let catalog = &standing.catalog;
             let is_untouched = catalog.is_empty() && catalog.claims.is_empty();
             let own = work.desk.read(|state| state.line.clone());
@@ -79,8 +78,16 @@ impl Application<'_> {
                     return Ok(Verdict::Writes(AdmittedLine { line, catalog, stored, current }.into()));
                 }
                 (Admission::Resume, Some(line)) => {
-                    asked = Some(self.ask(&standing, Some(line.id))?);
-                    settled = Some(standing.current);
+                    let fallback = self.ask(&standing, Some(line.id))?;
+                    let question = Claim::Ask { line: fallback.id, resumes: Some(line.id) };
+                    asked = Some(fallback);
+
+                    // Only news in the bucket need the quorum again. The other members may have stopped meanwhile.
+                    let later = work.settings.bucket.outline()?.without_empty_objects();
+                    if is_only_news(question, catalog, &later) {
+                        let Standing { stored, current, .. } = standing;
+                        return Ok(Verdict::Writes(AdmittedLine { line, catalog: later, stored, current }.into()));
+                    }
                 }
                 (Admission::Return, Some(line)) => {
                     self.claim(catalog, Claim::Contest(line.id))?;
@@ -105,8 +112,7 @@ impl Application<'_> {
         Err(ArchiveError::Bucket(format!("other stores keep claiming {}", work.settings.bucket)))
     }
 
-    /// `settled` is the revision that a quorum had confirmed when the store asked to resume its timeline.
-    fn standing(&self, settled: Option<Revision>) -> Result<Standing, ArchiveError> {
+    fn standing(&self) -> Result<Standing, ArchiveError> {
         let work = self.work;
         let catalog = work.settings.bucket.outline()?.without_empty_objects();
         let candidate = work.candidate.lock().clone();
@@ -124,16 +130,7 @@ impl Application<'_> {
         let last_fulls = LinePart { first: outline.and_then(|line| line.fulls().nth_back(1).copied()), last: None };
         let stored = outline.map(|line| work.objects_of(line, last_fulls)).transpose()?;
 
-        // If nobody has objected or written since the question, no quorum is needed again. The others may have stopped.
-        let is_settled = match (&own, &stored, settled) {
-            (Some(own), Some(stored), Some(settled)) => {
-                catalog.admission(origin_of_writer(own)) == Admission::Resume
-                    && stored.objects.iter().all(|object| object.name.end.revision <= settled)
-            }
-            _ => false,
-        };
-        let current = if is_settled { work.keyspace().revision() } else { work.settled_revision()? };
-
+        let current = work.settled_revision()?;
         let child_of = |line| Some(LineParent { line, revision: current });
         let is_misdated = stored.as_ref().is_some_and(|stored| {
             catalog.ownership.owners().eq([stored.id])
@@ -145,7 +142,10 @@ impl Application<'_> {
                 (StoreOrigin::Diverged(key.id), child_of(key.id))
             }
             (Some(key), _) if own.is_none() || is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
-            (Some(key), _) => (origin_of_writer(key), if stored.is_some() { child_of(key.id) } else { key.parent }),
+            (Some(key), _) => (
+                StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
+                if stored.is_some() { child_of(key.id) } else { key.parent },
+            ),
             (None, Some(LineNote::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
             (None, Some(LineNote::Left(line))) => (StoreOrigin::Continues(*line), child_of(*line)),
             (None, _) => (StoreOrigin::Unknown, None),
@@ -237,6 +237,8 @@ impl Application<'_> {
     }
 }
 
-fn origin_of_writer(line: &LineKey) -> StoreOrigin {
-    StoreOrigin::Writes { line: line.id, parent: line.parent.map(|parent| parent.line) }
+/// True if two listings differ by this claim alone. Revisions cannot tell: a change of users or leases raises none.
+fn is_only_news(claim: Claim, earlier: &Catalog, later: &Catalog) -> bool {
+    let [before, after] = [earlier, later].map(|catalog| catalog.lines().map(|line| (line.id, &line.objects)));
+    before.eq(after) && later.claims.since(&earlier.claims).eq([claim])
 }
