@@ -101,11 +101,11 @@ fn not_a_flag(argument: &str) -> Stop {
         return Stop::usage(format!("{argument:?} is not a flag; as in etcd, write a boolean as --FLAG={argument}"));
     }
 
-    let advice = if std::path::Path::new(argument).is_dir() {
-        format!("; for a data directory, write --data-dir={argument}")
-    } else {
-        similar_command(argument).map(|command| format!("; try `sternpost {command}`")).unwrap_or_default()
-    };
+    let mut advice =
+        similar_command(argument).map(|command| format!("; try `sternpost {command}`")).unwrap_or_default();
+    if std::path::Path::new(argument).is_dir() {
+        advice += &format!("; for a data directory, write --data-dir={argument}");
+    }
     Stop::usage(format!("{argument:?} is not a flag, and no command at this place{advice}"))
 }
 

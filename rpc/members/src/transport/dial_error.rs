@@ -30,6 +30,7 @@ impl DialError {
         } else if ["connection closed", "broken pipe", "invalid size"].iter().any(is_closed) {
             DialError::ClosedUnanswered
         } else if cause.contains("close_notify") {
+            // An open connection ends so at each restart, which is no reason to suspect a certificate.
             DialError::Other("it closed the connection".to_owned())
         } else {
             DialError::Other(cause)

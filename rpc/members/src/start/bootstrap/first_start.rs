@@ -27,7 +27,7 @@ pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
     if settings.initial_cluster.len() > 1 {
         return Err(StartError::refused(
             "it is the directory of a single node, but --initial-cluster lists several members; to serve this data, list \
-             only this server there, and add others with `sternpost member add`; only an empty directory can join a cluster",
+             only this server there, and add others with `sternpost member add`; to join a cluster, use an empty --data-dir",
         ));
     }
     Ok(())
