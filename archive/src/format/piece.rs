@@ -1,5 +1,6 @@
 //! The contents of a piece.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,10 +52,10 @@ pub(crate) struct TableChanges {
 }
 
 impl TableChanges {
-    /// True if users, roles or the switch of authentication have changed since `access`.
-    pub(crate) fn is_beyond(&self, access: &Access) -> bool {
-        self.access_revision > access.revision()
-            || (self.access_revision == access.revision() && self.is_auth_enabled != access.is_enabled())
+    /// `Greater` if users, roles or the switch of authentication have changed since `access`.
+    pub(crate) fn compare_access(&self, access: &Access) -> Ordering {
+        // Only `auth enable` keeps the revision.
+        (self.access_revision, self.is_auth_enabled).cmp(&(access.revision(), access.is_enabled()))
     }
 }
 

@@ -9,7 +9,7 @@ use super::choice::Moment;
 use crate::error::ArchiveError;
 use crate::format::line::RevisionTag;
 use crate::format::name::ObjectName;
-use crate::format::piece::{LeaseTtls, Piece};
+use crate::format::piece::{LeaseTtls, Piece, TableChanges};
 use crate::format::point::Point;
 
 /// The state beside the keys, at the end of the pieces that were joined so far.
@@ -21,6 +21,8 @@ pub(super) struct Chain {
     /// The leases that a key may still name, although `leases` lacks them.
     pub(super) other_leases: LeaseTtls,
     pub(super) access: Arc<Access>,
+    /// Users and roles that came after `access`, but are older. See `follow_access`.
+    older_access: Option<Arc<Access>>,
 }
 
 impl Chain {
@@ -31,6 +33,7 @@ impl Chain {
             leases: snapshot.leases().iter().map(|lease| (lease.id, lease.ttl)).collect(),
             other_leases: LeaseTtls::new(),
             access: Arc::new(snapshot.access().clone()),
+            older_access: None,
         }
     }
 
@@ -62,7 +65,8 @@ impl Chain {
             Moment::Time(time_ms) if !is_whole => piece.reached_at(time_ms).max(reached),
             _ => piece.end.revision,
         };
-        let misses_access = tables.as_ref().is_some_and(|new| new.access.is_none() && new.is_beyond(&self.access));
+        let misses_access =
+            tables.as_ref().is_some_and(|new| new.access.is_none() && new.compare_access(&self.access).is_gt());
         if misses_access && (is_whole || last > reached) {
             return Err(ArchiveError::damaged(name, "an earlier piece with users and roles is missing"));
         }
@@ -87,8 +91,21 @@ impl Chain {
             self.leases.append(&mut self.other_leases);
             tables.ended.iter().for_each(|id| _ = self.leases.remove(id));
             self.leases.append(&mut tables.granted);
-            self.access = tables.access.unwrap_or_else(|| Arc::clone(&self.access));
+            self.follow_access(tables, last > reached);
         }
         Ok(())
+    }
+
+    /// A deposed leader may upload its last piece after its successor's, and must not bring deleted users back. Its piece
+    /// has no new revision. So older users count only once a new revision names them, as that of a rolled-back store does.
+    fn follow_access(&mut self, tables: TableChanges, has_new_revision: bool) {
+        let older = self.older_access.take().filter(|older| tables.compare_access(older).is_eq());
+        let Some(named) = tables.access.clone().or(older) else { return };
+
+        if tables.compare_access(&self.access).is_lt() && !has_new_revision {
+            self.older_access = Some(named);
+        } else {
+            self.access = named;
+        }
     }
 }

@@ -309,7 +309,7 @@ impl Reader<'_> {
         let newest = listed.as_ref().unwrap_or(outline).pieces().next_back();
         let later = newest.filter(|piece| piece.name.end > joining.chain.end);
         let tables = self.pieces(later).next().and_then(|(_, piece)| piece.ok()?.tables);
-        if tables.is_some_and(|tables| tables.is_beyond(&joining.chain.access)) {
+        if tables.is_some_and(|tables| tables.compare_access(&joining.chain.access).is_gt()) {
             joining.notes.push("users or roles changed after this moment; the earlier ones are restored".to_owned());
         }
     }

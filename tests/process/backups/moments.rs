@@ -9,7 +9,7 @@ use kit::support::server::Server;
 use kit::{Rng, seed, size};
 
 use super::mock_bucket::{Fault, MockBucket};
-use super::place::{Contents, Place, check_has, client, noise, put, upload};
+use super::place::{Contents, Place, check_has, client, copy, files, noise, put, upload};
 
 /// Flushes run all the time, and a compaction drops the versions of `/skipped/` at once.
 const FLAGS: [&str; 3] = ["--recent-changes=100", "--recent-bytes=1048576", "--history-skip=/skipped/"];
@@ -245,4 +245,30 @@ async fn a_corrected_clock_begins_a_timeline_and_the_wrong_period_stays_refused(
         place.command(&["backup", "restore", &place.url, "--at", &wrong, "--data-dir", target.to_str().unwrap()]);
     let refusal = next_day.env("LD_PRELOAD", library).env("CLOCK_SHIFT_SECONDS", "86400").output().unwrap();
     check_has(&String::from_utf8_lossy(&refusal.stderr), "between the revisions 2 and 3");
+}
+
+#[tokio::test]
+async fn a_store_whose_users_were_rolled_back_is_restored_with_its_own_after_its_next_write() {
+    let place = Place::directory();
+    let mut server = place.start(&[]).await;
+    let earlier = place.scratch.path().join("earlier");
+    server.kill();
+    copy(&server.data(), &earlier);
+
+    server.start_again().await;
+    client(&server).await.user_add("lost", "password", None).await.unwrap();
+    upload(&server, "");
+    server.kill();
+    files(&server.data()).iter().try_for_each(std::fs::remove_file).unwrap();
+    copy(&earlier, &server.data());
+
+    server.start_again().await;
+    upload(&server, "");
+    put(&server, "a", "1").await;
+    upload(&server, "");
+    assert_eq!(place.lines(), 1);
+
+    let (mut restored, _) = place.restore(&[]).unwrap();
+    restored.start_again().await;
+    assert_eq!(users(&restored).await, [""; 0]);
 }

@@ -187,3 +187,29 @@ async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_cha
     fleet.servers[leader].wait().await;
     assert_eq!(bucket.names("/piece/"), pieces, "{}", fleet.servers[leader].log());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_user_stays_deleted_if_a_deposed_leader_gets_to_upload_the_last_changes() {
+    let place = Place::directory();
+    let mut fleet = found(&place).await;
+    let [leader, follower, other] = fleet.roles().await;
+    fleet.client(leader).await.user_add("gone", "password", None).await.unwrap();
+    eventually(async || tokio::task::block_in_place(|| fleet.servers[leader].run("backup now --full"))).await;
+    fleet.put(leader, "pending", "1").await;
+    fleet.servers[leader].signal(Signal::STOP);
+
+    let successor = fleet.leader_among(&[follower, other]).await;
+    fleet.client(successor).await.user_delete("gone").await.unwrap();
+    upload(&fleet, successor).await;
+    fleet.servers[follower].kill();
+    fleet.servers[other].kill();
+
+    fleet.servers[leader].terminate();
+    fleet.servers[leader].signal(Signal::CONT);
+    fleet.servers[leader].wait().await;
+
+    let (mut restored, _) = place.restore(&[]).unwrap();
+    restored.start_again().await;
+    let mut client = etcd_client::Client::connect([restored.url()], None).await.unwrap();
+    assert_eq!(client.user_list().await.unwrap().users(), [""; 0]);
+}
