@@ -22,6 +22,7 @@ def cargo_tests(entry: Entry) -> list[list[str]]:
     script, _, arguments = text.partition(" ")
     if Path(script).is_file():
         text = re.sub(r'"\$\{@:-(.*?)\}"', lambda found: arguments or found[1], Path(script).read_text())
+    text = text.replace("\\\n", " ")
     calls = [shlex.split(found) for found in re.findall(r"^[^#\n]*?cargo test (.*)", text, re.MULTILINE)]
     return [call for call in calls if not {"--no-run", "--features", "--package"} & set(call)]
 
