@@ -58,7 +58,6 @@ pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
 use schema::meta::Meta;
-pub(crate) use schema::row_count::DELETION_BYTES;
 use schema::row_count::RowCount;
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};

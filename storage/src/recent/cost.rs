@@ -13,6 +13,8 @@ pub(crate) const CUT_MIN_BYTES: usize = 512;
 /// A value in `index` saves gets and lists a lookup. It also spreads `index` over more pages, which random puts rewrite
 /// and lists of keys read. Writes and counts gain more from a low limit than lists lose.
 pub(crate) const INLINE_MAX_BYTES: usize = 64;
+/// The space for flushing the deletion of a key, apart from the key itself.
+pub(crate) const DELETION_BYTES: u64 = 320;
 
 /// The bytes of a page that are available for rows.
 const PAGE_ROOM: u64 = PAGE_BYTES as u64 - 64;
@@ -33,6 +35,14 @@ pub(crate) fn change_bytes(change: &Change) -> u64 {
         ChangeKind::Put { value, .. } => put_bytes(key, value.len() as u64),
         // It joins the key's row of `index`.
         ChangeKind::Tombstone => packed_bytes(key + HISTORY_ROW_BYTES) + ROW_BYTES,
+    }
+}
+
+/// The estimated space that was reserved for this change: each living key has a reserve for its deletion.
+pub(crate) fn reserved_bytes(change: &Change) -> u64 {
+    match change.kind {
+        ChangeKind::Put { .. } => 0,
+        ChangeKind::Tombstone => DELETION_BYTES + change.key.len() as u64,
     }
 }
 

@@ -56,6 +56,8 @@ pub(crate) struct PartData {
     pub(crate) weight: usize,
     /// The estimated page bytes that the part will use in base.
     pub(crate) page_bytes: u64,
+    /// The estimated space that is reserved for the part's deletions until they are flushed.
+    pub(crate) reserved_bytes: u64,
     /// The estimated disk bytes of the part's log frames, including frames that changed nothing.
     pub(crate) log_bytes: usize,
     /// The places at which the part can be cut, oldest first, and its weight at the last one.
@@ -73,6 +75,7 @@ impl PartData {
         debug_assert!(self.changes.last().is_none_or(|last| last.at < change.at), "changes come in order");
         self.weight += change.weight();
         self.page_bytes += cost::change_bytes(&change);
+        self.reserved_bytes += cost::reserved_bytes(&change);
         self.keys.entry(change.key.clone()).or_default().push(change.clone());
         self.changes.push(change);
     }

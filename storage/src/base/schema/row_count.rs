@@ -12,13 +12,11 @@ use super::meta_rows::{read_row, write_row};
 use super::tables::{META, Sums, TableId};
 use crate::api::error::Error;
 use crate::base::file::errors::InTable;
-use crate::recent::cost;
+use crate::recent::cost::{self, DELETION_BYTES};
 
 const NAME: &str = "space";
 /// Seeds the fingerprint. Raise it when the same rows get another count, so that a start counts them anew.
 const FORMULA: u64 = 1;
-/// The space for flushing the deletion of a key, apart from the key itself.
-pub(crate) const DELETION_BYTES: u64 = 320;
 
 /// A sum over rows. The change of one commit may be negative, so the numbers wrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fs::SimFs;
+use crate::recent::cost::DELETION_BYTES;
 
 impl Base {
     /// The bytes of the pages that redb has in use.

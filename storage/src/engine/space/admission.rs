@@ -7,6 +7,9 @@ use crate::api::reply::DataLimit;
 use crate::engine::shared::Published;
 use crate::engine::space::{DiskCondition, LogKind};
 
+/// A flush comes before any version is dropped if it raises the limit by this share of the slack.
+const GAIN_SHARE_OF_SLACK: u64 = 4;
+
 /// The answer to a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
@@ -47,7 +50,8 @@ impl Published {
             return Admission::Fits;
         }
 
-        let may_come_free = bytes <= disk.limit().bytes && deficit.is_none_or(|deficit| deficit.remedy().is_some());
+        let limit = disk.limit().bytes + self.limit_gain_by_flush();
+        let may_come_free = bytes <= limit && deficit.is_none_or(|deficit| deficit.remedy().is_some());
         if may_come_free && self.alarms_end_with_space() { Admission::Waits } else { Admission::Full(self.shortage()) }
     }
 
@@ -126,7 +130,21 @@ impl Published {
 
     fn deficit(&self, bytes: u64, ahead: u64) -> Option<Deficit> {
         let unflushed = self.unflushed_bytes().saturating_add(ahead);
-        self.deficit_of(self.disk.lacking(unflushed.saturating_add(bytes)), unflushed)
+        let deficit = self.deficit_of(self.disk.lacking(unflushed.saturating_add(bytes)), unflushed)?;
+
+        // No step, and no refusal, may rest on a reserve that the next flush releases.
+        let gain = self.limit_gain_by_flush();
+        let after_flush = Deficit { lacking: deficit.lacking.saturating_sub(gain).max(1), ..deficit };
+        let drops_versions = matches!(deficit.remedy(), Some(Remedy::DropHistory | Remedy::Compact));
+        if after_flush.remedy() != deficit.remedy() || (drops_versions && gain > deficit.slack / GAIN_SHARE_OF_SLACK) {
+            return Some(Deficit { pending: Some(Remedy::Flush), ..deficit });
+        }
+        Some(deficit)
+    }
+
+    /// The growth of the data limit once the deletions in memory are flushed, and need their reserve no more.
+    fn limit_gain_by_flush(&self) -> u64 {
+        self.disk.limit_gain(self.sources.parts().map(|part| part.read().reserved_bytes).sum())
     }
 
     fn deficit_of(&self, lacking: u64, unflushed: u64) -> Option<Deficit> {

@@ -216,6 +216,13 @@ impl DiskUse {
         self.limits.capacity(self.sizes.available, self.sizes.log_bytes).saturating_sub(self.sizes.deletions)
     }
 
+    /// The growth of the limit if so many bytes are no longer reserved for deletions.
+    pub(super) fn limit_gain(&self, released: u64) -> u64 {
+        let capacity = self.limits.capacity(self.sizes.available, self.sizes.log_bytes);
+        let of_volume = capacity.saturating_sub(self.sizes.deletions.saturating_sub(released));
+        of_volume.min(self.quota()) - self.limit().bytes
+    }
+
     /// False for a member whose volume sets its limit. It frees no space for the quota, so that must not stop the others.
     pub(super) fn may_raise_for_quota(&self) -> bool {
         self.limits.log_kind == LogKind::Local || !self.limit().by_volume

@@ -2,7 +2,7 @@
 
 use super::limits::{Limits, LogKind};
 use crate::api::options::Options;
-use crate::base::DELETION_BYTES;
+use crate::recent::cost::DELETION_BYTES;
 
 /// The length of a typical key in `index`. `used_bytes` has a margin for longer ones.
 const KEY_BYTES: u64 = 64;

@@ -7,23 +7,38 @@ use std::sync::{OnceLock, Weak};
 use super::room::*;
 use super::*;
 use crate::engine::shared::Shared;
+use crate::engine::space::Admission;
 use crate::fs::hooked::{FsHooks, HookedFs};
 use crate::fs::{FileSystem, Volume};
 
 const MIB: u64 = 1 << 20;
 
-/// Holds the maintenance thread at its first measurement after a flush, while `door` is locked.
-#[derive(Clone, Debug, Default)]
-struct AfterFlush {
+/// Holds the maintenance thread at its first measurement under a condition, while `door` is locked.
+#[derive(Clone, Debug)]
+struct HeldMaintenance {
+    condition: fn(&Shared) -> bool,
     store: Arc<OnceLock<Weak<Shared>>>,
     door: Arc<Mutex<()>>,
 }
 
-impl FsHooks for AfterFlush {
+impl HeldMaintenance {
+    fn when(condition: fn(&Shared) -> bool) -> HeldMaintenance {
+        HeldMaintenance { condition, store: Arc::default(), door: Arc::default() }
+    }
+
+    fn open_store(&self, machine: &Machine, options: Options) -> Keyspace {
+        let environment = Environment { fs: HookedFs::over(&machine.disk, self.clone()), ..machine.environment() };
+        let keyspace = Keyspace::open(&dir(), options, environment).unwrap();
+        self.store.set(Arc::downgrade(&keyspace.inner.shared)).unwrap();
+        keyspace
+    }
+}
+
+impl FsHooks for HeldMaintenance {
     fn volume(&self, disk: &SimFs, path: &Path) -> io::Result<Volume> {
         let is_maintenance = std::thread::current().name() == Some("maintenance");
         let store = self.store.get().and_then(Weak::upgrade).filter(|_| is_maintenance);
-        if store.is_some_and(|store| store.view().sources.base.applied().revision > Revision::FIRST) {
+        if store.is_some_and(|store| (self.condition)(&store)) {
             drop(self.door.lock());
         }
         disk.volume(path)
@@ -32,11 +47,9 @@ impl FsHooks for AfterFlush {
 
 #[test]
 fn flushed_bytes_count_before_the_volume_is_measured_again() {
-    let (machine, hooks) = (Machine::new(1), AfterFlush::default());
-    let environment = Environment { fs: HookedFs::over(&machine.disk, hooks.clone()), ..machine.environment() };
+    let hooks = HeldMaintenance::when(|store| store.view().sources.base.applied().revision > Revision::FIRST);
     let options = Options { quota_bytes: Some(4 * MIB), recent_bytes: 32 << 20, ..small() };
-    let keyspace = Keyspace::open(&dir(), options, environment).unwrap();
-    hooks.store.set(Arc::downgrade(&keyspace.inner.shared)).unwrap();
+    let keyspace = hooks.open_store(&Machine::new(1), options);
 
     let held = hooks.door.lock().unwrap();
     keyspace.put(put("first", vec![1; 3_000_000])).wait().unwrap();
@@ -62,6 +75,33 @@ fn an_empty_store_takes_a_third_of_64_mib_with_the_options_for_a_large_volume() 
             compact_to_the_end(&keyspace);
         }
     }
+}
+
+#[test]
+fn a_put_waits_for_the_reserve_of_deleted_keys() {
+    let machine = Machine::new(4);
+    machine.disk.set_capacity(32 * MIB);
+    let hooks = HeldMaintenance::when(|store| {
+        store.view().sources.frozen.as_ref().is_some_and(|part| part.read().reserved_bytes > 0)
+    });
+    let keyspace = hooks.open_store(&machine, Options::standard());
+    let shared = &keyspace.inner.shared;
+
+    let batch = |first| (first..first + 100).map(|nth| Op::Put(put(&format!("{nth:016}"), ""))).collect();
+    let write = |first| keyspace.txn(Txn { success: batch(first), ..Txn::default() }).wait();
+    assert_eq!((0..).step_by(100).find_map(|first| write(first).err()), Some(Error::NoSpace));
+    keyspace.flush().unwrap();
+    let limit = keyspace.data_limit().bytes;
+
+    let held = hooks.door.lock().unwrap();
+    keyspace.delete_range(everything()).wait().unwrap();
+    let [small, large, huge] = [20_000, limit + 1, 32 * MIB].map(|bytes| shared.published().admit(bytes, 0));
+    let lacking = shared.published().disk.lacking(20_000);
+    drop(held);
+
+    assert!(lacking > 0, "the flushed data leaves no room");
+    assert_eq!([small, large, huge], [Admission::Waits, Admission::Waits, Admission::Full(None)]);
+    keyspace.put(put("a", vec![1; limit as usize])).wait().unwrap();
 }
 
 #[test]
