@@ -298,6 +298,11 @@ impl Life {
                 // The log had no room for it: it is tried again later, and nobody waits for an answer.
                 return Err(Wrong::Error(Error::NoSpace));
             }
+            // An expiry that corruption stops has nobody to tell. A revocation meets the same obstacle, and names it.
+            let revoked = self.keyspace.lease_revoke(LeaseId(SHORT)).wait();
+            if let Err(error @ (Error::Corrupt { .. } | Error::CorruptAlarm)) = revoked {
+                return Err(Wrong::Error(error));
+            }
             return Err(Wrong::Answer("the lease has run out and is still there".into()));
         }
         self.end_step()
