@@ -13,14 +13,16 @@ use super::volume::Volume;
 
 /// Small bounds, so that the disk is at work all the time.
 const SMALL: &[&str] = &["--recent-changes", "2000", "--recent-bytes", "1048576", "--segment-bytes", "262144"];
+/// In many rounds, the fault hits where the WAL can refuse a write cleanly. The server then waits for the disk.
+const ROUNDS_MAX: usize = 30;
 
 fn is_refused_by_wal(refusal: &Status) -> bool {
     let cause = refusal.metadata().get_bin("sternpost-cause-bin").and_then(|cause| cause.to_bytes().ok());
     cause.is_some_and(|cause| cause.starts_with(b"the WAL cannot be written"))
 }
 
-/// Clients write until a disk fails that `fail` breaks and `mend` mends.
-async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: impl FnOnce()) {
+/// Clients write until a disk fails that `fail` breaks and `mend` mends. Nothing is lost, whether the server ends or not.
+async fn ends_the_server(what: &str, volume: &Volume, fail: impl FnOnce(), mend: impl FnOnce()) -> bool {
     let mut server = Server::prepare(SMALL).on(volume.path().join("data"));
     server.start_again().await;
     let health = Health::watch(&server).await;
@@ -29,9 +31,21 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     probes.acknowledged(500).await;
     let broken = Instant::now();
     fail();
+    let outcome = probes.finish().await;
+
+    if outcome.refusals.iter().all(is_refused_by_wal) {
+        println!("machine: {what}: the WAL has refused all {} writers", outcome.refusals.len());
+        assert!(outcome.refusals.iter().all(|refusal| refusal.code() == Code::ResourceExhausted));
+        server.kill();
+        mend();
+        verify(&server, &what);
+        server.start_again().await;
+        outcome.is_there(&server).await;
+        return false;
+    }
+
     let status = server.wait().await;
     let gone = Instant::now();
-    let outcome = probes.finish().await;
     let told = health.finish().await;
     assert_eq!(told.statuses, [Health::SERVING, Health::NOT_SERVING], "{}", server.log());
     let (unhealthy, late) = told.ended.expect("it was told");
@@ -59,33 +73,44 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     verify(&server, &what);
     server.start_again().await;
     outcome.is_there(&server).await;
+    true
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_system_that_turns_read_only_ends_the_server_and_loses_nothing_acknowledged() {
     let what = "read-only file system";
-    let Some(volume) = super::volume_unless_small(Volume::create) else { return };
-    // What the kernel does by itself when it meets an error in the structure of the file system.
-    let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", volume.device());
-    let fail = || std::fs::write(trigger, "a test").expect("root may do that");
-    the_disk_fails(what, &volume, fail, || volume.mount_again()).await;
+    for _ in 0..ROUNDS_MAX {
+        let Some(volume) = super::volume_unless_small(Volume::create) else { return };
+        // What the kernel does by itself when it meets an error in the structure of the file system.
+        let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", volume.device());
+        let fail = || std::fs::write(trigger, "a test").expect("root may do that");
+        if ends_the_server(what, &volume, fail, || volume.mount_again()).await {
+            return;
+        }
+    }
+    panic!("the server has ended in no round");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_fails_writes_ends_the_server_and_loses_nothing_acknowledged() {
     let what = "failing disk";
     let create = || Volume::create_on_small_disk(48 * MIB);
-    let Some(volume) = super::volume_unless_small(create) else { return };
-    let filler = volume.disk().join("filler");
-    // The file system has room; what it writes back to fresh blocks of its disk fails.
-    let fail = || {
-        let mut file = std::fs::File::create(&filler).expect("there is room");
-        let full = std::io::copy(&mut std::io::repeat(1), &mut file).expect_err("the disk is small");
-        assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
-    };
-    let mend = || {
-        std::fs::remove_file(&filler).expect("it is there");
-        volume.mount_again();
-    };
-    the_disk_fails(what, &volume, fail, mend).await;
+    for _ in 0..ROUNDS_MAX {
+        let Some(volume) = super::volume_unless_small(create) else { return };
+        let filler = volume.disk().join("filler");
+        // The file system has room; what it writes back to fresh blocks of its disk fails.
+        let fail = || {
+            let mut file = std::fs::File::create(&filler).expect("there is room");
+            let full = std::io::copy(&mut std::io::repeat(1), &mut file).expect_err("the disk is small");
+            assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
+        };
+        let mend = || {
+            std::fs::remove_file(&filler).expect("it is there");
+            volume.mount_again();
+        };
+        if ends_the_server(what, &volume, fail, mend).await {
+            return;
+        }
+    }
+    panic!("the server has ended in no round");
 }
