@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn the_front_page_names_every_figure_in_which_etcd_is_ahead() {
+    fn the_pages_name_every_figure_in_which_etcd_is_ahead() {
         let records = record::read(&published().results).unwrap();
         let mut behind = Vec::new();
         for section in SECTIONS {
@@ -411,14 +411,17 @@ mod tests {
         }
 
         let named = [
-            "slow-fsync-5k leader_put_p99_ms 1.0",
-            "slow-fsync-5k leader_put_p99_fsyncs 1.0",
-            "put-1 written_bytes 1.5",
+            "members-1000 longest_pause_ms 2.7",
+            "members-1000 list_p99_ms 1.0",
+            "members-1000 snapshot_cpu_s 1.1",
+            "members-1000 compaction_cpu_s 1.8",
+            "members-1000 restart_p99_ms 1.3",
             "large second_list_s_per_gb 1.2",
-            "large compaction_s_per_gb 1.9",
-            "members peak_mib 1.1",
-            "members killed_ms 1.1",
+            "large compaction_s_per_gb 1.6",
+            "restore-pods restore_and_start_s_per_gb 1.2",
+            "members peak_mib 1.2",
+            "members frozen_ms 1.2",
         ];
-        assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md, and this list");
+        assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md and benches/README.md, and this list");
     }
 }

@@ -23,24 +23,30 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
     Line { figure, heading, is_headline: true }
 }
 
-/// The README repeats CPU time and heap of each run, and more of the `first`.
-const fn workload(is_first: bool) -> [Line; 7] {
-    [
-        Line { is_headline: is_first, ..line("p99_ms", "p99 of writes, ms") },
-        line("p999_ms", "p99.9 of writes, ms"),
-        line("event_p99_ms", "p99 of events, ms"),
-        line("longest_pause_ms", "longest pause, ms"),
-        headline("cpu_us", "CPU µs per write"),
-        Line { is_headline: is_first, ..line("written_bytes", "bytes written per write") },
-        headline("heap_mib", "heap, MiB"),
-    ]
-}
-
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         row: "members-1000",
         title: "Kubernetes, 1,000 nodes, three members, mutual TLS",
-        lines: &workload(true),
+        lines: &[
+            line("p50_ms", "median write, ms"),
+            line("p99_ms", "p99 of writes, ms"),
+            line("p999_ms", "p99.9 of writes, ms"),
+            line("event_p99_ms", "p99 of events, ms"),
+            line("longest_pause_ms", "longest pause, ms"),
+            headline("cpu_us", "CPU µs per write"),
+            line("thread_runs", "runs of a thread per write"),
+            line("peer_messages", "peer messages per write"),
+            headline("written_bytes", "bytes written per write"),
+            headline("heap_mib", "heap, MiB"),
+            line("list_cpu_s", "full list, CPU s"),
+            line("list_p99_ms", "p99 of writes during the list, ms"),
+            line("snapshot_cpu_s", "snapshot, CPU s"),
+            line("snapshot_p99_ms", "p99 of writes during the snapshot, ms"),
+            line("compaction_cpu_s", "compaction, CPU s"),
+            line("compaction_p99_ms", "p99 of writes during the compaction, ms"),
+            line("restart_cpu_s", "restart of a follower, CPU s"),
+            line("restart_p99_ms", "p99 of writes during the restart, ms"),
+        ],
     },
     Section {
         row: "slow-fsync",
@@ -48,7 +54,7 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[
             headline("follower_put_ms", "median put through a follower, ms"),
             line("follower_put_fsyncs", "the same in fsyncs"),
-            headline("follower_get_ms", "median get through a follower, ms"),
+            line("follower_get_ms", "median get through a follower, ms"),
             line("follower_put_p99_ms", "p99 of puts through a follower, ms"),
             line("follower_put_p99_fsyncs", "the same in fsyncs"),
             line("leader_put_ms", "median put through the leader, ms"),
@@ -72,7 +78,21 @@ pub(super) const SECTIONS: &[Section] = &[
             line("leader_put_p99_fsyncs", "the same in fsyncs"),
         ],
     },
-    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes, one node", lines: &workload(false) },
+    Section {
+        row: "nodes-1000",
+        title: "Kubernetes, 1,000 nodes, one node",
+        lines: &[
+            line("p50_ms", "median write, ms"),
+            line("p99_ms", "p99 of writes, ms"),
+            line("p999_ms", "p99.9 of writes, ms"),
+            line("event_p99_ms", "p99 of events, ms"),
+            line("longest_pause_ms", "longest pause, ms"),
+            line("cpu_us", "CPU µs per write"),
+            line("thread_runs", "runs of a thread per write"),
+            line("written_bytes", "bytes written per write"),
+            line("heap_mib", "heap, MiB"),
+        ],
+    },
     Section {
         row: "idle-apiserver",
         title: "one node under an idle apiserver, extrapolated from 3 minutes",
@@ -82,6 +102,11 @@ pub(super) const SECTIONS: &[Section] = &[
             line("written_mb_per_hour", "MB written per hour"),
             line("resident_mib", "resident memory, MiB"),
         ],
+    },
+    Section {
+        row: "idle-members",
+        title: "three members without clients, mutual TLS",
+        lines: &[line("wake_ups_per_s", "wake-ups per second"), line("cpu_s_per_hour", "CPU s per hour")],
     },
     Section {
         row: "member-put-1",
@@ -116,6 +141,11 @@ pub(super) const SECTIONS: &[Section] = &[
     Section { row: "get-1", title: "get, 300 a second", lines: &[line("cpu_us", "CPU µs")] },
     Section { row: "watch-1000", title: "1000 watches of one prefix", lines: &[line("cpu_us", "CPU µs per event")] },
     Section {
+        row: "watch-delay",
+        title: "1000 watches of one prefix, 50 puts a second",
+        lines: &[line("p50_ms", "median delay of events, ms"), line("p99_ms", "p99 delay of events, ms")],
+    },
+    Section {
         row: "idle-streams",
         title: "put beside idle watch streams",
         lines: &[
@@ -140,7 +170,7 @@ pub(super) const SECTIONS: &[Section] = &[
             line("snapshot_s_per_gb", "snapshot, s per GB"),
             line("defrag_s_per_gb", "`defrag`, s per GB"),
             headline("defrag_longest_put_ms", "longest put during `defrag`, ms"),
-            headline("file_bytes_per_pod", "database file after `defrag`, bytes per pod"),
+            line("file_bytes_per_pod", "database file after `defrag`, bytes per pod"),
             line("heap_mib", "heap, MiB"),
             line("ready_s", "ready after a kill, s"),
         ],
