@@ -77,3 +77,20 @@ async fn a_follower_has_the_revision_with_which_it_answers_a_renewal() {
     writes.abort();
     assert_eq!(revisions.len(), 200, "too few puts have succeeded");
 }
+
+/// etcd's leader renews until it steps down. A fix must make sure that no successor lets that lease expire early.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "known fault: a client of a leader that is cut off gives its lease up one renewal earlier than on etcd"]
+async fn known_fault_a_leader_renews_just_after_it_has_lost_its_quorum() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    let [leader, follower, other] = fleet.roles().await;
+    let mut client = fleet.client(leader).await;
+    let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();
+    let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
+
+    fleet.servers[follower].kill();
+    fleet.servers[other].kill();
+
+    renewals.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), TTL);
+}
