@@ -161,7 +161,8 @@ async fn a_value_under_a_retired_key_is_withheld_unless_forced() {
         "wrote 1 key",
     ];
     check(&server, &flags, 1, &said);
-    check(&server, "-n a secret/old --deleted --since 1", 1, &["withheld  secrets/a/old"]);
+    let refusal = check(&server, "-n a secret/old --deleted --since 1", 1, &["withheld 1 key: secrets/a/old"]);
+    assert_eq!(refusal.matches("it is encrypted with the key").count(), 1, "{refusal}");
     assert_eq!(text(&mut client, "secrets/a/old").await, "");
     check(&server, &format!("{flags} --force"), 0, &["wrote 3 keys"]);
 }
@@ -194,7 +195,7 @@ async fn an_opaque_object_that_may_be_a_dependent_or_routine_is_named() {
     let said = ["withheld  secrets/a/password: it cannot be read", "withheld  configmaps/a/odd: it cannot be read"];
     check(&server, "-n a sts/db --deleted --since 1 --dry-run", 1, &said);
     check(&server, "-n a sts/db --deleted --since 1 --force", 0, &["wrote 3 keys"]);
-    check(&server, "-n b --deleted --since 1", 1, &["withheld  pods/b/web: it cannot be read"]);
+    check(&server, "-n b --deleted --since 1", 1, &["withheld 1 key: pods/b/web: it cannot be read"]);
     check(&server, "-n b pod/web --deleted --since 1", 0, &["wrote 1 key"]);
 }
 
@@ -268,8 +269,9 @@ async fn a_claim_that_was_made_again_keeps_its_volume() {
 
     let again =
         "withheld  persistentvolumeclaims/a/data: the claim was made again; for the old claim and its volume old,";
-    check(&server, "-n a --deleted --since 1", 1, &[again]);
-    check(&server, &format!("-n a pvc/data --to {to} --changed"), 1, &[again]);
+    let alone = again.replace("withheld  ", "withheld 1 key: ");
+    check(&server, "-n a --deleted --since 1", 1, &[&alone]);
+    check(&server, &format!("-n a pvc/data --to {to} --changed"), 1, &[&alone]);
     let volumes = [
         "withheld  persistentvolumes/old: the write would part",
         "withheld  persistentvolumes/new: other data may depend on it",

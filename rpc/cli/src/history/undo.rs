@@ -163,7 +163,9 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         let moment = format!("{} {}", if kind == UndoKind::Moment { "as of" } else { "since" }, when::moment(to));
 
         if plan.steps.is_empty() {
-            if args.output == Format::Text {
+            // The error has the first key of each kind, with its reason.
+            let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
+            if args.output == Format::Text && has_further_keys {
                 print_losses(&plan)?;
             }
             let reasons = why_nothing(&inquiry, &scope, &plan).await?;
