@@ -64,6 +64,24 @@ async fn the_folder_is_all_the_data_of_a_new_or_a_moved_directory() {
 }
 
 #[tokio::test]
+async fn only_a_start_that_finds_nothing_to_adopt_warns_of_that() {
+    const WARNING: &str = "found no data of etcd to adopt";
+    let peer = "--listen-peer-urls=http://127.0.0.1:0";
+    for flags in [&[][..], &["--replicated", peer], &["--replicated", peer, "--rejoin"]] {
+        let mut server = stopped_with_a_key(flags).await;
+        assert!(!server.log().contains(WARNING), "{}", server.log());
+
+        server.give(&[IN_ETCDS_PLACE]);
+        assert_eq!(keys_after_a_start(&mut server).await, 1);
+        assert!(!server.log().contains(WARNING), "{}", server.log());
+
+        fs::remove_dir_all(server.data()).unwrap();
+        assert_eq!(keys_after_a_start(&mut server).await, 0);
+        assert!(server.log().contains(WARNING), "{}", server.log());
+    }
+}
+
+#[tokio::test]
 async fn commands_find_the_folder_and_in_the_image_they_make_one() {
     let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
     let data = server.data();
@@ -265,6 +283,17 @@ async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
 
     let table = sternpost("check-migration --data-dir").arg(server.data()).run().printed();
     assert!(table.contains("warning   folder   member is a symbolic link"), "{table}");
+}
+
+#[tokio::test]
+async fn the_check_names_a_store_without_keys_as_empty() {
+    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    fs::remove_dir_all(server.data()).unwrap();
+    assert_eq!(keys_after_a_start(&mut server).await, 0);
+    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+
+    let table = sternpost("check-migration --data-dir").arg(server.data()).run().printed();
+    assert!(table.contains("free space is needed for an empty store"), "{table}");
 }
 
 #[tokio::test]

@@ -151,6 +151,13 @@ pub struct Seat {
     pub table: MemberTable,
 }
 
+impl Seat {
+    /// A table that has never changed is that of the founders, whose log begins empty.
+    pub(crate) fn is_in_new_cluster(&self) -> bool {
+        self.table.edition == 0
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

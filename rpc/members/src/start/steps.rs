@@ -24,7 +24,7 @@ use crate::notes::DirectoryNote;
 use crate::running::host_trial;
 use crate::running::node::Node;
 use crate::running::peer_port::PeerPort;
-use crate::settings::{MemberSettings, NodeFlags};
+use crate::settings::{MemberSettings, NodeFlags, Seat};
 use crate::start_error::StartError;
 use crate::stored_row::StoredRow;
 
@@ -155,7 +155,9 @@ impl<'a> Start<'a> {
 
             match step {
                 StartStep::ServeAlone => {
-                    self.warn_of_former_data(&state);
+                    if state.is_new() {
+                        self.warn_of_empty_store();
+                    }
                     return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
                 }
                 StartStep::Serve => {
@@ -236,6 +238,11 @@ impl<'a> Start<'a> {
                 let settings = member_settings(&mut self.flags)?;
                 let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
                 Bootstrap { records, dir, settings, progress, metrics }.run(step)?;
+
+                let is_founder = settings.seat.as_ref().is_some_and(Seat::is_in_new_cluster);
+                if step == LogStep::Bootstrap || (step == LogStep::TakeSeat && is_founder) {
+                    self.warn_of_empty_store();
+                }
             }
             StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),
         }
@@ -257,11 +264,15 @@ impl<'a> Start<'a> {
         }
     }
 
-    fn warn_of_former_data(&self, state: &DirState) {
-        if state.is_new()
-            && let Some(former) = former_member_folder(self.fs(), &self.data_dir)
-        {
+    fn warn_of_empty_store(&self) {
+        if let Some(former) = former_member_folder(self.fs(), &self.data_dir) {
             warn!(not_served = %former.display(), "the folder member has no data, so an empty store begins");
+        } else if self.adoption.is_wanted() {
+            // No refusal: a server in etcd's place has the flag at its first start too.
+            warn!(
+                data_dir = %self.data_dir.display(),
+                "found no data of etcd to adopt; unless this store is meant to be new, check --data-dir"
+            );
         }
     }
 

@@ -110,12 +110,12 @@ impl MigrationCheck<'_> {
         let log = if self.becomes_member(etcd) { LogKind::Shared } else { LogKind::Local };
         let needed = data.space_needed(self.options, log);
 
-        let figures = format!(
-            "{} of free space is needed for up to {} of data, and the volume has {}",
-            bytes(needed),
-            bytes(data.used_bytes),
-            bytes(free)
-        );
+        let contents = match data.used_bytes {
+            0 => "an empty store".to_owned(),
+            used => format!("up to {} of data", bytes(used)),
+        };
+        let figures =
+            format!("{} of free space is needed for {contents}, and the volume has {}", bytes(needed), bytes(free));
         Ok(if free < needed {
             Topic::Space.obstacle(format!("{figures}; enlarge it, or compact and defragment etcd"))
         } else {

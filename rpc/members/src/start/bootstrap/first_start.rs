@@ -116,8 +116,7 @@ impl Bootstrap<'_> {
         self.records.own.cluster = seat.cluster;
         self.records.own.from = seat.id;
         self.progress.set_has_colleagues(seat.table.members.len() > 1);
-        // A table that has never changed is that of the founders, whose log begins empty.
-        if seat.table.edition == 0 {
+        if seat.is_in_new_cluster() {
             return Ok(self.records.store.found(Position(0), seat.table)?);
         }
         self.fetch(seat.table, &[], FETCH_PATIENCE)
