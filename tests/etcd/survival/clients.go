@@ -25,13 +25,16 @@ type check func(context.Context) error
 // use begins to use a client. The prefix is its own.
 type use func(ctx context.Context, client *clientv3.Client, prefix string) (check, error)
 
-var uses = map[string]use{
-	"a watch":                        watch,
-	"a watch that requires a leader": requiringLeader(watch),
-	"a lease of 6 s":                 keepAlive(6),
-	"a lease that requires a leader": requiringLeader(keepAlive(60)),
-	"a mutex":                        mutex,
-	"an election":                    election,
+// uses reports the renewals of the short lease to a receiver that waits for one.
+func uses(renewed chan<- struct{}) map[string]use {
+	return map[string]use{
+		"a watch":                        watch,
+		"a watch that requires a leader": requiringLeader(watch),
+		"a lease of 6 s":                 keepAlive(6, renewed),
+		"a lease that requires a leader": requiringLeader(keepAlive(60, nil)),
+		"a mutex":                        mutex,
+		"an election":                    election,
+	}
 }
 
 type openClient struct {
@@ -60,7 +63,11 @@ func (c *cluster) openClients() ([]openClient, error) {
 		if err != nil {
 			return err
 		}
-		for name, begin := range uses {
+		var renewed chan struct{}
+		if i == leader {
+			renewed = c.renewedAtLeader
+		}
+		for name, begin := range uses(renewed) {
 			// etcd refuses a new token at a member that has not applied its login yet.
 			var check check
 			err := c.retry(func(context.Context) (err error) {
@@ -152,7 +159,7 @@ func watch(ctx context.Context, client *clientv3.Client, _ string) (check, error
 }
 
 // A lease survives if the client goes on renewing it, and the server has it.
-func keepAlive(ttl int64) use {
+func keepAlive(ttl int64, renewed chan<- struct{}) use {
 	return func(ctx context.Context, client *clientv3.Client, _ string) (check, error) {
 		lease, err := client.Grant(ctx, ttl)
 		if err != nil {
@@ -166,17 +173,24 @@ func keepAlive(ttl int64) use {
 			return nil, errors.New("no first renewal")
 		}
 
-		return func(ctx context.Context) error {
-			for {
+		givenUp := make(chan struct{})
+		go func() {
+			defer close(givenUp)
+			for range renewals {
 				select {
-				case renewal := <-renewals:
-					if renewal == nil {
-						return errors.New("the client has given it up")
-					}
+				case renewed <- struct{}{}:
 				default:
-					_, err := client.KeepAliveOnce(ctx, lease.ID)
-					return err
 				}
+			}
+		}()
+
+		return func(ctx context.Context) error {
+			select {
+			case <-givenUp:
+				return errors.New("the client has given it up")
+			default:
+				_, err := client.KeepAliveOnce(ctx, lease.ID)
+				return err
 			}
 		}, nil
 	}

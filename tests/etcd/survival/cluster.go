@@ -35,6 +35,8 @@ type cluster struct {
 	dir    string
 	// The leader is the first.
 	members []*member
+	// Signals a renewal of the short lease at the leader.
+	renewedAtLeader chan struct{}
 
 	// These are set with TLS.
 	authority servers.Identity

@@ -40,7 +40,10 @@ var (
 // Those that lose clients on both servers come first, because they take longest.
 var events = []event{
 	{"the leader's process pauses for 7 s", both, during(7*second, paused(leader))},
-	{"the leader is cut off for 7 s", three, during(7*second, links(hung, leader))},
+	{"the leader is cut off for 7 s, just after a renewal", three, during(7*second, afterRenewal(0), links(hung, leader))},
+	{"the leader is cut off for 7 s, between two renewals", three, during(7*second, afterRenewal(second*3/4), links(hung, leader))},
+	{"the leader is cut off for 7 s, just before a renewal", three, during(7*second, afterRenewal(second*7/4), links(hung, leader))},
+	{"the leader is cut off for 5.5 s, just before a renewal", three, during(second*11/2, afterRenewal(second*7/4), links(hung, leader))},
 	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
 	{"all certificates expire, and the leader moves", []setup{{3, expiring}}, during(second, awaitExpiry, moveLeader)},
 	{"all disks pause for 15 s", both, during(15*second, disks(hung, leader, follower, other))},
@@ -84,6 +87,20 @@ func during(length time.Duration, steps ...action) action {
 			err = errors.Join(err, syscall.Kill(m.Pid(), syscall.SIGCONT))
 		}
 		return err
+	}
+}
+
+// afterRenewal lets an event begin at the same point between two renewals on both servers. The client renews the lease
+// of 6 s every 2 or 2.5 s.
+func afterRenewal(delay time.Duration) action {
+	return func(c *cluster) error {
+		select {
+		case <-c.renewedAtLeader:
+			time.Sleep(delay)
+			return nil
+		case <-c.ctx.Done():
+			return errors.New("no renewal at the leader")
+		}
 	}
 }
 

@@ -111,7 +111,7 @@ func (t trial) judge(rounds int, verbose bool) (int, []string) {
 
 func (t trial) run(kind servers.Kind) (outcome, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	c := &cluster{ctx: ctx, access: t.access}
+	c := &cluster{ctx: ctx, access: t.access, renewedAtLeader: make(chan struct{})}
 	defer c.close()
 	defer cancel()
 
