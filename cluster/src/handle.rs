@@ -60,6 +60,8 @@ struct Told {
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     broken_links: AtomicU64,
     takes_several_frames: AtomicBool,
+    lease_grace: Mutex<Duration>,
+    newest_term: AtomicU64,
     reluctant: ReluctantMembers,
 }
 
@@ -116,6 +118,8 @@ impl ClusterHandle {
             wake: OnceLock::new(),
             broken_links: AtomicU64::new(0),
             takes_several_frames: AtomicBool::new(false),
+            lease_grace: Mutex::default(),
+            newest_term: AtomicU64::new(node.raw.raft.term),
             reluctant: node.reluctant.clone(),
         });
         let around = ThreadSurroundings {
@@ -197,6 +201,18 @@ impl ClusterHandle {
     /// Lets the committer have several frames in flight. A member of 0.2.0 would end at one that is out of order.
     pub fn allow_several_frames(&self, is_allowed: bool) {
         self.told.takes_several_frames.store(is_allowed, Ordering::Relaxed);
+    }
+
+    /// Sets [`Colleagues::lease_grace`]. Call this before the keyspace opens.
+    #[doc(hidden)]
+    pub fn set_lease_grace(&self, grace: Duration) {
+        *self.told.lease_grace.lock() = grace;
+    }
+
+    /// The highest term that this member has heard of. The view shows a term only after its fsync.
+    #[doc(hidden)]
+    pub fn newest_term(&self) -> u64 {
+        self.told.newest_term.load(Ordering::SeqCst)
     }
 
     /// The members that avoid the leadership. Add this one to make it do so.
@@ -323,9 +339,10 @@ fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, seat: &W
 fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
     seated.take_if(|(_, around)| around.told.departure.borrow().is_some());
     let Some((node, around)) = seated else { return };
-    if let Err(departure) =
-        inputs.into_iter().try_for_each(|input| node.handle(input)).and_then(|()| node.advance(around))
-    {
+
+    let handled = inputs.into_iter().try_for_each(|input| node.handle(input));
+    around.told.newest_term.store(node.raw.raft.term, Ordering::SeqCst);
+    if let Err(departure) = handled.and_then(|()| node.advance(around)) {
         around.told.departure.send_replace(Some(departure));
         *seated = None;
     }
@@ -403,6 +420,10 @@ impl Colleagues for ClusterHandle {
 
     fn broken_links(&self) -> u64 {
         self.told.broken_links.load(Ordering::SeqCst)
+    }
+
+    fn lease_grace(&self) -> Duration {
+        *self.told.lease_grace.lock()
     }
 
     fn read_index(&self) -> ReadIndex {

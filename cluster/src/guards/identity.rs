@@ -13,6 +13,7 @@
 //! of its own does not count as such a member, nor does one from before `--force-new-cluster`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
@@ -51,6 +52,9 @@ pub struct PeerGreeting {
     /// A random number of the sender's process, if it is a running member of a release after 0.4.0.
     #[serde(skip)]
     pub incarnation: Option<u64>,
+    /// The time that the sender adds to every lease when it becomes the leader. `None` from 0.6.0 and earlier.
+    #[serde(skip)]
+    pub lease_grace: Option<Duration>,
 }
 
 /// What a caller says beyond ids.

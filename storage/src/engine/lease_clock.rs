@@ -67,6 +67,8 @@ struct LeaseClockInner {
     ended: bool,
     /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
     shared: bool,
+    /// The time that a new term adds to the TTL.
+    grace: Duration,
     /// Every renewal is logged after all, for the sake of checkpoints.
     logs_renewals: bool,
     checkpoints: Checkpoints,
@@ -76,6 +78,8 @@ struct LeaseClockInner {
 struct Timer {
     ttl: i64,
     deadline: Duration,
+    /// The latest deadline that the last leader may have promised. A renewal here sets no earlier one.
+    promised: Duration,
     mark: Position,
     renewed: CheckpointCount,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
@@ -105,8 +109,14 @@ impl LeaseClock {
     }
 
     /// Switches to the rules of a shared log.
-    pub(crate) fn share(&self) {
-        self.lock().shared = true;
+    pub(crate) fn share(&self, grace: Duration) {
+        let mut inner = self.lock();
+        inner.shared = true;
+        inner.grace = grace;
+    }
+
+    pub(crate) fn has_leases(&self) -> bool {
+        !self.lock().leases.is_empty()
     }
 
     /// Logs every later renewal.
@@ -193,6 +203,18 @@ impl LeaseClock {
         }
     }
 
+    /// Renews a lease that has not run out, and answers its TTL. Changes nothing for any other lease.
+    pub(crate) fn renew_living(&self, id: LeaseId, now: Duration) -> Option<i64> {
+        let mut inner = self.lock();
+        assert!(inner.shared && !inner.logs_renewals, "this renewal would have to be logged");
+        if inner.ended {
+            return None;
+        }
+
+        let ttl = inner.leases.get(&id).filter(|timer| !timer.is_final)?.ttl;
+        inner.extend(id, self.pauses.running(now)).then_some(ttl)
+    }
+
     /// The leases that have run out, at most `limit`; they are expiring from now on.
     pub(crate) fn due(&self, now: Duration, limit: usize) -> Vec<Due> {
         let now = self.pauses.running(now);
@@ -266,13 +288,13 @@ impl LeaseClock {
         next.map(|(at, _)| self.pauses.monotonic(*at))
     }
 
-    /// TTL granted and milliseconds left; 0 or less for a lease that is being expired.
+    /// TTL granted and milliseconds left, which are never more; 0 or less for a lease that is being expired.
     pub(crate) fn time_to_live(&self, id: LeaseId, now: Duration) -> Option<(i64, i64)> {
         let inner = self.lock();
         let timer = inner.leases.get(&id)?;
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let left_ms = if timer.is_final { 0 } else { ms(timer.deadline) - ms(self.pauses.running(now)) };
-        Some((timer.ttl, left_ms))
+        Some((timer.ttl, left_ms.min(ms(seconds(timer.ttl)))))
     }
 
     /// Every lease as a snapshot holds it, in the order of ids.
@@ -310,7 +332,16 @@ impl LeaseClock {
 impl LeaseClockInner {
     fn insert(&mut self, id: LeaseId, ttl: i64, deadline: Duration, mark: Position) {
         let renewed = self.checkpoints.count();
-        let timer = Timer { ttl, deadline, mark, renewed, logged: false, is_final: false, expiring: None };
+        let timer = Timer {
+            ttl,
+            deadline,
+            promised: Duration::ZERO,
+            mark,
+            renewed,
+            logged: false,
+            is_final: false,
+            expiring: None,
+        };
         self.by_deadline.insert((timer.deadline, id));
         self.leases.insert(id, timer);
     }
@@ -318,7 +349,7 @@ impl LeaseClockInner {
     fn set_deadline(&mut self, id: LeaseId, deadline: Duration) {
         if let Some(timer) = self.leases.get_mut(&id) {
             self.by_deadline.remove(&(timer.deadline, id));
-            timer.deadline = if timer.is_final { timer.deadline.min(deadline) } else { deadline };
+            timer.deadline = if timer.is_final { timer.deadline.min(deadline) } else { deadline.max(timer.promised) };
             self.by_deadline.insert((timer.deadline, id));
         }
     }
@@ -357,7 +388,7 @@ impl LeaseClockInner {
         }
     }
 
-    /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL.
+    /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL and the grace.
     ///
     /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
     fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration) {
@@ -368,9 +399,11 @@ impl LeaseClockInner {
         }
 
         let Some(remaining) = self.checkpoints.remaining(seconds(timer.ttl), timer.renewed) else {
+            timer.promised = now + self.grace + seconds(timer.ttl);
             return self.renewed(id, mark, now);
         };
 
+        timer.promised = Duration::ZERO;
         timer.mark = mark;
         self.set_deadline(id, now + remaining);
         self.settle(id, now);

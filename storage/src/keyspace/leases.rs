@@ -109,6 +109,22 @@ impl Keyspace {
         }
     }
 
+    /// Renews a living lease without asking the quorum, and answers its TTL. The caller must know that no later term
+    /// began more than its leader's `Colleagues::lease_grace` ago. Panics on a single node, and with checkpoints.
+    #[doc(hidden)]
+    pub fn renew_lease_unconfirmed(&self, id: LeaseId) -> Option<i64> {
+        let shared = &self.inner.shared;
+        let ttl = shared.lease_clock.renew_living(id, shared.clock.monotonic())?;
+        shared.meters.leases_renewed.add(1);
+        Some(ttl)
+    }
+
+    /// True if there is a lease.
+    #[doc(hidden)]
+    pub fn has_leases(&self) -> bool {
+        self.inner.shared.lease_clock.has_leases()
+    }
+
     /// Lets leases keep their remaining TTL when this member's leadership ends: from now on it logs every renewal.
     /// Call this before the first renewal, and then [`Keyspace::checkpoint_leases`] again and again, with the returned
     /// pause after each reply.

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -47,6 +48,10 @@ pub trait Colleagues: Debug + Send + Sync {
     /// Counts the broken connections to a leader. Each may have lost a frame.
     fn broken_links(&self) -> u64 {
         0
+    }
+    /// The time that a new term adds to every lease, because the last leader may still be renewing it. Called once.
+    fn lease_grace(&self) -> Duration {
+        Duration::ZERO
     }
     /// The position that a read which begins now must have seen. Without a majority there is no answer.
     fn read_index(&self) -> ReadIndex;

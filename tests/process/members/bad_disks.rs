@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::fleet::{Fleet, check_refusal, eventually};
+use super::leases::await_ttl_below;
 use super::starts::refusal_of_go_client;
 use crate::machine::stalls::FrozenVolume;
 use crate::{machine, volume};
@@ -151,6 +152,28 @@ async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor()
     fleet.servers[0].await_line("much slower than the followers'").await;
     fleet.leader_among(&[1, 2]).await;
     assert_eq!(renew_on_new_stream(&fleet, lease).await, 600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deposed_leader_that_cannot_sync_the_new_term_renews_no_revoked_lease() {
+    let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
+    let path = volume.path();
+    let fleet = founded_with(path.join("data"), &[]).await;
+    fleet.move_leader(0, &[0, 1, 2]).await;
+    let mut client = fleet.client(0).await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    await_ttl_below(&mut client, lease, 598).await;
+    let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
+
+    let _frozen = FrozenVolume::freeze(&path);
+    let successor = fleet.id(1).await;
+    // The answer waits for the disk.
+    tokio::spawn(async move { client.move_leader(successor).await });
+    let leader = fleet.leader_among(&[1, 2]).await;
+    fleet.client(leader).await.lease_revoke(lease).await.unwrap();
+
+    renewals.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

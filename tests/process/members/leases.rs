@@ -1,13 +1,23 @@
 //! Renewals through a follower, and the TTL of a lease across elections.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use etcd_client::GetOptions;
+use etcd_client::{Client, GetOptions};
+use tokio::time::{interval, timeout};
 
 use super::fleet::{Fleet, eventually};
 
 const TTL: i64 = 600;
+
+/// A lease that is gone has a TTL of -1.
+pub(super) async fn await_ttl_below(client: &mut Client, lease: i64, limit: i64) {
+    eventually(async || {
+        let left = client.lease_time_to_live(lease, None).await.map(|left| left.ttl()).ok();
+        left.filter(|left| *left < limit).ok_or("it is too young")
+    })
+    .await;
+}
 
 /// Lets a lease get ten seconds old, perhaps renews it, and kills the leader. Answers the TTL under the next one.
 async fn ttl_after_an_election(flags: &[&str], renews: bool) -> i64 {
@@ -16,11 +26,7 @@ async fn ttl_after_an_election(flags: &[&str], renews: bool) -> i64 {
     let mut client = fleet.client(follower).await;
     let before_grant = Instant::now();
     let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();
-    eventually(async || {
-        let left = client.lease_time_to_live(lease, None).await.map(|left| left.ttl()).ok();
-        left.filter(|left| *left < TTL - 9).ok_or("it is too young")
-    })
-    .await;
+    await_ttl_below(&mut client, lease, TTL - 9).await;
     if renews {
         // This renews once.
         client.lease_keep_alive(lease).await.unwrap();
@@ -78,19 +84,68 @@ async fn a_follower_has_the_revision_with_which_it_answers_a_renewal() {
     assert_eq!(revisions.len(), 200, "too few puts have succeeded");
 }
 
-/// etcd's leader renews until it steps down. A fix must make sure that no successor lets that lease expire early.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "known fault: a client of a leader that is cut off gives its lease up one renewal earlier than on etcd"]
-async fn known_fault_a_leader_renews_just_after_it_has_lost_its_quorum() {
-    let mut fleet = Fleet::found("http", &[]).await;
+/// How one follower differs from the other two members.
+#[derive(Clone, Copy, PartialEq)]
+enum Follower {
+    Alike,
+    HasCheckpoints,
+    /// It is down at the cut, and could return with any flags.
+    ReturnsWithCheckpoints,
+}
+
+/// Cuts the leader off, and renews a lease there for as long as it answers. Checks that the successor keeps the lease for
+/// the TTL of the last renewal. True if there was a renewal without a quorum.
+async fn renews_while_cut_off(kind: Follower) -> bool {
+    const TTL: i64 = 10;
+    let mut fleet = Fleet::found("http", &["--election-timeout=2000"]).await;
     let [leader, follower, other] = fleet.roles().await;
+    if kind != Follower::Alike {
+        fleet.stop(follower).await;
+        fleet.servers[follower].give(&["--enable-lease-checkpoint"]);
+    }
+    if kind == Follower::HasCheckpoints {
+        fleet.start(&[follower]).await;
+    }
+
     let mut client = fleet.client(leader).await;
     let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();
+    await_ttl_below(&mut client, lease, TTL - 4).await;
+    let before_cut = Instant::now();
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
 
-    fleet.servers[follower].kill();
-    fleet.servers[other].kill();
+    fleet.cut(&[(leader, follower), (leader, other), (follower, leader), (other, leader)]);
+    while let Ok(Ok(_)) = timeout(Duration::from_secs(1), client.get("a", None)).await {}
 
-    renewals.keep_alive().await.unwrap();
-    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), TTL);
+    let mut last_renewal = None;
+    let mut pace = interval(Duration::from_millis(50));
+    loop {
+        pace.tick().await;
+        let sent = Instant::now();
+        renewals.keep_alive().await.unwrap();
+        let Ok(answer) = timeout(Duration::from_secs(2), answers.message()).await else { break };
+        assert_eq!(answer.unwrap().unwrap().ttl(), TTL);
+        assert!(sent < before_cut + Duration::from_secs(60), "it renews for ever");
+        last_renewal = Some(sent);
+    }
+
+    if kind == Follower::ReturnsWithCheckpoints {
+        fleet.start(&[follower]).await;
+    }
+    await_ttl_below(&mut fleet.client(follower).await, lease, 0).await;
+    let kept = last_renewal.unwrap_or(before_cut).elapsed();
+    assert!(kept.as_secs() >= TTL.unsigned_abs(), "the lease has expired {kept:?} after its last renewal");
+    last_renewal.is_some()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_cut_off_renews_only_as_long_as_every_successor_would_keep_the_lease() {
+    let renews = tokio::join!(
+        renews_while_cut_off(Follower::Alike),
+        renews_while_cut_off(Follower::HasCheckpoints),
+        renews_while_cut_off(Follower::ReturnsWithCheckpoints),
+    );
+
+    // Release 0.6.0 has no grace period.
+    let has_older_member = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some();
+    assert_eq!(renews, (!has_older_member, false, false));
 }

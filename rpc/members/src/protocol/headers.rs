@@ -15,9 +15,10 @@ const UNSTARTED: &str = "sternpost-to-unstarted";
 /// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
 const FEATURES: &str = "sternpost-features";
 const COMPRESSED_VALUES: &str = "compressed-values";
-/// These three are packets in base64.
+/// These four are packets in base64.
 const INCARNATION: &str = "sternpost-incarnation";
 const CLAIM: &str = "sternpost-claim";
+const LEASE_GRACE: &str = "sternpost-lease-grace";
 const LOGIN: &str = "sternpost-login";
 
 /// A user and its password, with which `resize` proves its right to change the members.
@@ -38,6 +39,9 @@ pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option
     if let Some(incarnation) = &greeting.incarnation {
         request = request.header(INCARNATION, STANDARD.encode(packet(incarnation)));
     }
+    if let Some(grace) = &greeting.lease_grace {
+        request = request.header(LEASE_GRACE, STANDARD.encode(packet(grace)));
+    }
     if let Some(login) = login {
         request = request.header(LOGIN, STANDARD.encode(packet(login)));
     }
@@ -50,6 +54,7 @@ pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerG
         reads_compressed: headers.get_all(FEATURES).iter().any(|name| name == COMPRESSED_VALUES),
         claim: optional_packet(headers, CLAIM)?,
         incarnation: optional_packet(headers, INCARNATION)?,
+        lease_grace: optional_packet(headers, LEASE_GRACE)?,
         ..greeting
     };
     Some((greeting, optional_packet(headers, LOGIN)?))

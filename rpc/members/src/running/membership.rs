@@ -23,6 +23,7 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use super::displacement::Tenant;
+use super::lease_grace::GraceWindow;
 use super::readiness::Readiness;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::transport::peers::Peers;
@@ -52,6 +53,8 @@ pub struct Membership {
     pub(crate) leave_desk: Mutex<LeaveDesk>,
     /// The leader that granted the last renewal.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
+    /// Set while this leader waits for an overdue confirmation of its quorum.
+    pub(crate) grace_window: watch::Sender<Option<GraceWindow>>,
     pub(crate) started: Instant,
     /// Only an operator clears NOSPACE.
     pub(crate) has_sticky_alarms: bool,

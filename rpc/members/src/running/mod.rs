@@ -10,6 +10,7 @@ mod hash_comparison;
 mod health;
 pub(super) mod host_trial;
 mod lease_checkpoints;
+mod lease_grace;
 mod leave;
 mod logins;
 pub(super) mod membership;

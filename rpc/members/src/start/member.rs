@@ -101,9 +101,11 @@ pub(crate) fn serve(
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
     own.incarnation = Some(environment.entropy.next_u64());
+    own.lease_grace = Some(settings.lease_grace());
     let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     handle.reluctant().set(node.id, peers.settings.avoids_leadership);
+    handle.set_lease_grace(peers.settings.lease_grace());
     peers.handle.get_or_init(|| handle.clone());
 
     let has_others = store.table().members.len() > 1;
@@ -128,6 +130,7 @@ pub(crate) fn serve(
         is_on_probation: was_outvoted.into(),
         leave_desk: Mutex::default(),
         last_renewer: None.into(),
+        grace_window: watch::Sender::default(),
         started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,
         hash,

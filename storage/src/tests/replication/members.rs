@@ -12,6 +12,7 @@ struct Agreement {
     frames: Vec<Bytes>,
     standing: Standing,
     starts: u64,
+    lease_grace: Duration,
     wakes: Vec<Box<dyn Fn() + Send + Sync>>,
     /// Gets the next proposal instead of the log.
     detour: Option<std::sync::mpsc::Sender<Bytes>>,
@@ -83,6 +84,9 @@ impl Colleagues for SharedLog {
             Some(detour) => detour.send(frame).unwrap(),
             None => (0..2).for_each(|_| self.commit(FrameBuffer::from_stamped(&frame).unwrap())),
         }
+    }
+    fn lease_grace(&self) -> Duration {
+        self.0.lock().unwrap().lease_grace
     }
     fn read_index(&self) -> ReadIndex {
         Box::pin(std::future::ready(Ok(Position(self.end().0 - 1))))
@@ -210,6 +214,7 @@ fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
     let second = log.start(&machines[1], 2);
     log.elect(2);
     assert_eq!(second.lease_keep_alive(lease).wait(), Ok(None));
+    assert_eq!(second.renew_lease_unconfirmed(lease), None);
 
     // An older leader may have promised a whole TTL.
     machines[1].clock.advance(9000);
@@ -279,6 +284,29 @@ fn only_the_leader_keeps_time_and_a_restart_of_another_changes_nothing() {
     }
     machines[0].clock.advance(200);
     assert_eq!((leader.lease_keep_alive(id).wait(), version(&follower, "leased")), (Ok(None), 0));
+}
+
+#[test]
+fn a_new_leader_keeps_a_lease_for_the_grace_period_even_if_it_renews_it() {
+    let log = SharedLog::default();
+    log.0.lock().unwrap().lease_grace = Duration::from_secs(2);
+    let machine = Machine::new(1);
+    let member = log.start(&machine, 1);
+    log.elect(2);
+    let [idle, renewed] = [(); 2].map(|()| member.lease_grant(None, 3).wait().unwrap().id);
+
+    log.elect(1);
+    assert_eq!(member.lease_keep_alive(renewed).wait(), Ok(Some(3)));
+    assert_eq!(member.lease_time_to_live(idle, false).unwrap().unwrap().ttl, 3);
+    let later = member.lease_grant(None, 3).wait().unwrap().id;
+
+    machine.clock.advance(4900);
+    assert_eq!([renewed, later].map(|id| member.renew_lease_unconfirmed(id)), [Some(3), None]);
+    assert_eq!(member.lease_keep_alive(later).wait(), Ok(None));
+    assert_eq!(member.leases(), [idle, renewed]);
+
+    machine.clock.advance(200);
+    assert_eq!([idle, renewed].map(|id| member.lease_keep_alive(id).wait()), [Ok(None), Ok(Some(3))]);
 }
 
 #[test]

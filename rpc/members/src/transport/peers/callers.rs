@@ -1,6 +1,6 @@
 //! Which processes call in a member's name, and whether they are the one at its peer URLs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster::guards::identity::Reception;
 use storage::MemberId;
@@ -34,6 +34,15 @@ impl Peers {
     /// True if a member has called this process.
     pub(crate) fn has_called(&self, id: MemberId) -> bool {
         self.known().get(&id).is_some_and(|known| !known.callers.is_empty())
+    }
+
+    /// The grace period for leases that a member has announced. `None` unless the same process has answered the last
+    /// probe: a member that restarts may have other flags, or another release.
+    pub(crate) fn lease_grace_of(&self, id: MemberId) -> Option<Duration> {
+        let known = self.known();
+        let known = known.get(&id)?;
+        let greeting = known.greeting.as_ref()?;
+        if greeting.incarnation == known.answer.incarnation { greeting.lease_grace } else { None }
     }
 
     /// True if a member answers this process, and has never called it.
