@@ -55,6 +55,25 @@ async fn a_member_without_a_majority_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_that_requires_a_leader_outlasts_a_split_vote() {
+    let fleet = Fleet::found("http", &[]).await;
+    let [leader, alone, other] = fleet.roles().await;
+    let options = ConnectOptions::new().with_require_leader(true);
+    let mut strict = Client::connect([fleet.servers[alone].url()], Some(options)).await.unwrap();
+    let mut watch = strict.watch("b", None).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+
+    let before_last_contact = Instant::now();
+    fleet.put(alone, "a", "1").await;
+    fleet.cut(&[(leader, alone), (other, alone), (alone, leader), (alone, other)]);
+    check_refusal(watch.message().await, "no leader");
+
+    // The member notices the loss after one election timeout, less a heartbeat. It then waits for three.
+    let kept = before_last_contact.elapsed();
+    assert!(kept >= Duration::from_millis(3800), "the watch has ended after {kept:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_holds_at_every_member_until_the_password_changes() {
     let fleet = Fleet::found("http", &[]).await;
     let mut client = fleet.client(0).await;

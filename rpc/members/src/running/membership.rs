@@ -214,11 +214,12 @@ impl Membership {
         }
     }
 
-    /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
+    /// Resolves when this member has known no leader for three election timeouts. That is as long as etcd waits at most,
+    /// and outlasts a split vote on slow disks.
     pub async fn leaderless(&self) {
         loop {
             self.until(|view| view.standing.leader.is_none()).await;
-            if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))
+            if timeout(3 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))
                 .await
                 .is_err()
             {
