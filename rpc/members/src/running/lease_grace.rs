@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use rpc_net::threads::until_beat;
 use storage::LeaseId;
+use storage::log::Colleagues;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::membership::Membership;
@@ -26,10 +27,10 @@ pub(crate) struct GraceWindow {
 }
 
 impl MemberSettings {
-    /// Two election timeouts, because etcd's leader takes up to that long to step down. With checkpoints there is none:
-    /// they would count it as part of a lease's age.
+    /// etcd's leader takes up to two election timeouts to step down. The heartbeats cover the age of the last
+    /// confirmation. With checkpoints there is no grace period: they would count it as part of a lease's age.
     pub(crate) fn lease_grace(&self) -> Duration {
-        if self.checkpoints_leases { Duration::ZERO } else { 2 * self.election }
+        if self.checkpoints_leases { Duration::ZERO } else { 2 * (self.election + self.heartbeat) }
     }
 }
 
@@ -63,10 +64,10 @@ impl Membership {
         let term = self.standing().term;
         let asked = Instant::now();
         let wall_asked = SystemTime::now();
-        // A successor may answer this too. The start of its term has been applied then.
-        self.keyspace.caught_up().await.ok()?;
+        self.handle.read_index().await.ok()?;
 
-        if !self.keyspace.keeps_time() || self.standing().term != term {
+        // A successor may have answered.
+        if self.handle.newest_term() != term || !self.keyspace.keeps_time() {
             return None;
         }
 
