@@ -5,6 +5,9 @@
 //! pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
 //!
 //! Members that have just lost their leader do not wait: they have followed it a moment ago.
+//!
+//! Two candidates that grant each other's pre-vote would both vote for themselves, and the election would fail. So the
+//! one with the lower id gives way.
 
 use std::collections::BTreeMap;
 
@@ -38,10 +41,14 @@ impl RaftNode {
     pub(super) fn take_candidate(&mut self, request: Message) {
         let raft = &mut self.raw.raft;
         let is_worse = !raft.raft_log.is_up_to_date(request.index, request.log_term);
+        let takes_precedence = !is_worse && request.term > raft.term && request.from > raft.id;
         let to = request.from;
         let sent = raft.msgs.len();
         drop(raft.step(request));
 
+        if takes_precedence && raft.state == StateRole::PreCandidate {
+            raft.become_follower(raft.term, raft::INVALID_ID);
+        }
         if is_worse {
             self.canvass.refused_at = Some(self.ticks);
         }

@@ -148,6 +148,11 @@ impl Bench {
     /// Delivers the messages that were held back, and holds back no more.
     pub(super) fn release(&mut self) {
         self.holds_back = |_| false;
+        self.deliver_held();
+    }
+
+    /// Delivers the messages that were held back, but none of their consequences that `holds_back` matches.
+    pub(super) fn deliver_held(&mut self) {
         for message in std::mem::take(&mut self.held) {
             self.give(MemberId(message.to), as_input(message));
         }

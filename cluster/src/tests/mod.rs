@@ -4,6 +4,7 @@
 
 mod bench;
 pub(crate) mod clock;
+mod elections;
 mod formats;
 mod grown_log;
 mod network;

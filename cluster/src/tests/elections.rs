@@ -1,0 +1,33 @@
+//! Two survivors that campaign at the same time.
+
+use storage::MemberId;
+
+use super::bench::{A, B, Bench, C, ELECTION_TICKS};
+
+/// Lets `B` and `C` time out before either hears of the other. All their messages cross. Answers the leader.
+fn leader_after_crossing_campaigns(mut bench: Bench) -> Option<MemberId> {
+    bench.nodes.remove(&A);
+    bench.holds_back = |_| true;
+    bench.pass(ELECTION_TICKS * 3 / 2);
+
+    while !bench.held.is_empty() {
+        bench.deliver_held();
+    }
+    assert_eq!(bench.leader_of(B), bench.leader_of(C));
+    bench.leader_of(B)
+}
+
+#[test]
+fn of_two_candidates_with_equal_logs_the_higher_id_wins_at_once() {
+    assert_eq!(leader_after_crossing_campaigns(Bench::new()), Some(C));
+}
+
+#[test]
+fn a_candidate_gives_no_way_to_a_higher_id_with_a_worse_log() {
+    let mut bench = Bench::new();
+    bench.holds_back = |message| message.to == C.0;
+    bench.propose(A, "acknowledged");
+    bench.held.clear();
+
+    assert_eq!(leader_after_crossing_campaigns(bench), Some(B));
+}
