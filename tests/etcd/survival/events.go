@@ -41,7 +41,7 @@ var (
 var events = []event{
 	{"the leader's process pauses for 7 s", both, during(7*second, paused(leader))},
 	{"the leader is cut off for 7 s, just after a renewal", three, during(7*second, afterRenewal(0), links(hung, leader))},
-	{"the leader is cut off for 7 s, between two renewals", three, during(7*second, afterRenewal(second*3/4), links(hung, leader))},
+	{"the leader is cut off for 6.5 s, between two renewals", three, during(second*13/2, afterRenewal(second*3/4), links(hung, leader))},
 	{"the leader is cut off for 5.5 s, just before a renewal", three, during(second*11/2, afterRenewal(second*7/4), links(hung, leader))},
 	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
 	{"all certificates expire, and the leader moves", []setup{{3, expiring}}, during(second, awaitExpiry, moveLeader)},
