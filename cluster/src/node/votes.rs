@@ -7,7 +7,7 @@
 //! Members that have just lost their leader do not wait: they have followed it a moment ago.
 //!
 //! Two candidates that grant each other's pre-vote would both vote for themselves, and the election would fail. So the
-//! one with the lower id gives way.
+//! one with the lower id gives way. It does so only once until there is a leader, because its rival may be unable to win.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +32,8 @@ pub(super) struct Canvass {
     led_at: Option<usize>,
     /// The campaigns that were given up since then.
     yields: usize,
+    /// True if a further one was given up for a rival with a higher id.
+    has_yielded_to_rival: bool,
     /// The last tick at which a candidate had a worse log than this member.
     refused_at: Option<usize>,
 }
@@ -46,7 +48,8 @@ impl RaftNode {
         let sent = raft.msgs.len();
         drop(raft.step(request));
 
-        if takes_precedence && raft.state == StateRole::PreCandidate {
+        if takes_precedence && raft.state == StateRole::PreCandidate && !self.canvass.has_yielded_to_rival {
+            self.canvass.has_yielded_to_rival = true;
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
         if is_worse {
@@ -96,6 +99,7 @@ impl RaftNode {
         if raft.leader_id != raft::INVALID_ID {
             canvass.led_at = Some(self.ticks);
             canvass.yields = 0;
+            canvass.has_yielded_to_rival = false;
         }
 
         let is_candidate = raft.state == StateRole::PreCandidate;

@@ -1,4 +1,4 @@
-//! Two survivors that campaign at the same time.
+//! Members that campaign at the same time.
 
 use storage::MemberId;
 
@@ -30,4 +30,20 @@ fn a_candidate_gives_no_way_to_a_higher_id_with_a_worse_log() {
     bench.held.clear();
 
     assert_eq!(leader_after_crossing_campaigns(bench), Some(B));
+}
+
+#[test]
+fn a_rival_that_hears_nothing_does_not_prevent_an_election() {
+    let mut bench = Bench::new();
+    for id in [A, B] {
+        bench.nodes.remove(&id);
+        bench.start(id);
+    }
+
+    bench.holds_back = |message| message.to == C.0;
+    for _ in 0..ELECTION_TICKS * 4 {
+        bench.nodes.get_mut(&C).unwrap().raw.campaign().unwrap();
+        bench.pass(1);
+    }
+    assert!(matches!(bench.leader_of(A), Some(A | B)));
 }
