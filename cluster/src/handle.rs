@@ -203,7 +203,7 @@ impl ClusterHandle {
         self.told.takes_several_frames.store(is_allowed, Ordering::Relaxed);
     }
 
-    /// Sets [`Colleagues::lease_grace`]. Call this before the keyspace opens.
+    /// Sets [`Colleagues::lease_grace`].
     #[doc(hidden)]
     pub fn set_lease_grace(&self, grace: Duration) {
         *self.told.lease_grace.lock() = grace;
@@ -341,7 +341,7 @@ fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl Int
     let Some((node, around)) = seated else { return };
 
     let handled = inputs.into_iter().try_for_each(|input| node.handle(input));
-    around.told.newest_term.store(node.raw.raft.term, Ordering::SeqCst);
+    around.told.newest_term.fetch_max(node.raw.raft.term, Ordering::SeqCst);
     if let Err(departure) = handled.and_then(|()| node.advance(around)) {
         around.told.departure.send_replace(Some(departure));
         *seated = None;

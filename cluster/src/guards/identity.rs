@@ -52,7 +52,7 @@ pub struct PeerGreeting {
     /// A random number of the sender's process, if it is a running member of a release after 0.4.0.
     #[serde(skip)]
     pub incarnation: Option<u64>,
-    /// The time that the sender adds to every lease when it becomes the leader. `None` from 0.6.0 and earlier.
+    /// The least time that the sender adds to every lease when it becomes the leader. `None` from 0.6.0 and earlier.
     #[serde(skip)]
     pub lease_grace: Option<Duration>,
 }

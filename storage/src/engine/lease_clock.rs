@@ -67,8 +67,6 @@ struct LeaseClockInner {
     ended: bool,
     /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
     shared: bool,
-    /// The time that a new term adds to the TTL.
-    grace: Duration,
     /// Every renewal is logged after all, for the sake of checkpoints.
     logs_renewals: bool,
     checkpoints: Checkpoints,
@@ -109,10 +107,8 @@ impl LeaseClock {
     }
 
     /// Switches to the rules of a shared log.
-    pub(crate) fn share(&self, grace: Duration) {
-        let mut inner = self.lock();
-        inner.shared = true;
-        inner.grace = grace;
+    pub(crate) fn share(&self) {
+        self.lock().shared = true;
     }
 
     pub(crate) fn has_leases(&self) -> bool {
@@ -150,8 +146,8 @@ impl LeaseClock {
         self.lock().leases.values_mut().for_each(|timer| timer.logged = false);
     }
 
-    /// Updates the timers from a frame's lease events.
-    pub(crate) fn learn(&self, news: &[LeaseEvent], now: Duration) {
+    /// Updates the timers from a frame's lease events. A new term adds `grace` to every TTL.
+    pub(crate) fn learn(&self, news: &[LeaseEvent], now: Duration, grace: Duration) {
         if news.is_empty() {
             return;
         }
@@ -161,7 +157,7 @@ impl LeaseClock {
             match *news {
                 LeaseEvent::Granted(id, ttl, mark) => inner.insert(id, ttl, now + seconds(ttl), mark),
                 LeaseEvent::Renewed(id, mark) => inner.renewed(id, mark, now),
-                LeaseEvent::Restarted(id, mark) => inner.restarted(id, mark, now),
+                LeaseEvent::Restarted(id, mark) => inner.restarted(id, mark, now, grace),
                 LeaseEvent::TermBegun => inner.checkpoints.begin_term(),
                 LeaseEvent::Checkpoint => inner.checkpoints.add_one(),
                 LeaseEvent::Expiring(id) => inner.make_final(id),
@@ -391,7 +387,7 @@ impl LeaseClockInner {
     /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL and the grace.
     ///
     /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
-    fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration) {
+    fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration, grace: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
         if timer.is_final {
             self.by_deadline.remove(&(timer.deadline, id));
@@ -399,7 +395,7 @@ impl LeaseClockInner {
         }
 
         let Some(remaining) = self.checkpoints.remaining(seconds(timer.ttl), timer.renewed) else {
-            timer.promised = now + self.grace + seconds(timer.ttl);
+            timer.promised = now + grace + seconds(timer.ttl);
             return self.renewed(id, mark, now);
         };
 

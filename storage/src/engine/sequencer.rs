@@ -64,6 +64,11 @@ impl Sequencer {
         self.agreement().is_some()
     }
 
+    /// The time that a new term adds to every lease.
+    pub(crate) fn lease_grace(&self) -> Duration {
+        self.agreement().map_or(Duration::ZERO, |agreement| agreement.colleagues.lease_grace())
+    }
+
     /// The position that a read which begins now must have seen. On a single node every published state will do.
     pub(crate) async fn read_barrier(&self) -> Result<Option<Position>, Error> {
         match self {

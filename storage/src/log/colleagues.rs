@@ -49,7 +49,7 @@ pub trait Colleagues: Debug + Send + Sync {
     fn broken_links(&self) -> u64 {
         0
     }
-    /// The time that a new term adds to every lease, because the last leader may still be renewing it. Called once.
+    /// The time that a new term adds to every lease, because the last leader may still be renewing it.
     fn lease_grace(&self) -> Duration {
         Duration::ZERO
     }

@@ -91,6 +91,10 @@ enum Follower {
     HasCheckpoints,
     /// It is down at the cut, and could return with any flags.
     ReturnsWithCheckpoints,
+    /// It restarts just after the cut, with no grace period and a short election timeout.
+    RestartsAtCut,
+    /// The same as release 0.6.0.
+    IsDowngradedAtCut,
 }
 
 /// Cuts the leader off, and renews a lease there for as long as it answers. Checks that the successor keeps the lease for
@@ -99,7 +103,7 @@ async fn renews_while_cut_off(kind: Follower) -> bool {
     const TTL: i64 = 10;
     let mut fleet = Fleet::found("http", &["--election-timeout=2000"]).await;
     let [leader, follower, other] = fleet.roles().await;
-    if kind != Follower::Alike {
+    if matches!(kind, Follower::HasCheckpoints | Follower::ReturnsWithCheckpoints) {
         fleet.stop(follower).await;
         fleet.servers[follower].give(&["--enable-lease-checkpoint"]);
     }
@@ -114,6 +118,14 @@ async fn renews_while_cut_off(kind: Follower) -> bool {
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
 
     fleet.cut(&[(leader, follower), (leader, other), (follower, leader), (other, leader)]);
+    if kind == Follower::IsDowngradedAtCut {
+        fleet.servers[follower].program = std::env::var_os("STERNPOST_TEST_DOWNGRADE_TO").unwrap().into();
+    }
+    if matches!(kind, Follower::RestartsAtCut | Follower::IsDowngradedAtCut) {
+        fleet.servers[follower].kill();
+        fleet.servers[follower].give(&["--enable-lease-checkpoint", "--election-timeout=500"]);
+        fleet.servers[follower].spawn();
+    }
     while let Ok(Ok(_)) = timeout(Duration::from_secs(1), client.get("a", None)).await {}
 
     let mut last_renewal = None;
@@ -145,7 +157,19 @@ async fn a_leader_that_is_cut_off_renews_only_as_long_as_every_successor_would_k
         renews_while_cut_off(Follower::ReturnsWithCheckpoints),
     );
 
-    // Release 0.6.0 has no grace period.
+    // Releases up to 0.6.0 have no grace period.
     let has_older_member = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some();
     assert_eq!(renews, (!has_older_member, false, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_successor_keeps_the_grace_period_through_a_restart_with_other_flags() {
+    renews_while_cut_off(Follower::RestartsAtCut).await;
+}
+
+/// `tests/process/members/older` builds that release, and `STERNPOST_TEST_DOWNGRADE_TO` names it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "known fault: a member that is downgraded to 0.6.0 just as the leader is cut off adds no grace period"]
+async fn known_fault_a_successor_keeps_the_grace_period_through_a_downgrade() {
+    renews_while_cut_off(Follower::IsDowngradedAtCut).await;
 }

@@ -55,7 +55,7 @@ async fn a_member_without_a_majority_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_that_requires_a_leader_outlasts_a_split_vote() {
+async fn a_watch_that_requires_a_leader_waits_three_election_timeouts_for_one() {
     let fleet = Fleet::found("http", &[]).await;
     let [leader, alone, other] = fleet.roles().await;
     let options = ConnectOptions::new().with_require_leader(true);

@@ -39,10 +39,12 @@ impl Membership {
     /// confirmation only while the next is overdue, so a leader that can reach its quorum asks it for each renewal.
     pub(super) async fn track_grace_window(self: Arc<Self>) {
         let MemberSettings { heartbeat, election, .. } = self.peers.settings;
-        let mut window = None;
+        let mut window = None::<GraceWindow>;
 
         loop {
-            if !self.leads() || !self.keyspace.has_leases() || self.shortest_grace().is_zero() {
+            // A cut also fails the probes, and must not cancel the window that it finds.
+            let has_grace = !self.shortest_grace().is_zero() || window.is_some_and(|last| Instant::now() < last.end);
+            if !self.leads() || !self.keyspace.has_leases() || !has_grace {
                 sleep(until_beat(election / 4)).await;
                 continue;
             }
@@ -79,6 +81,15 @@ impl Membership {
     fn shortest_grace(&self) -> Duration {
         let announced = self.others().into_iter().map(|id| self.peers.lease_grace_of(id).unwrap_or_default());
         announced.min().unwrap_or_default().min(self.peers.settings.lease_grace())
+    }
+
+    /// Lets a new term add the longest period that any member has announced. This member's own may have been longer
+    /// before a restart, but the last leader's window also ends within the period of every other voter.
+    pub(super) fn adopt_longest_grace(&self) {
+        let others = self.others();
+        let known = self.peers.known();
+        let announced = others.iter().filter_map(|id| known.get(id)?.greeting.as_ref()?.lease_grace);
+        self.handle.set_lease_grace(announced.fold(self.peers.settings.lease_grace(), Duration::max));
     }
 
     /// True while a window is open. It outlasts the leader's stepping down, but not the news of a later term.

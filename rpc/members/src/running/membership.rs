@@ -214,15 +214,16 @@ impl Membership {
         }
     }
 
-    /// Resolves when this member has known no leader for three election timeouts. That is as long as etcd waits at most,
-    /// and outlasts a split vote on slow disks.
+    /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
     pub async fn leaderless(&self) {
+        self.leaderless_for(2 * self.peers.settings.election).await;
+    }
+
+    /// Resolves when this member has known no leader for that long.
+    pub(super) async fn leaderless_for(&self, length: Duration) {
         loop {
             self.until(|view| view.standing.leader.is_none()).await;
-            if timeout(3 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))
-                .await
-                .is_err()
-            {
+            if timeout(length, self.until(|view| view.standing.leader.is_some())).await.is_err() {
                 return;
             }
         }

@@ -158,6 +158,7 @@ impl Membership {
             let had_failed = known.failure.take().is_some();
             is_first || had_failed
         };
+        self.adopt_longest_grace();
         if is_news {
             // Start scripts for etcd wait for these words.
             info!(member = %self.peers.label(from), "established TCP streaming connection with remote peer");

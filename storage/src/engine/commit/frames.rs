@@ -145,7 +145,7 @@ impl Committer {
             head.disk.note_log_size(log_bytes);
             self.shared.publish_access(&self.state);
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
-            self.shared.lease_clock.learn(&effects.leases, now);
+            self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
         });
         if !(self.deliver_if_small)(&self.shared, self.state.applied.revision) {
             self.shared.wake_hub();

@@ -19,7 +19,7 @@ impl Committer {
     pub(crate) fn join(&mut self, agreement: &Agreement) {
         // A frame of the previous process may still be committed, so the state alone does not tell its generation.
         self.planner.window.begin_generation(agreement.colleagues.starts().saturating_mul(GENERATIONS_PER_START));
-        self.shared.lease_clock.share(agreement.colleagues.lease_grace());
+        self.shared.lease_clock.share();
         lock(&agreement.fingerprints).record(&self.state, &[]);
         let shared = Arc::downgrade(&self.shared);
         agreement

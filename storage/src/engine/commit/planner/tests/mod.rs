@@ -288,7 +288,7 @@ impl Bench {
         let (frame, commands) = decode(&StoredFrame { position, bytes }).unwrap();
         let incoming = Incoming { header: &frame.header, position, digest, commands: &commands, len: 0 };
         let effects = store.state.apply(&store.sources, &incoming).unwrap();
-        store.lease_clock.learn(&effects.leases, store.look.now);
+        store.lease_clock.learn(&effects.leases, store.look.now, Duration::ZERO);
         for (command, outcome) in commands.iter().zip(&effects.outcomes) {
             if let (Command::Put(put), Ok(Reply::Put(reply))) = (command, outcome) {
                 self.written.push((put.key.bytes().clone(), reply.revision));
