@@ -6,8 +6,9 @@
 //!
 //! Members that have just lost their leader do not wait: they have followed it a moment ago.
 //!
-//! Two candidates that grant each other's pre-vote would both vote for themselves, and the election would fail. So the
-//! one with the lower id gives way. It does so only once until there is a leader, because its rival may be unable to win.
+//! Two candidates that grant each other's pre-vote would both vote for themselves. If the two are a quorum, the one with
+//! the lower id gives way, because its vote alone elects the other. It does so only once until there is a leader: the
+//! other may not hear it.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,8 @@ impl RaftNode {
     pub(super) fn take_candidate(&mut self, request: Message) {
         let raft = &mut self.raw.raft;
         let is_worse = !raft.raft_log.is_up_to_date(request.index, request.log_term);
-        let takes_precedence = !is_worse && request.term > raft.term && request.from > raft.id;
+        let are_quorum = self.view.table.majority(|id| id.0 == raft.id || id.0 == request.from);
+        let takes_precedence = are_quorum && !is_worse && request.term > raft.term && request.from > raft.id;
         let to = request.from;
         let sent = raft.msgs.len();
         drop(raft.step(request));

@@ -53,7 +53,11 @@ impl Bench {
     }
 
     pub(super) fn with_learner(learner: Option<MemberId>) -> Bench {
-        let mut table = MemberTable::founding([A, B, C].map(|id| (id, Vec::new())));
+        Bench::of(&[A, B, C], learner)
+    }
+
+    pub(super) fn of(members: &[MemberId], learner: Option<MemberId>) -> Bench {
+        let mut table = MemberTable::founding(members.iter().map(|id| (*id, Vec::new())));
         table.members.iter_mut().for_each(|(id, row)| row.is_learner = learner == Some(*id));
 
         let mut bench = Bench {
@@ -65,7 +69,7 @@ impl Bench {
             held: Vec::new(),
             slow_disks: Vec::new(),
         };
-        for id in [A, B, C] {
+        for id in members.iter().copied() {
             let (disk, store) = new_store();
             store.found(Position(0), table.clone()).unwrap();
             bench.disks.insert(id, disk);
@@ -91,7 +95,7 @@ impl Bench {
 
     pub(super) fn elect(&mut self, id: MemberId) {
         self.nodes.get_mut(&id).unwrap().raw.campaign().unwrap();
-        self.pass(if self.nodes.len() == 3 { 1 } else { ELECTION_TICKS / 2 + 1 });
+        self.pass(if self.nodes.len() == self.disks.len() { 1 } else { ELECTION_TICKS / 2 + 1 });
         assert_eq!(self.leader_of(id), Some(id));
     }
 
@@ -159,15 +163,16 @@ impl Bench {
     }
 
     pub(super) fn pass(&mut self, ticks: usize) {
+        let members: Vec<MemberId> = self.disks.keys().copied().collect();
         for _ in 0..ticks {
-            [A, B, C].into_iter().for_each(|id| self.give(id, NodeInput::Tick));
+            members.iter().for_each(|id| self.give(*id, NodeInput::Tick));
         }
     }
 
     fn give_one(&mut self, id: MemberId, input: NodeInput) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         // Raft's own random numbers would make a test's outcome vary.
-        node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + id.0 as usize);
+        node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + id.0 as usize % (ELECTION_TICKS / 2));
         if let Err(departure) = node.handle(input).and_then(|()| node.advance(&mut Outbox(id, &mut self.flying))) {
             self.nodes.remove(&id);
             self.departures.insert(id, departure);

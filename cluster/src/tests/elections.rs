@@ -47,3 +47,16 @@ fn a_rival_that_hears_nothing_does_not_prevent_an_election() {
     }
     assert!(matches!(bench.leader_of(A), Some(A | B)));
 }
+
+#[test]
+fn of_five_voters_the_only_one_that_reaches_a_quorum_wins_its_first_campaign() {
+    let mut bench = Bench::of(&[1, 2, 3, 4, 5].map(MemberId), None);
+    bench.holds_back = |message| message.from != B.0 && message.to != B.0;
+    bench.nodes.remove(&A);
+    bench.pass(ELECTION_TICKS);
+    bench.nodes.remove(&B);
+    bench.start(B);
+
+    bench.pass(ELECTION_TICKS * 2);
+    assert_eq!(bench.leader_of(B), Some(B));
+}
