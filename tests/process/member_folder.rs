@@ -286,14 +286,14 @@ async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
 }
 
 #[tokio::test]
-async fn the_check_names_a_store_without_keys_as_empty() {
+async fn the_check_names_a_database_file_without_keys_as_empty() {
     let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
     fs::remove_dir_all(server.data()).unwrap();
     assert_eq!(keys_after_a_start(&mut server).await, 0);
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
 
     let table = sternpost("check-migration --data-dir").arg(server.data()).run().printed();
-    assert!(table.contains("free space is needed for an empty store"), "{table}");
+    assert!(table.contains("free space is needed for an empty database file"), "{table}");
 }
 
 #[tokio::test]

@@ -219,9 +219,11 @@ impl Target {
         let mut first = [0; 4];
         match (stream.read_exact(&mut first).await, first) {
             (Err(error), _) if self.tls.is_some() => Some(handshake_failure::explain(&error, &self.trust)),
-            (Err(_), _) => {
-                Some("the server closed the connection: if it uses TLS, write https:// and give --cacert".into())
-            }
+            (Err(_), _) => Some(
+                "the server closed the connection: if it uses TLS, write https:// and give --cacert; \
+                     if it waits for a migration, see its log"
+                    .into(),
+            ),
             (_, [0x15, 3, ..]) => Some("the server uses TLS: write https:// and give --cacert".into()),
             (_, [_, _, _, 4]) => None,
             _ => Some(NO_GRPC.into()),

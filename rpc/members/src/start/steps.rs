@@ -156,7 +156,8 @@ impl<'a> Start<'a> {
             match step {
                 StartStep::ServeAlone => {
                     if state.is_new() {
-                        self.warn_of_empty_store();
+                        self.warn_of_former_data();
+                        self.warn_of_nothing_to_adopt();
                     }
                     return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
                 }
@@ -233,16 +234,19 @@ impl<'a> Start<'a> {
             }
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
+                // The warning also explains a refusal by members that have migrated.
+                let seat = self.flags.member.as_ref().ok().and_then(|settings| settings.seat.as_ref());
+                if step == LogStep::Bootstrap
+                    || (step == LogStep::TakeSeat && seat.is_some_and(Seat::is_in_new_cluster))
+                {
+                    self.warn_of_nothing_to_adopt();
+                }
+
                 let progress = &opening.progress;
                 let metrics = &opening.state.metrics;
                 let settings = member_settings(&mut self.flags)?;
                 let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
                 Bootstrap { records, dir, settings, progress, metrics }.run(step)?;
-
-                let is_founder = settings.seat.as_ref().is_some_and(Seat::is_in_new_cluster);
-                if step == LogStep::Bootstrap || (step == LogStep::TakeSeat && is_founder) {
-                    self.warn_of_empty_store();
-                }
             }
             StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),
         }
@@ -264,11 +268,15 @@ impl<'a> Start<'a> {
         }
     }
 
-    fn warn_of_empty_store(&self) {
+    fn warn_of_former_data(&self) {
         if let Some(former) = former_member_folder(self.fs(), &self.data_dir) {
             warn!(not_served = %former.display(), "the folder member has no data, so an empty store begins");
-        } else if self.adoption.is_wanted() {
-            // No refusal: a server in etcd's place has the flag at its first start too.
+        }
+    }
+
+    /// This is no refusal, because a server in etcd's place has the flag at its first start too.
+    fn warn_of_nothing_to_adopt(&self) {
+        if self.adoption.is_wanted() {
             warn!(
                 data_dir = %self.data_dir.display(),
                 "found no data of etcd to adopt; unless this store is meant to be new, check --data-dir"

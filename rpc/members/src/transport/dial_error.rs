@@ -21,7 +21,7 @@ pub enum DialError {
 
 impl DialError {
     /// TLS 1.3 refuses a caller's certificate after the handshake. The HTTP/2 library keeps only the text of an I/O
-    /// error, and often not even that, so this function alone reads the text.
+    /// error, and often not even that, so this file alone reads the text.
     pub(super) fn of_transport(error: &dyn std::error::Error) -> DialError {
         let cause = crate::protocol::first_cause(error);
         let is_closed = |text: &&str| cause.to_lowercase().contains(text);
@@ -29,11 +29,8 @@ impl DialError {
             DialError::CertificateRefused(cause)
         } else if ["connection closed", "broken pipe", "invalid size"].iter().any(is_closed) {
             DialError::ClosedUnanswered
-        } else if cause.contains("close_notify") {
-            // An open connection ends so at each restart, which is no reason to suspect a certificate.
-            DialError::Other("it closed the connection".to_owned())
         } else {
-            DialError::Other(cause)
+            cause.into()
         }
     }
 
@@ -46,6 +43,10 @@ impl DialError {
 
 impl From<String> for DialError {
     fn from(line: String) -> DialError {
+        // An open connection ends so at each restart, which is no reason to suspect a certificate.
+        if line.contains("close_notify") {
+            return DialError::Other("it closed the connection".to_owned());
+        }
         DialError::Other(line)
     }
 }

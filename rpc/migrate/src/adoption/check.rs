@@ -111,7 +111,7 @@ impl MigrationCheck<'_> {
         let needed = data.space_needed(self.options, log);
 
         let contents = match data.used_bytes {
-            0 => "an empty store".to_owned(),
+            0 => "an empty database file".to_owned(),
             used => format!("up to {} of data", bytes(used)),
         };
         let figures =
