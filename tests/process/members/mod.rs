@@ -15,6 +15,7 @@ mod healing;
 mod last_copy;
 mod leases;
 mod lost_files;
+mod migrating;
 mod names;
 mod nested_samples;
 mod old_disks;
