@@ -27,7 +27,7 @@ pub use storage::{
 
 #[cfg(feature = "server")]
 #[doc(inline)]
-pub use rpc::{embed, testing};
+pub use ::server::{embed, testing};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -5,6 +5,6 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    rpc::name_commit(env!("BUILT_FROM"));
-    rpc::run()
+    server::name_commit(env!("BUILT_FROM"));
+    server::run()
 }

@@ -26,8 +26,9 @@ fn events(criterion: &mut Criterion) {
         group.throughput(Throughput::Bytes(value_bytes as u64));
         group.bench_function(BenchmarkId::new("event", value_bytes), |bencher| {
             // A new one each time: it keeps its bytes.
-            bencher
-                .iter(|| rpc::measured::event(&Event { change: change.clone(), prev: None, wire: Default::default() }));
+            bencher.iter(|| {
+                rpc_wire::bench::event(&Event { change: change.clone(), prev: None, wire: Default::default() })
+            });
         });
     }
     group.finish();
@@ -45,7 +46,7 @@ fn ranges(criterion: &mut Criterion) {
                 let mut out = Vec::new();
                 bencher.iter(|| {
                     out.clear();
-                    rpc::measured::range(&keyspace, &request, &mut out).expect("all is there");
+                    rpc_wire::bench::range(&keyspace, &request, &mut out).expect("all is there");
                     assert!(out.len() > 500 * value_bytes);
                 });
             });

@@ -1,0 +1,41 @@
+//! The flags for kept history and its page.
+
+use clap::ArgMatches;
+use rpc_net::edge::{Address, Endpoint, Serves};
+use storage::{HistoryPolicy, Key};
+use tools_web_ui::UiSettings;
+
+use super::obstacles::Obstacles;
+use super::settings::duration;
+use super::tls::{is_given, list};
+use super::url;
+
+pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
+    let mut policy = HistoryPolicy::new(duration(matches, "history-retention"));
+    policy.bytes_max = matches.get_one("history-max-bytes").copied().filter(|bytes| *bytes > 0);
+    policy.skip =
+        list(matches, "history-skip").into_iter().filter_map(|prefix| Key::new(prefix.to_owned()).ok()).collect();
+    (!policy.retention.is_zero()).then_some(policy)
+}
+
+/// The page shows every value, so other machines reach it only with a certificate.
+pub(super) fn ui(
+    matches: &ArgMatches,
+    listen: &[Endpoint],
+    advertised: &[String],
+    obstacles: &mut Obstacles,
+) -> UiSettings {
+    let named = list(matches, "host-whitelist").into_iter().filter(|host| *host != "*");
+    let mut hosts: Vec<String> = named.chain(["localhost", "127.0.0.1", "::1"]).map(str::to_owned).collect();
+    for endpoint in listen.iter().filter(|endpoint| endpoint.serves == Serves::Ui) {
+        let Address::Tcp(address) = endpoint.address else { continue };
+        if !(address.ip().is_loopback() || endpoint.tls && is_given(matches, "trusted-ca-file")) {
+            obstacles.refuse(format!(
+                "--listen-ui-urls={endpoint}: beyond loopback the page needs https:// and --trusted-ca-file"
+            ));
+        }
+        hosts.push(address.ip().to_string());
+        hosts.extend(advertised.iter().filter(|_| endpoint.tls).filter_map(|advertised| url::host(advertised)));
+    }
+    UiSettings { hosts, may_write: is_given(matches, "ui-write") }
+}

@@ -1,0 +1,259 @@
+//! Answers at the client URLs while the server starts: probes and metrics, and nothing from the keyspace.
+//!
+//! `Status` fails like any other call, because kubeadm takes every answer to it for a healthy member.
+//!
+//! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
+//! the server is ready, the lobby keeps its connections and passes their calls on.
+//!
+//! While a member of etcd's cluster migrates, gRPC clients get no connection at all, so that they turn to the others.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
+use http::Request;
+use rpc_members::{StartProgress, StartStage};
+use rpc_net::edge::{
+    self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, PlacedListener, Serves,
+    ServingEnds,
+};
+use rpc_services::http_endpoints::{self, ServerView};
+use rpc_state::metrics::Checks;
+use rpc_state::state::ServerState;
+use rpc_wire::{METHODS, status};
+use storage::AlarmKind;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+use tower::ServiceExt;
+
+use super::client_tls::ClientTls;
+use crate::flags::Settings;
+
+/// Most starts end within this time. Their clients wait to be accepted, and their calls take no detour.
+const OPENS_AFTER: Duration = Duration::from_millis(250);
+/// How long a call waits for a server that is alone: as long as etcd gives a request.
+const CALL_PATIENCE: Duration = Duration::from_secs(7);
+/// How long a failed start waits for the lobby's connections.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+
+const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+
+/// The services and pages of an open keyspace.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenServices {
+    pub(crate) grpc: Grpc,
+    pub(crate) view: Arc<dyn ServerView>,
+}
+
+/// The lobby of one start.
+pub(crate) struct Lobby {
+    desk: Arc<LobbyDesk>,
+    entrance: Entrance,
+    stop_accepting: watch::Sender<bool>,
+    connections: LobbyConnections,
+}
+
+/// The addresses of one start, and the limits that the connections of the lobby and of the node share.
+pub(crate) struct Entrance {
+    pub(crate) listeners: Vec<PlacedListener>,
+    pub(crate) budgets: ConnectionBudgets,
+}
+
+impl Entrance {
+    pub(crate) fn new(listeners: Vec<Listener>, settings: &Settings, state: &ServerState) -> Entrance {
+        let listeners = PlacedListener::share(listeners, &settings.limits);
+        Entrance { listeners, budgets: ConnectionBudgets::beside(&state.memory.requests) }
+    }
+}
+
+/// The connections that were made during a start.
+pub(crate) struct LobbyConnections {
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+impl LobbyConnections {
+    /// Lets them finish their requests, and waits until they are closed.
+    pub(crate) async fn end(self) {
+        self.stop.send_replace(true);
+        drop(self.task.await);
+    }
+}
+
+/// What the lobby answers from.
+#[derive(Debug)]
+struct LobbyDesk {
+    progress: StartProgress,
+    state: Arc<ServerState>,
+    /// Set when the keyspace is open. A member's may still be behind.
+    open: OnceLock<OpenServices>,
+    is_ready: watch::Sender<bool>,
+}
+
+impl Lobby {
+    /// Needs a runtime.
+    pub(crate) fn open(
+        listeners: &[Listener],
+        settings: &Settings,
+        tls: ClientTls,
+        state: &Arc<ServerState>,
+        progress: &StartProgress,
+    ) -> Lobby {
+        let desk = Arc::new(LobbyDesk {
+            progress: progress.clone(),
+            state: Arc::clone(state),
+            open: OnceLock::new(),
+            is_ready: watch::Sender::new(false),
+        });
+        let entrance = Entrance::new(listeners.to_vec(), settings, state);
+        let doors = Arc::clone(&desk).doors(settings).within(entrance.budgets.clone());
+        // Browsers wait.
+        let listeners =
+            entrance.listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
+        let limits = settings.limits.clone();
+        let progress = progress.clone();
+        let stop_accepting = watch::Sender::new(false);
+        let stop = watch::Sender::new(false);
+        let mut ends = ServingEnds { accepting: stop_accepting.subscribe(), connections: stop.subscribe() };
+        let task = tokio::spawn(async move {
+            let due = async {
+                sleep(OPENS_AFTER).await;
+                if tls.creates_files() {
+                    progress.left(StartStage::Beginning).await;
+                }
+            };
+            tokio::select! {
+                _ = ends.accepting.wait_for(|stop| *stop) => return,
+                () = due => {}
+            }
+            // The start reports certificates that cannot be loaded.
+            if let Ok(tls) = tls.load() {
+                edge::serve_placed(listeners, doors, tls, limits, ends).await;
+            }
+        });
+        Lobby { desk, entrance, stop_accepting, connections: LobbyConnections { stop, task } }
+    }
+
+    /// Lets the open keyspace answer `MemberList` and the pages.
+    pub(crate) fn learn(&self, services: OpenServices) {
+        self.desk.open.get_or_init(|| services);
+    }
+
+    /// Lets all calls pass, and leaves further connections to the node.
+    pub(crate) fn admit_all(self) -> (Entrance, LobbyConnections) {
+        self.desk.is_ready.send_replace(true);
+        self.stop_accepting.send_replace(true);
+        (self.entrance, self.connections)
+    }
+
+    /// Lets go of the addresses after a failed start.
+    pub(crate) async fn close(self) {
+        self.stop_accepting.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.connections.end()).await);
+    }
+}
+
+impl LobbyDesk {
+    fn doors(self: Arc<Self>, settings: &Settings) -> Doors {
+        let desk = Arc::clone(&self);
+        let grpc = Grpc {
+            routes: Router::new().fallback(move |request| Arc::clone(&desk).route(request)),
+            gate: self.clone(),
+            logins: self.clone(),
+            methods: METHODS,
+            message_bytes_max: settings.limits.message_bytes_max,
+            calls: Arc::clone(&self.state.metrics.calls),
+            memory: Arc::clone(&self.state.memory.requests),
+        };
+        let progress = self.progress.clone();
+        Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
+            .with_http2_ban(Http2Ban::during(move || progress.migrates_with_others()))
+    }
+
+    /// The services that may answer a call now.
+    fn services_for(&self, path: &str) -> Option<&Grpc> {
+        let passes = *self.is_ready.borrow() || path == MEMBER_LIST;
+        self.open.get().filter(|_| passes).map(|open| &open.grpc)
+    }
+
+    async fn route(self: Arc<Self>, request: Request<Body>) -> Response {
+        match self.open.get() {
+            Some(open) => open.grpc.routes.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
+            None => self.not_ready().into_http(),
+        }
+    }
+
+    fn not_ready(&self) -> Status {
+        status::not_ready(self.progress.report().stage)
+    }
+
+    fn view(&self) -> Option<&dyn ServerView> {
+        self.open.get().map(|open| open.view.as_ref())
+    }
+}
+
+impl Admission for LobbyDesk {
+    fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        if let Some(services) = self.services_for(request.uri().path()) {
+            return services.gate.prepare(request);
+        }
+        if self.progress.report().has_colleagues {
+            return None;
+        }
+        // A server that is alone is up to date when it is ready, so the call needs no further preparation.
+        let mut is_ready = self.is_ready.subscribe();
+        Some(Box::pin(async move { drop(timeout(CALL_PATIENCE, is_ready.wait_for(|ready| *ready)).await) }))
+    }
+
+    fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        if let Some(services) = self.services_for(request.uri().path()) {
+            return services.gate.admit(request);
+        }
+        Err(status::before_start(request, self.not_ready()))
+    }
+}
+
+impl Logins for LobbyDesk {
+    fn check_of(&self, request: &Request<Body>) -> LoginCheck {
+        self.open.get().map_or_else(|| Box::new(|| false) as LoginCheck, |open| open.grpc.logins.check_of(request))
+    }
+}
+
+impl ServerView for LobbyDesk {
+    fn alarms(&self) -> Vec<AlarmKind> {
+        self.view().map(ServerView::alarms).unwrap_or_default()
+    }
+
+    /// The serializable read is the test for life, and a start is alive.
+    fn read(&self, serializable: bool) -> Result<(), String> {
+        if !serializable && !*self.is_ready.borrow() {
+            return Err(self.not_ready().message().to_owned());
+        }
+        self.view().map_or(Ok(()), |view| view.read(serializable))
+    }
+
+    fn has_leader(&self) -> bool {
+        self.view().is_none_or(ServerView::has_leader)
+    }
+
+    fn is_learner(&self) -> bool {
+        self.view().is_some_and(ServerView::is_learner)
+    }
+
+    fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
+        self.view().map_or_else(|| Box::pin(std::future::ready(())) as BoxFuture<'_, ()>, ServerView::refresh_metrics)
+    }
+
+    fn metrics(&self) -> String {
+        self.view().map_or_else(|| self.state.metrics.early_page(), ServerView::metrics)
+    }
+
+    fn checks(&self) -> &Checks {
+        &self.state.metrics.checks
+    }
+}

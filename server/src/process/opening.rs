@@ -1,0 +1,95 @@
+//! Opens the data directory on a blocking thread, and keeps log and supervisor informed while a start takes long.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use cluster::{MemberRow, Publication};
+use rpc_members::{BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage};
+use rpc_services::hash_kv;
+use rpc_state::state::ServerState;
+use storage::{Environment, Keyspace, ToTheEnd};
+use tracing::info;
+
+use super::restoring::BucketBackup;
+use super::{announce, ready};
+use crate::flags::Settings;
+
+/// How long a start may take before the log says that it is under way.
+const QUIET_START: Duration = Duration::from_secs(1);
+/// How often systemd is asked for more time, and for how much.
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(2);
+const EXTENSION: Duration = Duration::from_secs(90);
+
+/// The keyspace of a member may still be behind.
+pub(crate) async fn open(
+    settings: &Settings,
+    environment: Environment,
+    state: &Arc<ServerState>,
+    progress: &StartProgress,
+    inheritance: Option<Inheritance>,
+) -> Result<Node, StartError> {
+    let opening = Opening {
+        dir: settings.data_dir.clone(),
+        options: settings.storage.clone(),
+        environment,
+        tokens: settings.tokens.clone(),
+        state: Arc::clone(state),
+        progress: progress.clone(),
+        hash,
+        inheritance,
+    };
+    let flags = settings.node.clone();
+    let adoption = settings.adoption.clone();
+    let row = own_row(settings);
+    let policy = settings.history.clone();
+    let backup = settings.backup.clone();
+    let recent_follows_data = settings.recent_follows_data;
+    let compresses = settings.compresses_values;
+    // Before a member answers the others, which compare their settings with its own.
+    backup.iter().for_each(|backup| state.backup.turn_on(backup));
+    let opened = tokio::task::spawn_blocking(move || {
+        let backup = backup.map(BucketBackup);
+        let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
+        let node = Start::new(opening, flags, &adoption, backup).run(row)?;
+        if recent_follows_data {
+            node.keyspace().size_recent_by_data();
+        }
+        for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
+            match stored {
+                // A full disk must not stop the start: the setting follows when there is room.
+                Ok(()) | Err(storage::Error::NoSpace) => {}
+                // A keyspace that is read-only serves with the stored setting.
+                Err(storage::Error::CorruptAlarm) => {}
+                Err(error) => return Err(StartError::from(error)),
+            }
+        }
+        Ok(node)
+    });
+    opened.await.map_err(|panic| StartError::Refused(format!("a fault, or damage to the database file: {panic}")))?
+}
+
+fn own_row(settings: &Settings) -> MemberRow {
+    let name = settings.name.clone();
+    let own = Publication { name, client_urls: settings.advertise_client_urls.clone(), ..Publication::default() };
+    MemberRow { peer_urls: settings.advertise_peer_urls.clone(), is_learner: false, published: Some(own) }
+}
+
+fn hash(keyspace: &Keyspace, revision: i64) -> Option<KeysHash> {
+    let hashed = hash_kv::hash(keyspace, revision, &ToTheEnd).ok()??;
+    Some(KeysHash { compacted: hashed.compacted.0, hash: hashed.hash })
+}
+
+/// Runs beside a start. A replay, a copy or the wait for a majority may outlast any timeout of a unit.
+pub(crate) async fn report_while_slow(settings: &Settings, progress: &StartProgress, announced: &Once) -> Infallible {
+    tokio::time::sleep(QUIET_START).await;
+    // The wait of a new directory for callers is short, and may end in a refusal, which is to be one line.
+    progress.left(StartStage::AwaitingCallers).await;
+    announced.call_once(|| announce::starting(settings));
+    info!(path = %settings.data_dir.display(), "opening the data directory; clients wait");
+    loop {
+        // Without this message the supervisor keeps its own timeout.
+        drop(ready::tell(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros())));
+        tokio::time::sleep(EXTENSION_INTERVAL).await;
+    }
+}

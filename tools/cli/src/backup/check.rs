@@ -1,0 +1,134 @@
+//! `sternpost backup check`: reads every object, restores into a temporary place, and compares.
+
+use std::io::{Write, stdout};
+use std::time::Duration;
+
+use storage::Environment;
+
+use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
+use clap::Args;
+use rpc_state::units::duration;
+use tools_history_client::when::{self, When};
+
+use super::source::{BackupSource, LINE_HELP, ProgressLines, explain};
+use super::{BucketArgs, age, moment, now_ms, size, with_forms};
+use crate::error::CommandError;
+
+const SINCE: &str = "Check only what a restore of this time or a later one needs";
+/// A check begins again if the server has pruned all that it had listed.
+const ATTEMPTS_MAX: usize = 3;
+
+#[derive(Args)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, help = LINE_HELP)]
+    line: Option<LineId>,
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, help = SINCE, long_help = with_forms(SINCE))]
+    since: Option<When>,
+    /// Fail if the current timeline has no newer object; 0 allows any age
+    // Even an idle store takes a full snapshot each day, by default.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "2d")]
+    max_age: Duration,
+}
+
+pub(super) fn run(args: &CheckArgs) -> Result<String, CommandError> {
+    let source = args.bucket.open()?;
+    let since_ms = match args.since.map(moment).transpose()? {
+        None => 0,
+        Some(Moment::Newest) => u64::MAX,
+        Some(Moment::Time(time_ms)) => time_ms,
+        Some(Moment::Revision(_)) => return Err("--since takes a time, such as 3d or now, and no revision".into()),
+    };
+
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(verdict) = attempt(&source, args.line, since_ms, args.max_age)? {
+            return Ok(verdict);
+        }
+    }
+    Err("the server prunes the backup faster than it can be checked; raise its --backup-keep".into())
+}
+
+/// `None` if the listing was outdated before the end.
+fn attempt(
+    source: &BackupSource,
+    chosen: Option<LineId>,
+    since_ms: u64,
+    max_age: Duration,
+) -> Result<Option<String>, CommandError> {
+    let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
+    let conflict = catalog.conflict().filter(|_| chosen.is_none());
+    let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
+    let idle_owners = catalog.ownership.owners().filter(|owner| chosen.is_none() && catalog.line(*owner).is_none());
+    faults.extend(idle_owners.map(|owner| {
+        format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
+    }));
+    let is_checked =
+        |line: &&LineObjects| catalog.ownership.is_current(line.id) && chosen.is_none_or(|id| id == line.id);
+    faults.extend(catalog.lines().filter(is_checked).filter_map(|line| staleness(line, max_age)));
+    print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
+
+    let is_needed = |line: &&LineObjects| match chosen {
+        Some(chosen) => chosen == line.id,
+        None => catalog.ownership.is_current(line.id) || line.newest().is_some_and(|end| end.time_ms >= since_ms),
+    };
+    let mut restores = 0;
+    for line in catalog.lines().filter(is_needed) {
+        let LineCheck { report, is_outdated, .. } = check_line(source, &catalog, line)?;
+        if is_outdated && report.faults.is_empty() && catalog.ownership.is_current(line.id) {
+            return Ok(None);
+        }
+        restores += usize::from(report.restored.is_some());
+        faults.extend(report.faults);
+    }
+
+    match faults.as_slice() {
+        [] if restores == 0 => Err("there is no full snapshot to restore; see `sternpost backup list`".into()),
+        [] => Ok(Some("the backup is sound".to_owned())),
+        [first, ..] => Err(format!("the backup has faults, {} in all; the first: {first}", faults.len()).into()),
+    }
+}
+
+/// The fault of a timeline that nobody writes any more.
+fn staleness(line: &LineObjects, max_age: Duration) -> Option<String> {
+    let end = line.newest().filter(|_| !max_age.is_zero())?;
+    (Duration::from_millis(now_ms().saturating_sub(end.time_ms)) > max_age).then(|| {
+        format!(
+            "the backup has stopped: its newest object is {} old, of {end}; check the server's --backup-to and its log, \
+             or raise --max-age",
+            age(end.time_ms)
+        )
+    })
+}
+
+fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<LineCheck, CommandError> {
+    let scratch = std::env::temp_dir();
+    let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
+    let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
+    let checked = archive::check_line(&reader, catalog, line, &Environment::system(), &mut |step| progress.show(step));
+    drop(progress);
+    let mut checked = checked.map_err(explain)?;
+    let report = &mut checked.report;
+    let misdating =
+        catalog.misdating(line, now_ms()).filter(|misdating| !misdating.is_corrected_at(archive::Moment::Newest));
+    report.faults.extend(misdating.map(|misdating| misdating.to_string()));
+
+    let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
+    let summary = format!(
+        "timeline {}: read {} objects; compared {} full snapshots with their incremental backups; {}",
+        line.id,
+        line.objects.len(),
+        report.compared_fulls,
+        restored.as_deref().unwrap_or("restored nothing")
+    );
+    let (temporary, data) = checked.restore_bytes;
+    let need = restored
+        .map(|_| format!("  a restore needs {} for the data, and about {} meanwhile", size(data), size(temporary)));
+    print_rows(report.faults.iter().map(|fault| format!("FAULT {fault}")).chain([summary]).chain(need));
+    Ok(checked)
+}
+
+/// A closed pipe must not hide the verdict, which is the exit code.
+fn print_rows(rows: impl Iterator<Item = String>) {
+    rows.for_each(|row| drop(writeln!(stdout(), "{row}")));
+}

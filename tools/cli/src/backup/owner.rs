@@ -1,0 +1,37 @@
+//! Finds out whether a backup is that of the server whose past it is to show.
+
+use std::collections::BTreeSet;
+
+use archive::{ArchiveError, Bucket, Catalog, LineId};
+use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
+use tools_history_client::ApiClient;
+
+/// The id of the server's cluster in hex; `None` if the server does not tell it.
+pub(super) async fn cluster_of(live: &ApiClient) -> Option<String> {
+    let reply: MemberListResponse =
+        live.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default()).await.ok()?;
+    Some(format!("{:x}", reply.header?.cluster_id))
+}
+
+/// The cluster that wrote a line, unless the line or one that descends from it is of `cluster`. Errors: `Bucket`.
+pub(super) fn foreign_cluster(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    line: LineId,
+    cluster: &str,
+) -> Result<Option<String>, ArchiveError> {
+    let Some((owner, _)) = bucket.origin_of(line)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
+    let mut family = BTreeSet::from([line]);
+    // A line sorts after its parent.
+    for later in catalog.lines().filter(|later| later.id > line) {
+        if let Some((writer, Some(parent))) = bucket.origin_of(later.id)?
+            && family.contains(&parent.line)
+        {
+            if writer == cluster {
+                return Ok(None);
+            }
+            family.insert(later.id);
+        }
+    }
+    Ok(Some(owner))
+}

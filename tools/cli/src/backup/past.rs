@@ -1,0 +1,210 @@
+//! `--backup` of `history`, `show`, `diff` and `undo`: takes the past from a backup, restored into a temporary directory.
+
+use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestorePlan, RestoreRequest};
+use clap::Args;
+use storage::{Environment, Keyspace, Options};
+use tools_history_client::when::{self, When};
+use tools_history_client::{ApiClient, KubeRegistry, Splice, pb};
+
+use super::source::{BackupSource, LINE_HELP, ProgressLines, SourceFlags, explain};
+use super::{check_dating, moment_from, now_ms, owner};
+use crate::error::CommandError;
+
+#[derive(Args, Clone)]
+#[command(next_help_heading = "Backup")]
+pub(crate) struct PastFlags {
+    /// Take the past from the backup at this URL
+    #[arg(long, value_name = "URL")]
+    pub(crate) backup: Option<String>,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, requires = "backup", help = LINE_HELP)]
+    line: Option<LineId>,
+    #[command(flatten)]
+    source: SourceFlags,
+}
+
+/// The keys and the moments that a command will ask about, as the user has named them.
+pub(crate) struct PastNeed {
+    pub(crate) key: Option<String>,
+    pub(crate) prefix: Option<String>,
+    pub(crate) namespace: Option<String>,
+    pub(crate) etcd_prefix: String,
+    pub(crate) since: Option<When>,
+    /// The moments beside `since`.
+    pub(crate) moments: Vec<When>,
+    pub(crate) is_undo: bool,
+}
+
+/// The history of the server, after that of a backup if one is named.
+pub(crate) struct JoinedPast {
+    pub(crate) client: ApiClient,
+    /// The server's oldest revision, if changes between the backup's end and that revision are in neither.
+    pub(crate) hole_end: Option<i64>,
+}
+
+/// Without `--backup` it returns the server's client.
+pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: ApiClient) -> Result<JoinedPast, CommandError> {
+    let Some(url) = flags.backup.clone() else {
+        return Ok(JoinedPast { client: live, hole_end: None });
+    };
+    let flags = flags.clone();
+    let cluster = owner::cluster_of(&live).await;
+    let present = live.resolve(pb::ResolveRequest::default()).await.unwrap_or_default();
+    // `3d` must mean the same moment after a long download.
+    let present_ms = present.now.map_or_else(now_ms, |now| now.time_ms);
+
+    // On another thread, so that the connection answers pings meanwhile.
+    let opened = tokio::task::spawn_blocking(move || {
+        open(&BackupSource::open(&url, &flags.source)?, &need, flags.line, cluster.as_deref(), present_ms)
+    });
+    let RestoredPast { client, end, is_whole } = opened.await.map_err(|error| error.to_string())??;
+    let hole_end = present.floor.filter(|floor| is_whole && floor.revision > end.revision + 1);
+    if let Some(floor) = hole_end {
+        let [end, floor] = [end, floor].map(when::moment);
+        eprintln!(
+            "sternpost: this timeline of the backup ends at {end}, and the server's history begins only at {floor}; \
+             `sternpost backup list` shows later timelines, and --line chooses one"
+        );
+    }
+    let hole_end = hole_end.map(|floor| floor.revision);
+    Ok(JoinedPast { client: Splice::client(client, end, live, present_ms), hole_end })
+}
+
+/// The history in a backup.
+struct RestoredPast {
+    client: ApiClient,
+    /// Its last revision, and the last time at which that was the store's revision.
+    end: pb::Moment,
+    /// False if the command needs no later changes, although the backup has some.
+    is_whole: bool,
+}
+
+fn open(
+    source: &BackupSource,
+    need: &PastNeed,
+    line: Option<LineId>,
+    cluster: Option<&str>,
+    present_ms: u64,
+) -> Result<RestoredPast, CommandError> {
+    let catalog = source.catalog()?;
+    let choice = choice(source, &catalog, need, line, present_ms)?;
+    let plan = RestorePlan::of(&source.bucket, &catalog, &choice).map_err(explain)?;
+
+    let scratch = std::env::temp_dir();
+    let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
+    let mut progress = ProgressLines::default();
+    let download =
+        reader.download_planned(&catalog, &plan, &|key| is_wanted(need, key), &mut |step| progress.show(step));
+    drop(progress);
+    let download = download.map_err(explain)?;
+    download.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
+    if let Some(cluster) = cluster {
+        check_owner(source, &catalog, download.line, cluster, need.is_undo && line.is_none())?;
+    }
+
+    // Only the server knows what came after the end of the current timeline.
+    let is_whole = !download.has_later;
+    let time_ms = match choice.later {
+        Some(Moment::Time(time_ms)) if !is_whole || !catalog.ownership.is_current(download.line) => time_ms,
+        _ => download.end().time_ms,
+    };
+    let end = pb::Moment { revision: download.end().revision.0, time_ms };
+    Ok(RestoredPast { client: restore(&reader, &download, need).map_err(explain)?, end, is_whole })
+}
+
+/// Warns of the backup of another store. An undo takes it only if the user names its line.
+fn check_owner(
+    source: &BackupSource,
+    catalog: &Catalog,
+    line: LineId,
+    cluster: &str,
+    must_be_own: bool,
+) -> Result<(), CommandError> {
+    let Some(owner) = owner::foreign_cluster(&source.bucket, catalog, line, cluster).map_err(explain)? else {
+        return Ok(());
+    };
+    let owner = objects::escaped_line(owner);
+    let warning = format!("the backup is of another store: of cluster {owner}, and the server is of cluster {cluster}");
+    if must_be_own {
+        return Err(format!("{warning}; check the URL, or give --line {line} to write its keys here").into());
+    }
+    eprintln!("sternpost: {warning}");
+    Ok(())
+}
+
+fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
+    let place = reader.temporary_directory()?;
+    let dir = place.path().join("data");
+    let environment = Environment::system();
+    let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
+    options.ballast_bytes = 0;
+    options.quota_bytes = None;
+    download.restore_history(&dir, &|key| is_wanted(need, key), &options, &environment)?;
+
+    // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
+    // Maintenance would fail without it, so its thread gets a single turn, which shows that it has started.
+    options.tuning.by_turns = true;
+    let keyspace = Keyspace::open(&dir, options.clone(), environment)?;
+    keyspace.give_turn();
+    Ok(ApiClient::of_keyspace(keyspace, &options))
+}
+
+/// True for the keys that the command may ask about: the selected ones, and the objects that those may depend on.
+fn is_wanted(need: &PastNeed, key: &[u8]) -> bool {
+    let root = need.etcd_prefix.as_str();
+    let literal = need.prefix.as_deref().or(need.key.as_deref().filter(|key| key.starts_with('/')));
+    match (literal, need.namespace.as_deref()) {
+        (Some(start), _) if !start.starts_with(root) => key.starts_with(start.as_bytes()),
+        (None, Some(namespace)) if need.key.is_none() => KubeRegistry::new(root).concerns_namespace(key, namespace),
+        _ => true,
+    }
+}
+
+/// The moments between which the command needs the changes of the backup.
+fn choice(
+    source: &BackupSource,
+    catalog: &Catalog,
+    need: &PastNeed,
+    line: Option<LineId>,
+    present_ms: u64,
+) -> Result<RestoreRequest, CommandError> {
+    let given = need.since.iter().chain(&need.moments).map(|when| moment_from(*when, present_ms));
+    let mut moments = given.collect::<Result<Vec<_>, _>>()?;
+    moments.iter().try_for_each(|at| check_dating(catalog, line, *at))?;
+
+    let of_line = RestoreRequest { line, ..RestoreRequest::default() };
+    let fulls = || of_line.lines(catalog).flat_map(|line| line.fulls());
+    let fulls_before = |moment: &Moment| fulls().filter(|full| moment.includes(full.name.end)).count();
+    let earliest = moments.iter().copied().min_by_key(fulls_before);
+    let lists_changes = need.since.is_some() || earliest.is_none();
+    let at = match earliest.filter(|earliest| need.since.is_none() || fulls_before(earliest) > 0) {
+        Some(earliest) => earliest,
+        None => beginning(source, catalog, &of_line).map_err(explain)?,
+    };
+
+    // The server has the present.
+    moments.retain(|moment| *moment != Moment::Newest);
+    let last = match moments[..] {
+        _ if lists_changes => Moment::Newest,
+        [only] => only,
+        [Moment::Time(one), Moment::Time(other)] => Moment::Time(one.max(other)),
+        [Moment::Revision(one), Moment::Revision(other)] => Moment::Revision(one.max(other)),
+        _ => Moment::Newest,
+    };
+    Ok(RestoreRequest { at, later: Some(last), ..of_line })
+}
+
+/// The oldest full after the last hole of the last timeline.
+fn beginning(source: &BackupSource, catalog: &Catalog, of_line: &RestoreRequest) -> Result<Moment, ArchiveError> {
+    let mut lines = of_line.lines(catalog).filter(|line| line.fulls().next().is_some());
+    let Some(last) = lines.next_back() else { return Ok(Moment::Newest) };
+    let mut spans = source.bucket.objects_of(last, LinePart::default())?.spans();
+
+    let first = spans.pop().map(|span| span.first.time_ms);
+    if !spans.is_empty() || lines.next().is_some() {
+        eprintln!(
+            "sternpost: earlier timelines and what lies before a hole are left out; \
+             `sternpost backup list` shows them, and --line and --since choose one"
+        );
+    }
+    Ok(first.map_or(Moment::Newest, Moment::Time))
+}

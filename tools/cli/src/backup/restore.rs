@@ -1,0 +1,181 @@
+//! `sternpost backup restore`: makes a data directory of any moment of a backup.
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use archive::{
+    ArchiveError, Bucket, Catalog, Download, Identities, LineId, LineParent, Moment, Progress, Reader, RestorePlan,
+    RestoreReport, RestoreRequest,
+};
+use clap::{Args, value_parser};
+use rpc_state::backup::note::{self, LineNote};
+use storage::Environment;
+use storage::data_dir::{Contents, blocks_restore, inspect};
+use storage::fs::RealFs;
+use tools_history_client::when::{self, When};
+
+use super::bump::{BUMP, Bump, limit_warning};
+use super::source::{LINE_HELP, ProgressLines, explain};
+use super::{BucketArgs, age, check_dating, moment, scratch, with_forms};
+use crate::error::CommandError;
+use crate::member_flags::{self, MemberFlags};
+use crate::new_directory;
+
+/// Follows every restore of a whole store.
+pub const RESTART_CONTROLLERS: &str = "under Kubernetes, restart every kube-controller-manager, best before the store \
+    serves: its garbage collector remembers deleted owners, and would delete restored objects";
+
+const AT: &str = "The moment to restore";
+
+#[derive(Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
+    /// Data directory to make: missing or empty
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, help = AT, long_help = with_forms(AT))]
+    #[arg(default_value = "now")]
+    at: When,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, help = LINE_HELP)]
+    line: Option<LineId>,
+    /// Directory for temporary files [default: the volume of DIR, or $TMPDIR if that is tight]
+    #[arg(long, value_name = "DIR")]
+    temp_dir: Option<PathBuf>,
+    /// If a hole or a damaged object lies before that moment, restore up to there
+    #[arg(long)]
+    until_damage: bool,
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    #[arg(help = format!("Raise the revision by so much, and compact all below [default: up to a number from the clock; {BUMP} on a member]"))]
+    bump_revision: Option<i64>,
+    /// Keep revision and history as they are: only if no client knows the lost server
+    #[arg(long, conflicts_with = "bump_revision")]
+    no_bump: bool,
+    #[command(flatten)]
+    member: MemberFlags,
+}
+
+pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
+    let source = args.bucket.open()?;
+    let begun = Instant::now();
+    let member = args.member.seat()?;
+    let RestoreArgs { at, line, until_damage, .. } = *args;
+    if member.is_some() && matches!(at, When::AgoMs(1..)) {
+        return Err("all members must restore the same state: give --at a revision, or a date and a time".into());
+    }
+    let choice = RestoreRequest { at: moment(at)?, line, until_damage, later: None };
+    let dir = &new_directory::place(&args.data_dir);
+    let bump = Bump::of_flags(args.bump_revision, args.no_bump, member.is_some());
+    let scratch = args.temp_dir.as_deref();
+    let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
+    eprintln!("restoring {}", spelt(choice.at));
+    let catalog = source.catalog()?;
+    if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, line, choice.at), choice.at) {
+        // An outline lacks the pieces between two fulls, which tell when the clock jumped.
+        let complete = source.bucket.complete(catalog.clone(), time_ms).map_err(|error| error.to_string())?;
+        check_dating(&complete, line, choice.at)?;
+    }
+    let mut progress = ProgressLines::default();
+    let restored = restore.run(&catalog, &choice, &mut |step| progress.show(step));
+    drop(progress);
+    let (download, RestoreReport { revision, compacted, leases, import }) = restored.map_err(|error| match error {
+        ArchiveError::Damaged { .. } if !choice.until_damage => {
+            format!("{error}; --until-damage restores what comes before").into()
+        }
+        other => explain(other),
+    })?;
+    eprintln!("the restored state is that of {}, {} ago", download.end(), age(download.end().time_ms));
+    eprintln!("sternpost: {RESTART_CONTROLLERS}");
+    let advice = bump.advice(download.end(), catalog.highest_revision());
+    download.notes.iter().chain(&advice).for_each(|note| eprintln!("sternpost: {note}"));
+    let bump = revision.0 - download.end().revision.0;
+    if member.is_some() && matches!(at, When::AgoMs(0)) {
+        let bump_flag = if bump == 0 { "--no-bump".to_owned() } else { format!("--bump-revision {bump}") };
+        eprintln!(
+            "sternpost: the newest state changes as soon as a store writes to the backup; \
+             the other members get this state with: --at {} --line {} {bump_flag}",
+            download.end().exact_time(),
+            download.line
+        );
+    }
+    let ids = member.map(|member| member_flags::finish(&member, dir)).transpose()?.unwrap_or_default();
+    Ok(format!(
+        "restored revision={revision} compacted={compacted} keys={} leases={leases} size_bytes={} line={} \
+         backup_revision={} backup_time_ms={} bump={bump}{ids} seconds={:.1}",
+        import.keys,
+        import.size_bytes,
+        download.line,
+        download.end().revision,
+        download.end().time_ms,
+        begun.elapsed().as_secs_f64()
+    ))
+}
+
+/// The moment as the command has understood it.
+fn spelt(at: Moment) -> String {
+    match at {
+        Moment::Newest => "the newest state".to_owned(),
+        Moment::Revision(revision) => format!("revision {revision}"),
+        Moment::Time(time_ms) => format!("the state as of {}, {} ago", when::full(time_ms), age(time_ms)),
+    }
+}
+
+/// A restore into one directory.
+pub struct DirectoryRestore<'a> {
+    pub bucket: &'a Bucket,
+    pub identities: &'a Identities,
+    pub dir: &'a Path,
+    pub bump: Bump,
+    /// The place for temporary files, if the user has named one.
+    pub scratch: Option<&'a Path>,
+}
+
+impl DirectoryRestore<'_> {
+    /// The directory stays untouched until all objects are downloaded and checked.
+    pub fn run(
+        &self,
+        catalog: &Catalog,
+        choice: &RestoreRequest,
+        progress: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<(Download, RestoreReport), ArchiveError> {
+        self.check_directory()?;
+        let plan = RestorePlan::of(self.bucket, catalog, choice)?;
+        let scratch = scratch::place(self.dir, self.scratch, &plan)?;
+        let reader = Reader { bucket: self.bucket, identities: self.identities, scratch: &scratch };
+        let mut download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
+
+        let bump = self.bump.amount(download.end(), catalog.highest_revision())?;
+        let report = download.restore(self.dir, bump, &Environment::system(), progress)?;
+        let warning = limit_warning(download.end().revision, report.revision);
+        download.notes.extend(warning);
+        // Without the note, the store would be a stranger to its own backup.
+        let parent = LineParent { line: download.line, revision: download.end().revision };
+        note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
+            ArchiveError::Refused(format!(
+                "cannot write into {}: {error}; remove it, and restore again",
+                self.dir.display()
+            ))
+        })?;
+        Ok((download, report))
+    }
+
+    /// Spares the user a download that the import would refuse.
+    fn check_directory(&self) -> Result<(), ArchiveError> {
+        let dir = self.dir;
+        let state = inspect(&RealFs, dir).readable()?;
+        if state.contents == Contents::Creating {
+            return Err(ArchiveError::Refused(format!(
+                "{} has the files of a first start that did not end; stop that server, and move them away",
+                dir.display()
+            )));
+        }
+
+        if state.is_store() || (!state.has_identity() && blocks_restore(&RealFs, dir)) {
+            return Err(ArchiveError::Refused(format!(
+                "{} is not empty; choose a missing or empty directory",
+                dir.display()
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,240 @@
+//! `sternpost hand-back`: turns the data directory of a stopped server into one on which etcd starts.
+//!
+//! [`HandBack`] moves the files. After an interruption, the command can run again.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use clap::Args;
+use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
+use rpc_members::{DirectoryNote, StoredRow};
+use rpc_services::is_peer_url;
+use storage::data_dir::{Entry, HandBack, free_name};
+use storage::fs::{FileSystem, RealFs};
+use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
+use tools_migrate::{EtcdFounding, WAL_FOLDER, mount_point_obstacle};
+
+use super::{export, verify};
+use crate::error::CommandError;
+
+/// In etcd's `--wal-dir`: the log that was there before.
+const KEPT_LOG: &str = "before-hand-back";
+/// For etcd's files beside the database file, and for the members in it.
+const SPARE_BYTES: u64 = 1 << 20;
+
+const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members are kept. Sternpost's files move to DIR/sternpost-data.
+
+For a cluster, stop all members, and run `export etcd` on each. Give all of them the file with the highest raft_term, then raft_index,
+as --snapshot. All members must print the same cluster=, or etcd will not join them. See docs/migrate/back-to-etcd.md.";
+
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(super) struct HandBackArgs {
+    /// Data directory of a single node or a member
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Take the data from this snapshot, and only the members from DIR
+    #[arg(long, value_name = "FILE")]
+    snapshot: Option<PathBuf>,
+    /// etcd's --wal-dir, if it has one; the WAL in that directory is set aside
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// etcd's --name, for a single node [default: the stored one, or default]
+    #[arg(long)]
+    name: Option<String>,
+    /// etcd's peer URLs, for a single node [default: the stored ones, or http://localhost:2380]
+    #[arg(long, value_name = "URLS")]
+    initial_advertise_peer_urls: Option<String>,
+}
+
+/// Writes etcd's folder, and returns the summary line.
+pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
+    let begun = Instant::now();
+    let dir = &args.data_dir;
+    let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
+    let hand_back = HandBack::resume(&RealFs, dir)?;
+    if let Some(why) = mount_point_obstacle(dir) {
+        return Err(why.into());
+    }
+
+    let source = hand_back.source();
+    let wal_dir = wal_dir(args, &source)?;
+    let with_next_step = |error| verify::with_next_step(&error, &source);
+    let own = OwnData::lock(&source, single_row(args, &source)?).map_err(with_next_step)?;
+    // No server may start before the files are moved, and `own` lets go sooner.
+    let _locked = RealFs.lock(&Entry::Lock.path(&source), "");
+
+    hand_back.clear().map_err(failure)?;
+    let summary = own.write(&hand_back.workshop(), args.snapshot.as_ref());
+    let summary = summary.inspect_err(|_| drop(hand_back.clear()))?;
+    let new_folder = Entry::EtcdMember.path(&hand_back.workshop());
+    if let Some(wal_dir) = wal_dir {
+        replace_log(wal_dir, &new_folder.join(WAL_FOLDER)).map_err(failure)?;
+    }
+
+    // root may run the command for an etcd that is another user.
+    if rustix::process::geteuid().is_root() {
+        owned_by_etcd(dir, &source).and_then(|owned| give_to(&new_folder, &owned)).map_err(failure)?;
+    }
+    hand_back.install().map_err(failure)?;
+
+    if dir.ends_with(Entry::EtcdMember) || dir.extension().is_some_and(|suffix| suffix == "sternpost") {
+        eprintln!("sternpost: start etcd with --data-dir {}; by default it uses another directory", dir.display());
+    }
+    Ok(format!("handed back {summary} seconds={:.1}", begun.elapsed().as_secs_f64()))
+}
+
+/// The flag is required if the adopted etcd had it: etcd would apply its old log to the new database file.
+fn wal_dir<'a>(args: &'a HandBackArgs, source: &Path) -> Result<Option<&'a PathBuf>, CommandError> {
+    let noted = DirectoryNote(Entry::EtcdWalDir).read(source)?;
+    match (args.wal_dir.as_ref(), noted) {
+        (Some(given), _) if !given.is_dir() => Err(format!("--wal-dir: {} is no folder", given.display()).into()),
+        (None, Some(noted)) => Err(format!(
+            "etcd had its log in {}; give that folder as --wal-dir, and start etcd with the same flag",
+            noted.trim_end()
+        )
+        .into()),
+        (given, _) => Ok(given),
+    }
+}
+
+/// Sets the files of the old log aside, and moves those of the new one there. The folders may be on different volumes.
+fn replace_log(wal_dir: &Path, new_log: &Path) -> io::Result<()> {
+    let kept = free_name(&RealFs, wal_dir, KEPT_LOG);
+    for entry in fs::read_dir(wal_dir)?.collect::<io::Result<Vec<_>>>()? {
+        if entry.path().extension().is_some_and(|kind| kind == "wal") {
+            RealFs.create_dir(&kept)?;
+            fs::rename(entry.path(), kept.join(entry.file_name()))?;
+            RealFs.sync_dir(&kept)?;
+        }
+    }
+    for entry in fs::read_dir(new_log)? {
+        let entry = entry?;
+        let copy = wal_dir.join(entry.file_name());
+        fs::copy(entry.path(), &copy)?;
+        if rustix::process::geteuid().is_root() {
+            give_to(&copy, &fs::metadata(wal_dir)?)?;
+        }
+        File::open(&copy)?.sync_all()?;
+    }
+    RealFs.sync_dir(wal_dir)?;
+    fs::remove_dir_all(new_log)
+}
+
+/// The entry of a single node: from the flags, else as it is stored, else with etcd's defaults.
+fn single_row(args: &HandBackArgs, source: &Path) -> Result<MemberRow, CommandError> {
+    let stored = StoredRow::read(source)?.unwrap_or_default();
+    let name = args.name.clone().unwrap_or(stored.name);
+    let peer_urls = match &args.initial_advertise_peer_urls {
+        Some(given) => given.split(',').map(|url| url.trim().to_owned()).collect(),
+        None => stored.peer_urls,
+    };
+
+    if let Some(url) = peer_urls.iter().find(|url| !is_peer_url(url)) {
+        return Err(format!("--initial-advertise-peer-urls: {url:?} is no URL such as https://10.0.0.1:2380").into());
+    }
+    let published = Some(Publication { name, ..Publication::default() });
+    Ok(MemberRow { peer_urls, is_learner: false, published })
+}
+
+/// The data and the members of a directory that no server has open.
+struct OwnData {
+    state: SnapshotStream,
+    founding: EtcdFounding,
+    /// Only a member has one.
+    log: Option<StoppedLog>,
+}
+
+impl OwnData {
+    fn lock(dir: &Path, single_row: MemberRow) -> Result<OwnData, Error> {
+        let environment = Environment::system();
+        let Some(mut stopped) = StoppedMember::lock(dir, &environment)? else {
+            let state = SnapshotStream::of_directory(dir, &environment)?;
+            let (cluster, member) = state.ids();
+            let table = MemberTable { members: [(member, single_row)].into(), ..MemberTable::default() };
+            return Ok(OwnData { state, founding: EtcdFounding { cluster, member, table }, log: None });
+        };
+        let (cluster, member) = stopped.ids();
+        let table = RaftStore::open(stopped.records()?)?.newest_table();
+        if !table.members.contains_key(&member) {
+            let reason = "this member was removed from its cluster".to_owned();
+            return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
+        }
+        let log = Some(StoppedLog::apply_to(&mut stopped)?);
+        Ok(OwnData { state: stopped.snapshot(), founding: EtcdFounding { cluster, member, table }, log })
+    }
+
+    /// Writes etcd's folder into the workshop, and answers the figures for the summary.
+    fn write(self, workshop: &Path, snapshot: Option<&PathBuf>) -> Result<String, Error> {
+        let OwnData { state: own_state, founding, log } = self;
+        let state = match snapshot {
+            Some(file) => state_of_snapshot(file, &workshop.join("snapshot"), own_state.revision().0)?,
+            None => own_state,
+        };
+        check_room(workshop, state.remaining_bytes())?;
+
+        let (info, cluster) = founding.write(&Entry::EtcdMember.path(workshop), state)?;
+        export::name_quota_for(&info);
+        let members = founding.table.members.len();
+        if members > 1 && snapshot.is_none() {
+            eprintln!(
+                "sternpost: before etcd starts, make sure that all {members} members have printed the same cluster="
+            );
+        }
+        if let Some(own) = founding.table.members.get(&founding.member).filter(|_| log.is_none()) {
+            let urls = own.peer_urls.join(",");
+            eprintln!("sternpost: etcd will list this node at {urls}; --initial-advertise-peer-urls sets that");
+        }
+        let end_of_log = log.map(|log| format!(" raft_term={} raft_index={}", log.term, log.index)).unwrap_or_default();
+        Ok(format!("revision={} keys={} members={members} cluster={cluster:x}{end_of_log}", info.revision, info.keys))
+    }
+}
+
+/// Refuses to begin a database file that would not fit into `place`, which need not exist.
+fn check_room(place: &Path, file_bytes: u64) -> Result<(), Error> {
+    let needed = file_bytes + SPARE_BYTES;
+    match place.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
+        Some(volume) if volume.free < needed => Err(Error::Io {
+            doing: "writing etcd's folder".to_owned(),
+            reason: format!(
+                "it needs {} MiB, because etcd does not compress, and the volume has {} MiB free; enlarge it, or write \
+                 to another one with `sternpost export etcd`",
+                needed.div_ceil(1 << 20),
+                volume.free >> 20
+            ),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Restores a snapshot into a scratch directory, from which etcd's file is written.
+fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, Error> {
+    let environment = Environment::system();
+    let file = SnapshotFile::open(&RealFs, path, false)?;
+    let revision = file.info().revision.0;
+    if revision < own_revision {
+        eprintln!("sternpost: warning: the snapshot has revision {revision}, and this directory has {own_revision}");
+    }
+    check_room(scratch, file.info().size_bytes)?;
+    file.restore(scratch, 0, &Options::for_directory(&RealFs, scratch), &environment)?;
+    SnapshotStream::of_directory(scratch, &environment)
+}
+
+/// A file of the user as whom etcd will run. The image that stands in for etcd's runs as root, whoever that is.
+fn owned_by_etcd(dir: &Path, source: &Path) -> io::Result<fs::Metadata> {
+    let identity = fs::metadata(Entry::Identity.path(source))?;
+    match fs::metadata(Entry::EtcdKept.path(dir)) {
+        Ok(adopted) => Ok(adopted),
+        Err(_) if identity.uid() == 0 => fs::metadata(dir),
+        Err(_) => Ok(identity),
+    }
+}
+
+/// Gives a tree to the owner of another file.
+fn give_to(path: &Path, owned: &fs::Metadata) -> io::Result<()> {
+    lchown(path, Some(owned.uid()), Some(owned.gid()))?;
+    if path.is_dir() { fs::read_dir(path)?.try_for_each(|entry| give_to(&entry?.path(), owned)) } else { Ok(()) }
+}

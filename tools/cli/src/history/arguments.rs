@@ -1,0 +1,180 @@
+//! The arguments that the commands of the history share: the keys, the place of the past, and how values print.
+
+use clap::Args;
+use tools_history_client::{
+    ApiClient, KeySelection, KubeRegistry, RevisionSet, RevisionSetError, TypedName, one_key, when,
+};
+
+use crate::arguments::{WithSources, chosen_prefix, spelt};
+use crate::client::{Connection, HEADING};
+use crate::error::CommandError;
+
+/// The ids of `ManyKeys` that choose keys.
+pub(super) const KEY_CHOICES: [&str; 4] = ["key", "prefix", "namespace", "all_namespaces"];
+
+pub(super) fn after_help(text: &str) -> String {
+    format!("WHEN: {}.\n\n{text}", when::FORMS)
+}
+
+#[derive(Args)]
+pub(super) struct OneKey {
+    /// A key, a Kubernetes object as TYPE/NAME, or the TYPE before a NAME
+    key: Option<String>,
+    /// The name of an object of that TYPE
+    name: Option<String>,
+    /// Namespace of the object
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+}
+
+#[derive(Args, Clone)]
+pub(super) struct ManyKeys {
+    /// A key, a Kubernetes object as TYPE/NAME, or a TYPE
+    key: Option<String>,
+    /// The name of an object of that TYPE
+    name: Option<String>,
+    /// Namespace of the object; without one, the whole namespace
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// All keys that begin with PREFIX, or with KEY
+    #[arg(long, conflicts_with_all = ["name", "namespace"])]
+    prefix: Option<Option<String>>,
+    /// Objects of every namespace
+    #[arg(short = 'A', long, conflicts_with_all = ["prefix", "namespace"])]
+    all_namespaces: bool,
+}
+
+#[derive(Args)]
+pub(super) struct ServerFlags {
+    #[command(flatten)]
+    pub(super) connection: Connection,
+    #[command(flatten)]
+    pub(super) registry: WithSources<RegistryFlag>,
+}
+
+#[derive(Args)]
+pub(super) struct RegistryFlag {
+    /// The apiserver's flag of this name [default: found from the keys]
+    #[arg(long, value_name = "PREFIX", help_heading = HEADING)]
+    pub(super) etcd_prefix: Option<String>,
+}
+
+impl ServerFlags {
+    /// The typed flags that lead a suggested command to the same keys of the same server.
+    pub(super) fn repeated(&self) -> String {
+        self.connection.repeated() + &spelt(self.registry.typed())
+    }
+}
+
+/// The keys as the user has named them.
+#[derive(Clone, Copy, Default)]
+pub(super) struct KeyChoice<'a> {
+    pub(super) key: Option<&'a str>,
+    pub(super) name: Option<&'a str>,
+    pub(super) namespace: Option<&'a str>,
+    pub(super) prefix: Option<&'a str>,
+    pub(super) all_namespaces: bool,
+    /// The command can work on all objects of a type.
+    pub(super) takes_type: bool,
+    /// See `TypedName`.
+    pub(super) may_have_vanished: bool,
+}
+
+impl OneKey {
+    pub(super) fn choice(&self) -> KeyChoice<'_> {
+        KeyChoice {
+            key: self.key.as_deref(),
+            name: self.name.as_deref(),
+            namespace: self.namespace.as_deref(),
+            ..KeyChoice::default()
+        }
+    }
+}
+
+impl ManyKeys {
+    /// Splits off a first word such as `422..457`.
+    pub(super) fn take_revisions(&mut self) -> Result<Option<RevisionSet>, CommandError> {
+        let word = self.key.as_deref().unwrap_or_default();
+        match word.parse() {
+            Ok(revisions) => {
+                self.key = self.name.take();
+                Ok(Some(revisions))
+            }
+            Err(RevisionSetError::OtherWord) => Ok(None),
+            Err(error) => Err(CommandError::Usage(format!("{word}: {error}"))),
+        }
+    }
+
+    pub(super) fn choice(&self) -> Result<KeyChoice<'_>, CommandError> {
+        let keys = KeyChoice {
+            key: self.key.as_deref(),
+            name: self.name.as_deref(),
+            namespace: self.namespace.as_deref(),
+            prefix: None,
+            all_namespaces: self.all_namespaces,
+            takes_type: true,
+            may_have_vanished: false,
+        };
+        keys.with_prefix(self.prefix.as_ref())
+    }
+}
+
+impl<'a> KeyChoice<'a> {
+    pub(super) fn with_prefix(self, flag: Option<&'a Option<String>>) -> Result<KeyChoice<'a>, CommandError> {
+        Ok(match chosen_prefix(self.key, flag)? {
+            Some(prefix) => KeyChoice { key: None, prefix: Some(prefix), ..self },
+            None => self,
+        })
+    }
+
+    /// Finds the apiserver's prefix for these keys.
+    pub(super) async fn registry(self, client: &ApiClient) -> Result<KubeRegistry, CommandError> {
+        let standard = KubeRegistry::new(KubeRegistry::STANDARD);
+        let word = self.key.or(self.prefix).unwrap_or_default();
+        let is_literal = self.prefix.is_some() || word.starts_with('/');
+        if word.starts_with(standard.prefix()) || (is_literal && self.may_have_vanished) {
+            return Ok(standard);
+        }
+
+        let keys = if self.key.is_some() {
+            one_key(word.to_owned())
+        } else {
+            KeySelection::prefix(standard.clone(), word).keys
+        };
+        if is_literal && !standard.prefix().starts_with(word) {
+            return Ok(client.registry_above(keys).await?.unwrap_or(standard));
+        }
+        let names_objects = self.namespace.or(self.name).is_some() || self.all_namespaces;
+        if self.key.is_some() && !word.is_empty() && !names_objects && client.first_known(keys).await?.is_some() {
+            return Ok(standard);
+        }
+
+        match client.registries().await?.as_slice() {
+            [only] => Ok(only.clone()),
+            several @ [_, ..] if names_objects || self.key.is_some() => {
+                let prefixes: Vec<_> =
+                    several.iter().map(|registry| objects::escaped_line(registry.prefix())).collect();
+                Err(format!("the store holds several clusters; give one as --etcd-prefix: {}", prefixes.join(", "))
+                    .into())
+            }
+            _ => Ok(standard),
+        }
+    }
+
+    pub(super) async fn select(self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, CommandError> {
+        let KeyChoice { name, all_namespaces, may_have_vanished, .. } = self;
+        match (self.key, self.namespace) {
+            (Some(word), namespace) => {
+                let typed = TypedName { word, name, namespace, all_namespaces, may_have_vanished };
+                let selection = typed.find(client, registry).await?;
+                if !self.takes_type && !selection.is_one_key() {
+                    return Err(format!("{word} is a type: name one object, as in {word}/NAME").into());
+                }
+                Ok(selection)
+            }
+            (None, Some(namespace)) => Ok(KeySelection::namespace(registry, namespace)),
+            (None, None) if all_namespaces => Ok(KeySelection::registry(registry)),
+            (None, None) => Ok(KeySelection::prefix(registry, self.prefix.unwrap_or_default())),
+        }
+    }
+}

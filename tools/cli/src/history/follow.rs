@@ -1,0 +1,78 @@
+//! `sternpost history --follow`: prints each new change.
+//!
+//! It asks the history again and again. A watch would lack the times, and would end at each compaction that it lags behind.
+
+use std::time::Duration;
+
+use rpc_wire::status;
+use tokio::time::sleep;
+use tools_history_client::{PastError, pb};
+
+use super::Inquiry;
+use crate::client::{self, Resumption};
+use crate::error::{CommandError, note};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// Up to this many new revisions, the server reads the changes of all keys in place of the selection's whole index.
+const IN_ORDER_REVISIONS_MAX: i64 = 100_000;
+
+/// Prints the changes behind a revision until the process is ended. `day` is the date of the last line.
+pub(super) async fn follow(mut inquiry: Inquiry<'_>, behind: i64, mut day: Option<String>) -> Result<(), CommandError> {
+    let mut position = Resumption::at(behind + 1);
+    loop {
+        match print_news(&mut inquiry, &mut position, &mut day).await {
+            Ok(()) => {
+                inquiry.client.note_success();
+                sleep(PAUSE).await;
+            }
+            Err(error) => match floor_in(&error) {
+                Some(floor) => {
+                    note(format_args!("revisions {} to {} are no longer kept", position.revision(), floor - 1));
+                    position.complete((floor - 1).max(position.revision()));
+                }
+                None => position.resume(inquiry.client, error).await?,
+            },
+        }
+    }
+}
+
+/// The first revision of the history, if the read began below it.
+fn floor_in(error: &CommandError) -> Option<i64> {
+    let CommandError::Call(PastError::Refused(refusal)) = error else { return None };
+    Some(status::floor_in(refusal)?.revision)
+}
+
+async fn print_news(
+    inquiry: &mut Inquiry<'_>,
+    position: &mut Resumption,
+    day: &mut Option<String>,
+) -> Result<(), CommandError> {
+    let resolved = client::promptly(inquiry.client.resolve(pb::ResolveRequest::default())).await?;
+    inquiry.client.identify().await?;
+    let now = resolved.now.unwrap_or_default().revision;
+    let from = position.revision();
+    if now < from - 1 {
+        return Err(CommandError::WentBack { seen: from - 1, now });
+    }
+    if now < from {
+        return Ok(());
+    }
+
+    let request =
+        pb::VersionsRequest { in_order: now - from < IN_ORDER_REVISIONS_MAX, ..inquiry.versions_request(from, now) };
+    let begun = inquiry.client.versions(request).await;
+    inquiry.client.identify().await?;
+    let mut versions = begun?;
+    while let Some(change) = versions.next().await? {
+        // The position moves only after the last call that can fail.
+        let revision = change.moment.unwrap_or_default().revision;
+        let story = inquiry.listed_story(change).await?;
+        if position.is_new(revision)
+            && let Some(story) = story
+        {
+            inquiry.print_story(&story, day)?;
+        }
+    }
+    position.complete(now);
+    Ok(())
+}

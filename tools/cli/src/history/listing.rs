@@ -1,0 +1,365 @@
+//! `sternpost history` lists changes, and `sternpost diff` compares two moments.
+
+use clap::{ArgGroup, Args, value_parser};
+use objects::{ReadableValue, escaped_json, escaped_line};
+use tools_history_client::when::{self, When};
+use tools_history_client::{
+    BatchEntry, ChangeBatches, ChangeStory, HistoryExtent, LastChangeKind, RevisionSet, UndoTarget, is_secret, pb,
+};
+
+use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
+use super::{ChangeView, Inquiry, Question, StatusView, deleted, follow};
+use crate::arguments::{Format, WithSources, formats};
+use crate::backup::past::PastFlags;
+use crate::console::{counted, print};
+use crate::error::CommandError;
+
+const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
+Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
+With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
+const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
+The text for several keys hides the writes of controllers, and ends with a command for each of the last runs of a tool.
+With --since or --limit, the last command undoes all listed changes.";
+
+/// A listing ends with the commands for this many batches.
+const BATCHES_SHOWN: usize = 3;
+
+#[derive(Args)]
+#[command(after_help = after_help(&format!("{HELP}\n{UNDO_HELP}")))]
+// The last three flags say what is wanted well enough, so they need no key: then all keys are meant.
+#[command(group = ArgGroup::new("keys").args(KEY_CHOICES).args(["since", "deleted", "follow"]).multiple(true).required(true))]
+pub(crate) struct HistoryArgs {
+    #[command(flatten)]
+    keys: ManyKeys,
+    /// Only later changes
+    #[arg(long, value_name = "WHEN", value_parser = when::parse)]
+    since: Option<When>,
+    /// Only the newest N changes
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Only deletions, summed up by namespace and type, with the command that restores them
+    #[arg(long)]
+    deleted: bool,
+    /// With --deleted, list each deletion, also of events and leases
+    #[arg(short, long, requires = "deleted")]
+    verbose: bool,
+    /// Go on with each new change
+    #[arg(short, long, conflicts_with = "backup")]
+    follow: bool,
+    /// Also list the writes of Kubernetes' controllers, as -o json does
+    #[arg(long)]
+    all: bool,
+    /// Also list the status of one Kubernetes object, as -o json does
+    #[arg(long, conflicts_with = "skip_status")]
+    show_status: bool,
+    #[command(flatten)]
+    listing: ListingFlags,
+}
+
+#[derive(Args)]
+#[command(after_help = after_help(HELP), group = ArgGroup::new("keys").args(KEY_CHOICES).multiple(true).required(true))]
+pub(crate) struct DiffArgs {
+    #[command(flatten)]
+    keys: ManyKeys,
+    /// The earlier moment
+    #[arg(long, value_name = "WHEN", value_parser = when::parse)]
+    from: When,
+    /// The later moment
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, default_value = "now")]
+    to: When,
+    #[command(flatten)]
+    listing: ListingFlags,
+}
+
+#[derive(Args)]
+struct ListingFlags {
+    /// Leave out the status of Kubernetes objects
+    #[arg(long)]
+    skip_status: bool,
+    /// Print the values of Secrets in text too
+    #[arg(long)]
+    show_secrets: bool,
+    /// How to print it
+    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "json"]), default_value = "text")]
+    output: Format,
+    #[command(flatten)]
+    backup: WithSources<PastFlags>,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl ListingFlags {
+    fn question<'a>(&'a self, keys: &'a ManyKeys) -> Result<Question<'a>, CommandError> {
+        let ListingFlags { skip_status, show_secrets, output, .. } = *self;
+        let status = if skip_status { StatusView::Hidden } else { StatusView::Shown };
+        let view = ChangeView { output, status, show_secrets, ..ChangeView::PLAIN };
+        Ok(Question { view, ..Question::new(keys.choice()?, &self.server, Some(&self.backup)) })
+    }
+}
+
+pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
+    let mut question = args.listing.question(&args.keys)?;
+    question.since = args.since;
+    question.view = ChangeView { only_deletions: args.deleted, verbose: args.verbose, ..question.view };
+    let is_text = args.listing.output != Format::Json;
+    let shows_all = !is_text || args.all || args.show_status;
+    question.view.hides_controllers = !shows_all && !args.deleted;
+    if !shows_all && !args.listing.skip_status {
+        question.view.status = StatusView::HiddenForOneKey;
+    }
+    let sums_up = args.deleted && !args.verbose && is_text && args.limit.is_none();
+
+    question.run(async |inquiry| {
+        let follows = args.follow;
+        if follows {
+            inquiry.client.identify().await?;
+        }
+        let (mut since, mut resolved) = inquiry.resolve_since().await?;
+        if args.deleted {
+            resolved = resolved.for_deletions();
+        }
+        let now = resolved.now.unwrap_or_default();
+        // A key that is followed may appear later.
+        if !follows && !inquiry.selection.is_whole_store() {
+            inquiry.check_known(&resolved).await?;
+        }
+        // Without --since the list begins with the version that each key had at the floor.
+        let mut from = if args.since.is_some() { since.revision + 1 } else { 0 };
+        if follows && from == 0 && inquiry.selection.is_whole_store() && args.limit.is_none() {
+            since = now;
+            from = now.revision + 1;
+        }
+        inquiry.print_heading(
+            format!("as of {}; since {}", when::moment(now), when::moment(since)),
+            &resolved,
+            since.revision,
+        )?;
+        let mut day = when::spelt(now.time_ms, "%F");
+        let has_past = from <= now.revision;
+        let mut listed = ListedChanges { undoable_after: since.revision, ..ListedChanges::default() };
+        if sums_up && (has_past || !follows) {
+            deleted::print_summary(&inquiry, from, &resolved).await?;
+        } else if has_past {
+            inquiry.print_changes(from, now.revision, args.limit, &mut listed, &mut day).await?;
+        }
+        inquiry.warn_of_later_gaps(&resolved, since.revision).await?;
+        if follows {
+            return follow::follow(inquiry, now.revision, day).await;
+        }
+        if inquiry.hides_controllers() {
+            return inquiry.print_batches(&listed, args);
+        }
+        if is_text && !args.deleted { inquiry.print_ending(&listed, now.revision).await } else { Ok(()) }
+    })
+}
+
+pub(crate) fn diff(args: &DiffArgs) -> Result<(), CommandError> {
+    let question = Question { moments: vec![args.from, args.to], ..args.listing.question(&args.keys)? };
+    question.run(async |inquiry| {
+        let (from, resolved) = inquiry.resolve("from", args.from).await?;
+        let (to, _) = inquiry.resolve("to", args.to).await?;
+        inquiry.check_known(&resolved).await?;
+        let heading = format!("as of {}; compared with {}", when::moment(from), when::moment(to));
+        inquiry.print_heading(heading, &resolved, from.revision.min(to.revision))?;
+        let mut differences = inquiry.client.differences(&inquiry.selection.keys, from.revision, to.revision).await?;
+        while let Some(change) = differences.next().await? {
+            let story =
+                inquiry.story(change).filter(|story| story.verb != "changed" || !story.changes.fields.is_empty());
+            story.iter().try_for_each(|story| inquiry.print_story(story, &mut None))?;
+        }
+        inquiry.warn_of_later_gaps(&resolved, from.revision.min(to.revision)).await
+    })
+}
+
+/// What a listing has printed.
+#[derive(Default)]
+struct ListedChanges {
+    /// The revision of its first change.
+    first: Option<i64>,
+    /// The changes that it has passed over.
+    hidden: u64,
+    /// Up to this revision, changes lie before the history or are listed only in part.
+    undoable_after: i64,
+    /// The later changes: their first revision, their number, and the last batches.
+    first_undoable: Option<i64>,
+    undoable: u64,
+    batches: ChangeBatches,
+}
+
+impl ListedChanges {
+    fn add(&mut self, story: &ChangeStory) {
+        self.first.get_or_insert(story.revision());
+        if story.revision() > self.undoable_after {
+            self.first_undoable.get_or_insert(story.revision());
+            self.undoable += 1;
+            self.batches.add(BatchEntry::of(story));
+        }
+    }
+}
+
+impl Inquiry<'_> {
+    pub(super) fn versions_request(&self, from: i64, upto: i64) -> pb::VersionsRequest {
+        let keys = Some(self.selection.keys.clone());
+        pb::VersionsRequest {
+            keys,
+            from,
+            upto,
+            deletions_only: self.question.view.only_deletions,
+            ..Default::default()
+        }
+    }
+
+    async fn print_changes(
+        &self,
+        from: i64,
+        upto: i64,
+        limit: Option<u32>,
+        listed: &mut ListedChanges,
+        day: &mut Option<String>,
+    ) -> Result<(), CommandError> {
+        let limit = limit.map(|limit| limit as usize);
+        let request = pb::VersionsRequest { newest_first: limit.is_some(), ..self.versions_request(from, upto) };
+        let mut versions = self.client.versions(request).await?;
+        let mut newest = Vec::<pb::Change>::new();
+        while let Some(change) = versions.next().await? {
+            let is_full = Some(newest.len()) == limit;
+            if is_full && newest.last().is_some_and(|last| last.moment != change.moment) {
+                break;
+            }
+            if !self.wants(&change) {
+                continue;
+            }
+
+            match self.listed_story(change).await? {
+                None => listed.hidden += 1,
+                Some(story) if is_full => {
+                    listed.undoable_after = listed.undoable_after.max(story.revision());
+                    break;
+                }
+                // A story holds decoded values, which are far larger than the stored ones.
+                Some(story) if limit.is_some() => newest.push(story.change),
+                Some(story) => {
+                    listed.add(&story);
+                    self.print_story(&story, day)?;
+                }
+            }
+        }
+
+        for story in newest.into_iter().rev().filter_map(|change| self.story(change)) {
+            listed.add(&story);
+            self.print_story(&story, day)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the listing of several keys. A listing without a bound gets no command for all of it, which would delete every key.
+    fn print_batches(&self, listed: &ListedChanges, args: &HistoryArgs) -> Result<(), CommandError> {
+        if listed.hidden > 0 {
+            print(format_args!("hidden: {} of controllers (--all lists them)", counted(listed.hidden, "write")))?;
+        }
+        let Some(target) = UndoTarget::several(&self.selection) else { return Ok(()) };
+        let suggest = |what: String, revisions: &RevisionSet| {
+            let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
+            print(format_args!("to undo {what}:\n  {command}"))
+        };
+
+        let batches = &listed.batches.0;
+        for batch in batches.iter().skip(batches.len().saturating_sub(BATCHES_SHOWN)) {
+            let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
+            suggest(counted(batch.count, "change") + &tool, &batch.revisions)?;
+        }
+
+        if let (Some(first), [_, .., last]) = (listed.first_undoable, batches.as_slice())
+            && (args.since.is_some() || args.limit.is_some())
+        {
+            suggest(format!("all {} changes", listed.undoable), &RevisionSet::span(first, last.last.revision))?;
+        }
+        Ok(())
+    }
+
+    fn hides_controllers(&self) -> bool {
+        self.question.view.hides_controllers && !self.selection.is_one_key()
+    }
+
+    /// Like `story`, without the writes of controllers if the listing hides them.
+    pub(super) async fn listed_story(&self, change: pb::Change) -> Result<Option<ChangeStory>, CommandError> {
+        match self.story(change) {
+            Some(story) if self.hides_controllers() && !story.is_by_user(self.client, &self.selection).await? => {
+                Ok(None)
+            }
+            story => Ok(story),
+        }
+    }
+
+    /// Ends the listing of one key. It suggests no undo of a change that it has not shown.
+    async fn print_ending(&self, listed: &ListedChanges, now: i64) -> Result<(), CommandError> {
+        if listed.hidden > 0 && self.selection.is_one_key() && self.question.view.status == StatusView::HiddenForOneKey
+        {
+            print(format_args!(
+                "hidden: {} of the status (--show-status lists them)",
+                counted(listed.hidden, "change")
+            ))?;
+        }
+
+        let Some((last, command)) = self.suggest_undo(now).await? else { return Ok(()) };
+        if listed.first.is_none_or(|first| first > last.moment.revision) {
+            return Ok(());
+        }
+        let effect = if last.kind == LastChangeKind::Creation { ", which deletes the key" } else { "" };
+        print(format_args!("to undo revision {}{effect}:\n  {command}", last.moment.revision))
+    }
+
+    /// True if the change is one to print. An older server does not pick the deletions itself.
+    fn wants(&self, change: &pb::Change) -> bool {
+        let is_noise = || {
+            let shows_all = self.question.view.verbose || self.question.view.output == Format::Json;
+            !shows_all && self.selection.is_ephemeral(&change.key)
+        };
+        self.selection.has(&change.key) && (!self.question.view.only_deletions || change.after.is_none() && !is_noise())
+    }
+
+    fn story(&self, change: pb::Change) -> Option<ChangeStory> {
+        let story = self.wants(&change).then(|| ChangeStory::new(change))?;
+        match self.question.view.status {
+            StatusView::Hidden => story.without_status(),
+            StatusView::HiddenForOneKey if self.selection.is_one_key() => story.without_status(),
+            _ => Some(story),
+        }
+    }
+
+    fn print_heading(&self, heading: String, resolved: &pb::ResolveResponse, from: i64) -> Result<(), CommandError> {
+        let heading =
+            [vec![heading], Vec::from_iter(self.floor_note(resolved)), self.selection.gap_notes(&resolved.gaps, from)]
+                .concat()
+                .join("\n");
+        if self.question.view.output == Format::Json {
+            eprintln!("{heading}");
+            return Ok(());
+        }
+        print(heading)
+    }
+
+    /// `day` is the date of the line before; another date gets a line of its own.
+    pub(super) fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), CommandError> {
+        if self.question.view.output == Format::Json {
+            return print(escaped_json(&story.json(), false));
+        }
+        let key = escaped_line(&story.change.key);
+        if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
+            if let Some(date) = when::spelt(time_ms, "%F").filter(|date| Some(date) != day.as_ref()) {
+                print(day.insert(date))?;
+            }
+            let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
+            let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
+            let generation = story.generation().map(|number| format!("  (generation {number})")).unwrap_or_default();
+            let again = if story.change.is_made_again { " (made again)" } else { "" };
+            print(format_args!("{time}  rev {revision}  {key}{}{again}{generation}", story.headline()))?;
+        } else {
+            print(format_args!("{}   {key}", story.verb))?;
+        }
+        self.print_fields(&story.changes.fields, || {
+            let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
+            [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
+        })
+    }
+}

@@ -1,0 +1,253 @@
+//! The commands that read and undo history.
+
+mod arguments;
+mod deleted;
+mod follow;
+pub(super) mod forget;
+mod interruption;
+pub(super) mod listing;
+mod patch;
+pub(super) mod show;
+pub(super) mod undo;
+mod undo_request;
+
+use objects::{FieldChange, escaped_line};
+use rpc_wire::status;
+use tonic::Status;
+use tools_history_client::when::{self, When};
+use tools_history_client::{HistoryExtent, KeySelection, KubeRegistry, PastError, pb};
+
+use crate::arguments::{Format, WithSources, spelt};
+use crate::backup::past::{self, PastFlags, PastNeed};
+use crate::client::{self, Client};
+use crate::console::print;
+use crate::error::CommandError;
+use arguments::{KeyChoice, ServerFlags};
+
+/// What the user has asked of a command.
+struct Question<'a> {
+    keys: KeyChoice<'a>,
+    server: &'a ServerFlags,
+    /// `None` for a command that cannot read a backup.
+    backup: Option<&'a WithSources<PastFlags>>,
+    /// The only moment that may lie below the floor.
+    since: Option<When>,
+    /// The other moments that the command reads.
+    moments: Vec<When>,
+    /// The command writes keys.
+    is_undo: bool,
+    view: ChangeView,
+}
+
+/// Which changes are printed, and how.
+#[derive(Clone, Copy)]
+struct ChangeView {
+    output: Format,
+    only_deletions: bool,
+    verbose: bool,
+    status: StatusView,
+    /// A listing of several keys has only the changes of people and their tools.
+    hides_controllers: bool,
+    show_secrets: bool,
+}
+
+/// Whether the status of Kubernetes objects is printed.
+#[derive(Clone, Copy, PartialEq)]
+enum StatusView {
+    Shown,
+    Hidden,
+    HiddenForOneKey,
+}
+
+impl ChangeView {
+    const PLAIN: ChangeView = ChangeView {
+        output: Format::Text,
+        only_deletions: false,
+        verbose: false,
+        status: StatusView::Shown,
+        hides_controllers: false,
+        show_secrets: false,
+    };
+}
+
+/// One run of a command.
+struct Inquiry<'a> {
+    question: &'a Question<'a>,
+    client: &'a mut Client,
+    selection: KeySelection,
+    /// Some changes before this revision are neither in the backup nor in the server.
+    hole_end: Option<i64>,
+}
+
+impl<'a> Question<'a> {
+    fn new(keys: KeyChoice<'a>, server: &'a ServerFlags, backup: Option<&'a WithSources<PastFlags>>) -> Question<'a> {
+        Question { keys, server, backup, since: None, moments: Vec::new(), is_undo: false, view: ChangeView::PLAIN }
+    }
+
+    /// Connects, finds the keys, and runs `work`, which prints as it goes.
+    fn run(&self, work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
+        client::runtime()?.block_on(async {
+            let mut client = Client::connect(&self.server.connection).await?;
+            let registry = match &self.server.registry.etcd_prefix {
+                Some(prefix) => KubeRegistry::new(prefix),
+                None => self.keys.registry(&client).await.map_err(|error| client.explain(error))?,
+            };
+
+            let mut hole_end = None;
+            if let Some(flags) = self.backup {
+                let joined = past::join(flags, self.need(&registry), client.calls).await?;
+                client.calls = joined.client;
+                hole_end = joined.hole_end;
+            }
+
+            let done = async {
+                let selection = self.select(&client, registry).await?;
+                work(Inquiry { question: self, client: &mut client, selection, hole_end }).await
+            };
+            let outcome = done.await;
+            outcome.map_err(|error| client.explain(error))
+        })
+    }
+
+    /// For a user who has named one key, and may have meant a prefix.
+    async fn note_on_keys_below(&self, client: &Client) -> Result<Option<String>, CommandError> {
+        let Some(word) = self.keys.key else { return Ok(None) };
+        let mut below = KeySelection::prefix(KubeRegistry::new(KubeRegistry::STANDARD), word);
+        below.keys.key = [word.as_bytes(), &[0]].concat().into();
+
+        match below.is_known(client).await {
+            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
+            is_known => {
+                Ok(is_known?.then(|| "other keys that begin so have history: add --prefix for them".to_owned()))
+            }
+        }
+    }
+
+    async fn select(&self, client: &Client, registry: KubeRegistry) -> Result<KeySelection, CommandError> {
+        let selection = self.keys.select(client, registry).await;
+        if let Err(error) = &selection
+            && !matches!(error, CommandError::Call(PastError::Refused(_)))
+            && let Some(below) = self.note_on_keys_below(client).await?
+        {
+            return Err(format!("{error}; {below}").into());
+        }
+        selection
+    }
+
+    fn need(&self, registry: &KubeRegistry) -> PastNeed {
+        PastNeed {
+            key: self.keys.key.map(str::to_owned),
+            prefix: self.keys.prefix.map(str::to_owned),
+            namespace: self.keys.namespace.map(str::to_owned),
+            etcd_prefix: registry.prefix().trim_end_matches('/').to_owned(),
+            since: self.since,
+            moments: self.moments.clone(),
+            is_undo: self.is_undo,
+        }
+    }
+
+    fn reads_backup(&self) -> bool {
+        self.backup.is_some_and(|flags| flags.backup.is_some())
+    }
+
+    /// Without them, a pasted command would go to another server, or lack the past that a backup has.
+    fn repeated_flags(&self) -> String {
+        self.server.repeated() + &spelt(self.backup.into_iter().flat_map(|flags| flags.typed()))
+    }
+}
+
+impl Inquiry<'_> {
+    /// Resolves the moment of a flag, which an error names.
+    async fn resolve(&self, flag: &str, when: When) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
+        self.resolve_bounded(flag, when, false).await
+    }
+
+    /// Resolves `--since`, which may lie below the floor, or be missing.
+    async fn resolve_since(&self) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
+        self.resolve_bounded("since", self.question.since.unwrap_or(When::Revision(0)), true).await
+    }
+
+    async fn resolve_bounded(
+        &self,
+        flag: &str,
+        when: When,
+        at_least_floor: bool,
+    ) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
+        match self.ask_for(when, at_least_floor).await {
+            Ok(resolved) => Ok((resolved.asked.unwrap_or_default(), resolved)),
+            Err(refusal) => Err(self.explain_moment(flag, when, refusal).await),
+        }
+    }
+
+    async fn ask_for(&self, when: When, at_least_floor: bool) -> Result<pb::ResolveResponse, Status> {
+        let keys = Some(self.selection.keys.clone());
+        self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await
+    }
+
+    /// The note for a `--since` that lies before the history.
+    fn floor_note(&self, resolved: &pb::ResolveResponse) -> Option<String> {
+        resolved.floor_note(self.question.since?)
+    }
+
+    /// The notes on the gaps above a revision, as they are now. The gap of busy keys may grow during a read.
+    async fn current_gap_notes(&self, from: i64) -> Result<Vec<String>, CommandError> {
+        Ok(self.selection.gap_notes(&self.ask_for(When::AgoMs(0), false).await?.gaps, from))
+    }
+
+    /// Follows a listing whose heading had the gaps of `resolved`: warns of the busy ones that have grown since.
+    async fn warn_of_later_gaps(&self, resolved: &pb::ResolveResponse, from: i64) -> Result<(), CommandError> {
+        let mut gaps = self.ask_for(When::AgoMs(0), false).await?.gaps;
+        let only_deletions = self.question.view.only_deletions;
+        gaps.retain(|gap| gap.is_busy && !resolved.gaps.contains(gap) && !(only_deletions && gap.keeps_deletions));
+        self.selection.gap_notes(&gaps, from).iter().for_each(|note| eprintln!("meanwhile {note}"));
+        Ok(())
+    }
+
+    /// Names the flag and the nearest revision if the refused moment lies outside the history.
+    async fn explain_moment(&self, flag: &str, when: When, refusal: Status) -> CommandError {
+        if status::floor_in(&refusal).is_some() {
+            let has_backup = self.question.reads_backup();
+            let advice = if has_backup { "" } else { "; --backup URL reads earlier moments from a backup" };
+            return format!("--{flag} is too early: {}{advice}", PastError::from(refusal)).into();
+        }
+        if let When::Revision(asked) = when
+            && status::is_future_revision(&refusal)
+            && let Ok(pb::ResolveResponse { now: Some(now), .. }) = self.ask_for(When::AgoMs(0), false).await
+        {
+            return format!("--{flag} {asked} is a future revision: the store is at revision {}", now.revision).into();
+        }
+        refusal.into()
+    }
+
+    /// Prints changed fields. `is_secret` is asked only if there are any.
+    fn print_fields(&self, fields: &[FieldChange], is_secret: impl FnOnce() -> bool) -> Result<(), CommandError> {
+        let hides = !fields.is_empty() && !self.question.view.show_secrets && is_secret();
+        let lines = |field: &FieldChange| if hides { vec![without_values(field)] } else { field.lines() };
+        fields.iter().flat_map(lines).try_for_each(|line| print(format_args!("          {line}")))
+    }
+
+    /// Fails unless one of the keys has a history.
+    async fn check_known(&self, resolved: &pb::ResolveResponse) -> Result<(), CommandError> {
+        if self.selection.is_known(self.client).await? {
+            return Ok(());
+        }
+        let line = format!(
+            "{} has no history since {}",
+            self.selection.label(),
+            when::moment(resolved.floor.unwrap_or_default())
+        );
+        let below = Vec::from_iter(self.question.note_on_keys_below(self.client).await?);
+        Err([vec![line], below, self.selection.gap_notes(&resolved.gaps, 0)].concat().join("; ").into())
+    }
+}
+
+/// Hides the values of metadata too: an annotation may repeat a Secret's data.
+fn without_values(field: &FieldChange) -> String {
+    let verb = match (&field.old, &field.new) {
+        (None, _) => "added",
+        (_, None) => "removed",
+        _ => "changed",
+    };
+    let path = if field.path.is_empty() { "value".to_owned() } else { escaped_line(&field.path) };
+    format!("{path}: {verb} (--show-secrets prints it)")
+}

@@ -1,0 +1,125 @@
+//! `sternpost compact`: compacts old revisions, and says what has become of their space.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use clap::Args;
+use rpc_wire::pb::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest, StatusResponse};
+use rpc_wire::status;
+use tokio::time::sleep;
+use tools_history_client::pb::OverviewSpace;
+
+use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, space};
+use crate::arguments::{PlainOutput, natural};
+use crate::client::{self, Client, Connection};
+use crate::console::print;
+use crate::error::{CommandError, note};
+
+/// Sternpost clears NOSPACE within two seconds of having space. The command waits this long for that.
+const ALARM_WAIT: Duration = Duration::from_secs(5);
+const ALARM_PAUSE: Duration = Duration::from_millis(100);
+
+const HELP: &str = "Reads and watches below that revision fail afterwards, so a client that lags must list again.
+On Sternpost the compacted versions become kept history, which `undo` needs and which yields to puts.
+If the store was full, the command says whether the alarm NOSPACE has ended.";
+
+#[derive(Args)]
+#[command(after_help = HELP)]
+pub(crate) struct CompactArgs {
+    /// The oldest revision that stays readable [default: the current one]
+    #[arg(value_parser = natural())]
+    revision: Option<i64>,
+    /// Wait until the compacted versions are deleted; implied on a nearly full etcd
+    #[arg(long)]
+    physical: bool,
+    #[command(flatten)]
+    output: PlainOutput,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
+    client::run(&args.connection, async |client| {
+        let before = space(client).await;
+        let store = client.status().await.unwrap_or_default();
+        let revision = match args.revision {
+            Some(revision) => revision,
+            None => current_revision(client).await?,
+        };
+
+        let physical = args.physical || precedes_defrag(&store, before.as_ref());
+        let call = client.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, physical });
+        match client::within(WORK_TIMEOUT, call).await {
+            Ok(CompactionResponse { .. }) => {}
+            // Nothing was written since the last compaction, so the store is as the user wants it.
+            Err(refusal) if status::is_compacted(&refusal) && args.revision.is_none() => {}
+            Err(refusal) => return Err(client.write_failure(refusal)),
+        }
+        print(format_args!("compacted revision {revision}"))?;
+
+        if let Some(space) = &before
+            && space.history_retention_ms > 0
+            && is_notable(space.old_revision_bytes + space.history_bytes, space)
+        {
+            note(format_args!(
+                "compacted versions still take space as kept history: {}",
+                history_advice(space, client)
+            ));
+        }
+        if lacks_space(&store) {
+            note(client.advise(if before.is_some() { await_space(client).await } else { NEXT_ON_ETCD }));
+        }
+        Ok(())
+    })
+}
+
+const NEXT_ON_ETCD: &str =
+    "the store was full; on etcd, now run `sternpost defrag --cluster` and `sternpost alarm disarm`";
+
+/// True for an etcd, which tells no `space`, if the messages advise its defragmentation next. etcd deletes in the
+/// background, and a defragmentation frees only what is deleted by then.
+fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> bool {
+    space.is_none() && (lacks_space(store) || is_nearly_full(store))
+}
+
+/// A linearizable read, because a member's status may lag behind the deletion that the user has just made.
+async fn current_revision(client: &Client) -> Result<i64, CommandError> {
+    let read = RangeRequest { key: Bytes::from_static(&[0]), count_only: true, ..RangeRequest::default() };
+    Ok(client.read(read).await?.header.ok_or("the server's reply lacks the revision")?.revision)
+}
+
+/// Waits for the end of the alarm, and gives the line that tells the outcome.
+async fn await_space(client: &Client) -> &'static str {
+    let begun = Instant::now();
+    while begun.elapsed() < ALARM_WAIT {
+        if client.status().await.is_ok_and(|status| !lacks_space(&status)) {
+            return "the alarm NOSPACE has ended, so the store takes puts again";
+        }
+        sleep(ALARM_PAUSE).await;
+    }
+    "the alarm NOSPACE is still raised: `sternpost status` shows what takes the space, and `sternpost alarm disarm` \
+     clears an alarm that outlasts its cause"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_full_or_nearly_full_etcd_is_compacted_physically() {
+        for (used, quota, error, expected) in [
+            (500, 1000, "memberID:5585892123570500168 alarm:NOSPACE ", true),
+            (500, 0, "alarm:NOSPACE", true),
+            (901, 1000, "", true),
+            (900, 1000, "", false),
+            (901, 0, "", false),
+            (500, 1000, "memberID:7 alarm:CORRUPT", false),
+        ] {
+            let errors = vec![error.to_owned()];
+            let store = StatusResponse { db_size_in_use: used, db_size_quota: quota, errors, ..Default::default() };
+
+            assert_eq!(precedes_defrag(&store, None), expected, "{store:?}");
+            assert!(!precedes_defrag(&store, Some(&OverviewSpace::default())), "{store:?}");
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The status as one line of JSON. What the server does not tell is null.
+
+use objects::escaped_json;
+use serde_json::{Value, json};
+use tools_history_client::pb;
+
+use super::{StoreReport, alarms, live_bytes, role, state};
+use crate::client::Client;
+
+pub(super) fn line(report: &StoreReport, client: &Client) -> String {
+    let StoreReport { status, overview } = report;
+    let header = status.header.unwrap_or_default();
+    let space = overview.space.as_ref();
+    let problem = |problem: &pb::OverviewProblem| json!({"grave": problem.is_grave, "headline": problem.headline, "advice": problem.advice});
+    let backup = |backup: &pb::OverviewBackup| json!({"lag_ms": backup.lag_ms, "revision": backup.revision, "oldest_ms": backup.oldest_ms});
+    let certificate = |one: &pb::OverviewCertificate| json!({"role": one.role, "file": one.file, "subject": one.subject, "expiry_ms": one.expiry_ms});
+
+    let whole = json!({
+        "endpoint": client.name(),
+        "state": report.verdict(),
+        "problems": overview.problems.iter().map(problem).collect::<Value>(),
+        "cluster": format!("{:x}", header.cluster_id),
+        "leader": report.leader().map(|leader| &leader.name),
+        "revision": header.revision,
+        "compacted": space.map(|_| overview.compacted.max(0)),
+        "space": {
+            "used_bytes": status.db_size_in_use,
+            "limit_bytes": status.db_size_quota,
+            "disk_bytes": status.db_size,
+            "live_bytes": space.map(live_bytes),
+            "old_revision_bytes": space.map(|space| space.old_revision_bytes),
+            "history_bytes": space.map(|space| space.history_bytes),
+            "is_counted": space.map(|space| space.is_counted),
+        },
+        "alarms": alarms(status),
+        "backup": overview.backup.as_ref().map(backup),
+        "certificates": space.map(|_| overview.certificates.iter().map(certificate).collect::<Value>()),
+        "members": overview.members.iter().map(member).collect::<Value>(),
+    });
+    escaped_json(&whole, false)
+}
+
+fn member(member: &pb::OverviewMember) -> Value {
+    let told = if member.version.is_empty() { None } else { Some(member) };
+    json!({
+        "id": format!("{:x}", member.id),
+        "name": member.name,
+        "role": role(member),
+        "state": state(member),
+        "urls": member.urls,
+        "version": told.map(|told| &told.version),
+        "revision": told.map(|told| told.revision),
+        "used_bytes": told.map(|told| told.used_bytes),
+    })
+}

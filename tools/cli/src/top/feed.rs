@@ -1,0 +1,34 @@
+//! Fetches tables from a server.
+
+use tools_history_client::pb;
+
+use super::view;
+use crate::client::{self, Client};
+use crate::error::CommandError;
+
+/// One attempt.
+pub(super) async fn once(client: &Client, request: &pb::TopRequest) -> Result<pb::TopResponse, CommandError> {
+    let request = pb::TopRequest { order: view::order(request).into(), ..request.clone() };
+    Ok(client::promptly(client.top(request)).await?)
+}
+
+/// Tries until the outage is too long. `tell` hears why it began.
+pub(super) async fn next(
+    client: &mut Client,
+    request: &pb::TopRequest,
+    mut tell: impl FnMut(&str),
+) -> Result<pb::TopResponse, CommandError> {
+    loop {
+        let attempt = async {
+            let table = once(client, request).await?;
+            client.identify().await.map(|()| table)
+        };
+        match attempt.await {
+            Ok(table) => {
+                client.end_outage();
+                return Ok(table);
+            }
+            Err(error) => client.recover_telling(error, &mut tell).await?,
+        }
+    }
+}

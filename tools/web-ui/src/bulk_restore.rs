@@ -1,0 +1,270 @@
+//! Plans and writes an undo of many keys: the restore of a namespace, or the reversal of ticked changes.
+
+use objects::escaped_line;
+use rpc_net::memory::MemoryAccount;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tools_history_client::when::When;
+use tools_history_client::{
+    ApiClient, ChosenChanges, Dependents, HistoryExtent, KeySelection, KubeRegistry, PastError, UndoKind, UndoPlan,
+    UndoScope, one_key, pb,
+};
+
+use super::json_forms::{KeyId, moment};
+use super::restore_outcome::{LINES_MAX, commands, outcome, shortened, shortfalls};
+use super::values::brief_fields;
+use super::work::PageTurn;
+
+/// A step names this many of the fields that it changes.
+const FIELDS_MAX: usize = 8;
+/// The memory of a step, without its key and its values.
+const STEP_BYTES: usize = 2 << 10;
+
+#[derive(Deserialize)]
+pub(super) struct NamespaceRestore {
+    name: String,
+    /// The revision to go back to. 0 stands for the last one before the namespace was deleted.
+    revision: i64,
+    /// Restore the last values of the objects that were deleted after `revision`.
+    #[serde(default)]
+    deleted: bool,
+    /// Also put living objects back.
+    changed: bool,
+    /// Without it the call only plans. With the revision that the plan named, it writes that plan.
+    shown: Option<i64>,
+}
+
+impl NamespaceRestore {
+    pub(super) async fn answer(
+        self,
+        client: ApiClient,
+        turn: PageTurn,
+        registry: KubeRegistry,
+    ) -> Result<Value, PastError> {
+        let mut scope = UndoScope {
+            selection: KeySelection::namespace(registry, &self.name),
+            changes: ChosenChanges::default(),
+            kind: if self.deleted { UndoKind::Deletions } else { UndoKind::Moment },
+            to: self.revision,
+            now: planned_at(&client, self.shown).await?,
+            changed: self.changed && !self.deleted,
+            delete_new: false,
+            dependents: Dependents::Restore,
+            force: false,
+        };
+        if scope.to == 0 {
+            // Without a deletion there is no moment to go back to. The page then offers the namespace's changes.
+            let Some(whole) = scope.before_deletion(&client).await? else { return Ok(json!({"to": null})) };
+            scope.to = whole;
+        }
+        plan_or_write(client, turn, scope, self.shown).await
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct ChangesUndo {
+    /// Each with its revision.
+    changes: Vec<(KeyId, i64)>,
+    /// As for a namespace.
+    shown: Option<i64>,
+}
+
+impl ChangesUndo {
+    pub(super) async fn answer(
+        self,
+        client: ApiClient,
+        turn: PageTurn,
+        registry: KubeRegistry,
+    ) -> Result<Value, PastError> {
+        let now = planned_at(&client, self.shown).await?;
+        let mut changes = ChosenChanges::default();
+        let mut to = now;
+        for (key, revision) in &self.changes {
+            if !(2..=now).contains(revision) {
+                return Err(format!("no change has the revision {revision}").into());
+            }
+            changes.add(&key.0, *revision);
+            to = to.min(revision - 1);
+        }
+
+        let scope = UndoScope {
+            selection: KeySelection::prefix(registry, ""),
+            kind: UndoKind::Changes,
+            changes,
+            to,
+            now,
+            changed: true,
+            delete_new: true,
+            dependents: Dependents::Restore,
+            force: false,
+        };
+        plan_or_write(client, turn, scope, self.shown).await
+    }
+}
+
+async fn planned_at(client: &ApiClient, shown: Option<i64>) -> Result<i64, PastError> {
+    let now = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
+    Ok(now.asked.unwrap_or_default().revision)
+}
+
+async fn plan_or_write(
+    client: ApiClient,
+    turn: PageTurn,
+    scope: UndoScope,
+    shown: Option<i64>,
+) -> Result<Value, PastError> {
+    let to = pb::ResolveRequest {
+        when: Some(When::Revision(scope.to)),
+        keys: Some(
+            scope.changes.keys().next().map_or_else(|| scope.selection.keys.clone(), |key| one_key(key.clone())),
+        ),
+        at_least_floor: false,
+    };
+    let mut to = client.resolve(to).await?;
+    if scope.kind == UndoKind::Deletions {
+        to = to.for_deletions();
+    }
+    let selection = scope.selection.clone();
+    let reserved = reserve_for_plan(&client, &turn, &scope).await?;
+    let planning = async move {
+        let plan = UndoPlan::new(&client, &scope).await?;
+        let preview = preview(&plan, &scope, &to);
+        Ok::<_, PastError>((client, plan, preview))
+    };
+    let (client, mut plan, preview) = turn.run_waiting(planning).await??;
+    if shown.is_none() {
+        return Ok(preview);
+    }
+    // A task of its own: a browser that leaves must not leave half an undo.
+    let writing = tokio::spawn(async move {
+        let _held = reserved;
+        let revision = write(&client, &mut plan, &selection).await?;
+        outcome(&turn, client, plan, selection, revision).await
+    });
+    writing.await.map_err(|error| error.to_string())?
+}
+
+/// Reserves the memory of a plan: all its values, and the work on the two costliest.
+async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope) -> Result<MemoryAccount, PastError> {
+    let too_large = || PastError::from("this plan is too large for the web UI: `sternpost undo` writes it".to_owned());
+    let mut ranges = vec![scope.selection.keys.clone()];
+    if scope.kind == UndoKind::Changes {
+        ranges = scope.changes.keys().cloned().map(one_key).collect();
+    }
+
+    let mut kept_bytes = 0;
+    let mut work_bytes = 0;
+    let mut revives_object = false;
+    for keys in &ranges {
+        let mut differences = match scope.kind {
+            UndoKind::Deletions if scope.to < scope.now => client.deletions(keys, scope.to + 1, scope.now).await?,
+            _ => client.differences_past_corruption(keys, scope.to, scope.now).await?,
+        };
+        while let Some(change) = differences.next().await? {
+            revives_object |= change.after.is_none() && scope.selection.kube_registry().parse(&change.key).is_some();
+            // The value of an edited object is kept twice. The values of other namespaces share pieces with those of the plan.
+            kept_bytes += STEP_BYTES + 2 * prost::Message::encoded_len(&change);
+            for side in change.before.iter().chain(&change.after).filter(|_| scope.selection.has(&change.key)) {
+                work_bytes = work_bytes.max(turn.price(&side.value).ok_or_else(too_large)?);
+            }
+        }
+    }
+    for key in scope.changes.keys() {
+        let request = pb::VersionsRequest {
+            keys: Some(one_key(key.clone())),
+            from: scope.to + 1,
+            upto: scope.now,
+            marks_corrupt: true,
+            ..Default::default()
+        };
+        let mut versions = client.versions(request).await?;
+        while let Some(change) = versions.next().await? {
+            for side in change.before.iter().chain(&change.after) {
+                // A merge holds three versions and its result.
+                work_bytes = work_bytes.max(2 * turn.price(&side.value).ok_or_else(too_large)?);
+            }
+        }
+    }
+    if scope.kind == UndoKind::Changes && revives_object {
+        kept_bytes += dependents_bytes(client, scope).await?;
+    }
+
+    let bytes = kept_bytes + 2 * work_bytes;
+    if !turn.can_afford(bytes) {
+        return Err(too_large());
+    }
+    Ok(turn.reserve(bytes)?)
+}
+
+/// Any object that was deleted since may return with its owner or namespace.
+async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize, PastError> {
+    let objects = KeySelection::registry(scope.selection.kube_registry().clone());
+    let mut deletions = match client.deletions(&objects.keys, scope.to + 1, scope.now).await {
+        Err(refusal) if rpc_wire::status::denies_permission(&refusal) => return Ok(0),
+        deletions => deletions?,
+    };
+
+    let mut bytes = 0;
+    while let Some(deletion) = deletions.next().await? {
+        if !objects.is_ephemeral(&deletion.key) {
+            bytes += STEP_BYTES + prost::Message::encoded_len(&deletion);
+        }
+    }
+    Ok(bytes)
+}
+
+/// The plan without the values of Secrets.
+fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Value {
+    let steps = plan.steps.iter().take(LINES_MAX).map(|step| {
+        let fields = step.fields();
+        let paths: Value = fields.iter().take(FIELDS_MAX).map(|field| shortened(&escaped_line(&field.path))).collect();
+        let diff = brief_fields(&fields, !fields.is_empty() && step.is_secret());
+        json!({"line": shortened(&step.line()), "fields": paths, "fieldCount": fields.len(), "diff": diff})
+    });
+    let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
+    warnings.extend(shortfalls(plan));
+    warnings.extend(plan.notes.iter().take(LINES_MAX).map(|note| shortened(note)));
+    warnings.extend(
+        plan.warnings.iter().take(LINES_MAX).map(|(key, text)| format!("{}: {text}", shortened(&escaped_line(key)))),
+    );
+    warnings.extend(
+        (plan.warnings.len() > LINES_MAX).then(|| format!("{} more warnings", plan.warnings.len() - LINES_MAX)),
+    );
+    warnings.extend(
+        plan.steps
+            .iter()
+            .any(|step| step.replaces_object())
+            .then(|| "these writes bypass admission control".to_owned()),
+    );
+    json!({
+        "shown": scope.now, "to": moment(to.asked), "steps": steps.collect::<Value>(), "stepCount": plan.steps.len(),
+        "leftOut": plan.left_out_lines(&scope.selection), "warnings": warnings, "sparedChanged": plan.spared_changed,
+    })
+}
+
+pub(super) fn with_next_step(error: PastError) -> PastError {
+    match error.remedy() {
+        Some(remedy) => format!("{error}; {remedy}").into(),
+        None => error,
+    }
+}
+
+async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, PastError> {
+    let keys = plan.steps.len();
+    let error = match plan.write(client).await {
+        Ok(revision) => return Ok(revision),
+        Err(error) if plan.written + plan.in_doubt == 0 => return Err(with_next_step(error)),
+        Err(error) => with_next_step(error),
+    };
+
+    let mut parts = vec![error.to_string()];
+    if plan.written + plan.made_again.len() < keys {
+        let at_least = if plan.in_doubt > 0 { "at least " } else { "" };
+        parts.push(format!("wrote {at_least}{} of {keys} keys: plan again for the rest", plan.written));
+    }
+    let ownerless = plan.ownerless(selection);
+    if !ownerless.is_empty() {
+        parts.push(format!("some objects lack their ownerReferences, so run {}", commands(&ownerless).join(", ")));
+    }
+    Err(plan.with_restart_advice(selection, parts.join("; ")).into())
+}

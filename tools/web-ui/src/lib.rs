@@ -1,0 +1,181 @@
+//! The page of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
+
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
+mod activity;
+mod assets;
+mod bulk_restore;
+mod calls;
+mod changes;
+mod feed;
+mod json_forms;
+mod key_restore;
+mod listings;
+mod overview;
+mod registry;
+mod restore_outcome;
+mod secret_text;
+mod trends;
+mod values;
+mod visitor;
+mod work;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
+use http::{Method, Request, StatusCode};
+use rpc_auth::Credentials;
+use rpc_members::Node;
+use rpc_net::edge::{ClientAddress, ClientName, Grpc, authority, host_name};
+use rpc_net::memory::MemoryAccount;
+use rpc_state::state::ServerState;
+use rpc_wire::status;
+use serde_json::json;
+use tokio::sync::watch;
+use tools_history_client::{ApiClient, PastError};
+
+use calls::PageVisit;
+use trends::TrendLog;
+use work::{charged_body, unless_reclaimed};
+
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// The memory of a call that waits, without its request.
+const CALL_BYTES: usize = 16 << 10;
+
+/// Allows the page's own files, and no other source. No answer to a call can pass for a script or a style.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+
+/// The flags of the page.
+#[derive(Clone, Debug)]
+pub struct UiSettings {
+    /// The names under which the page answers. Any port will do, so that a tunnel works.
+    pub hosts: Vec<String>,
+    pub may_write: bool,
+}
+
+/// What all calls of the page share.
+struct PageServer {
+    grpc: Grpc,
+    node: Node,
+    state: Arc<ServerState>,
+    settings: UiSettings,
+    trends: TrendLog,
+    registry: registry::RegistryCache,
+}
+
+/// The routes of the page. Samples for its charts are taken until `stop` turns true.
+pub fn start(
+    grpc: Grpc,
+    node: Node,
+    state: Arc<ServerState>,
+    settings: UiSettings,
+    stop: watch::Receiver<bool>,
+) -> Router {
+    let trends = TrendLog::default();
+    tokio::spawn(trends.clone().record(node.keyspace().clone(), stop));
+    let server = Arc::new(PageServer { grpc, node, state, settings, trends, registry: Default::default() });
+    Router::new().fallback(move |request| async move {
+        let headers = [
+            ("content-security-policy", POLICY),
+            ("x-content-type-options", "nosniff"),
+            ("cross-origin-resource-policy", "same-origin"),
+            ("cache-control", "no-store"),
+        ];
+        let refusal = |(code, why): Refusal| (code, [(CONTENT_TYPE, JSON)], json!({"error": why}).to_string());
+        (headers, answer(&server, request).await.map_err(refusal))
+    })
+}
+
+const JSON: &str = "application/json";
+
+type Refusal = (StatusCode, String);
+
+fn demand(holds: bool, code: StatusCode, why: &str) -> Result<(), Refusal> {
+    if holds { Ok(()) } else { Err((code, why.to_owned())) }
+}
+
+async fn answer(server: &PageServer, request: Request<Body>) -> Result<Response, Refusal> {
+    let settings = &server.settings;
+    let is_own = settings.hosts.iter().any(|host| host.eq_ignore_ascii_case(host_name(authority(&request))));
+    demand(
+        is_own,
+        StatusCode::MISDIRECTED_REQUEST,
+        "the web UI does not answer to this host; --host-whitelist adds names",
+    )?;
+    if [Method::GET, Method::HEAD].contains(request.method())
+        && let Some(asset) = assets::find(request.uri().path())
+    {
+        return Ok(([(CONTENT_TYPE, asset.media_type)], asset.text).into_response());
+    }
+    check_call(&request)?;
+    let memory = server.grpc.memory.open();
+    let client = client(server.grpc.clone(), &request);
+    let credentials = Credentials::sent_with(&request);
+    let call = unless_reclaimed(&memory, read_call(request.into_body(), &memory)).await.map_err(refused)??;
+    demand(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the web UI is read-only without --ui-write")?;
+    let visit = PageVisit { server, client, credentials, memory: &memory };
+    let answer = call.answer(visit).await.map_err(refused)?.to_string();
+    // By the length a client can tell an answer that broke off.
+    let headers = [(CONTENT_TYPE, JSON.to_owned()), (CONTENT_LENGTH, answer.len().to_string())];
+    Ok((headers, charged_body(answer, memory).map_err(refused)?).into_response())
+}
+
+async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::PageCall, Refusal> {
+    let charge = |bytes| memory.take(bytes).map_err(|_| refused(status::no_memory()));
+    charge(CALL_BYTES)?;
+    let mut pieces = body.into_data_stream();
+    let mut json = Vec::new();
+    while let Some(piece) = pieces.next().await {
+        let piece = piece.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+        demand(json.len() + piece.len() <= REQUEST_BYTES_MAX, StatusCode::PAYLOAD_TOO_LARGE, "the call is too long")?;
+        // The buffer grows by doubling.
+        charge(2 * piece.len())?;
+        json.extend_from_slice(&piece);
+    }
+    serde_json::from_slice(&json).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
+}
+
+fn refused(error: impl Into<PastError>) -> Refusal {
+    let error = error.into();
+    (code_of(&error), error.to_string())
+}
+
+/// Another site can send neither this origin nor this type.
+fn check_call(request: &Request<Body>) -> Result<(), Refusal> {
+    let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    demand(request.uri().path() == "/api", StatusCode::NOT_FOUND, "not found")?;
+    demand(request.method() == Method::POST, StatusCode::METHOD_NOT_ALLOWED, "calls are POST")?;
+    let is_own = header(ORIGIN).split_once("://").is_some_and(|(_, origin)| origin == authority(request));
+    demand(is_own, StatusCode::FORBIDDEN, "the call comes from another origin")?;
+    demand(header(CONTENT_TYPE).split(';').next() == Some(JSON), StatusCode::UNSUPPORTED_MEDIA_TYPE, "calls are JSON")
+}
+
+fn code_of(error: &PastError) -> StatusCode {
+    match error {
+        PastError::Refused(refusal) if status::asks_for_login(refusal) => StatusCode::UNAUTHORIZED,
+        PastError::Refused(refusal) => status::http_status(refusal),
+        PastError::Other(_) => StatusCode::CONFLICT,
+    }
+}
+
+/// A client within this process, with the token and the certificate of the browser.
+fn client(grpc: Grpc, browser: &Request<Body>) -> ApiClient {
+    let name = browser.extensions().get::<ClientName>().cloned();
+    let address = browser.extensions().get().map(|ClientAddress(address)| *address);
+    let mut client = ApiClient::new(tower::service_fn(move |call: Request<tonic::body::Body>| {
+        let grpc = grpc.clone();
+        let mut call = call.map(Body::new);
+        if let Some(name) = &name {
+            call.extensions_mut().insert(name.clone());
+        }
+        async move { Ok::<_, Infallible>(grpc.answer(call, address).await.map(tonic::body::Body::new)) }
+    }));
+    client.token = browser.headers().get(AUTHORIZATION).and_then(|token| token.to_str().ok()?.parse().ok());
+    client
+}

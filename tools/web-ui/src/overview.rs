@@ -1,0 +1,72 @@
+//! The state of the cluster and the extent of the history, as the page gets them.
+
+use objects::escaped_line;
+use rpc_members::{Attendee, Presence};
+use rpc_services::problems::{HealthFacts, HealthProblem, condition, member_state};
+use rpc_state::backup::BackupStatus;
+use rpc_wire::pb::etcdserverpb as etcd;
+use serde_json::{Value, json};
+use tools_history_client::when::When;
+use tools_history_client::{ApiClient, PastError, pb};
+
+use super::PageServer;
+use super::json_forms::moment;
+use super::visitor::PageVisitor;
+
+pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {
+    let members = server.node.roll_call().await;
+    let keyspace = server.node.keyspace();
+    let backup = server.state.backup.status();
+    let full_store = server.state.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
+    let corruption = keyspace.corruption();
+    let facts = HealthFacts {
+        backup: backup.as_ref(),
+        members: &members,
+        alarms: &keyspace.status().alarms,
+        full_store: full_store.as_deref(),
+        corruption: corruption.as_ref(),
+        is_ballast_short: keyspace.server().is_ballast_short(),
+        certificates: &server.state.metrics.certificates.all(),
+        tls_problems: &server.state.metrics.certificates.problems(),
+        now_seconds: keyspace.wall_ms() / 1000,
+    };
+    json!({
+        "problems": facts.problems().iter().map(problem).collect::<Value>(),
+        "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),
+        "spareVoters": facts.spare_voters(), "data": [store.db_size_in_use, store.db_size_quota], "disk": store.db_size,
+        "backup": backup.as_ref().map(backup_reach), "time": keyspace.wall_ms(),
+        "user": visitor.json(), "registry": server.registry.get().prefix(), "mayWrite": server.settings.may_write,
+    })
+}
+
+fn problem(problem: &HealthProblem) -> Value {
+    json!({"grave": problem.grave, "headline": problem.headline, "advice": problem.advice})
+}
+
+fn backup_reach(backup: &BackupStatus) -> Value {
+    json!({"oldest": backup.extent.oldest_ms, "lagSeconds": backup.lag.as_secs(), "late": backup.is_late()})
+}
+
+fn member(member: &Attendee, facts: &HealthFacts<'_>) -> Value {
+    let state = member_state(member).as_str_name().to_lowercase();
+    let silent_seconds =
+        if let Presence::Silent { since, .. } = &member.presence { Some(since.as_secs()) } else { None };
+    let told = condition(member).map(|told| {
+        json!({"version": told.version, "commit": told.commit, "revision": told.revision, "used": told.used_bytes})
+    });
+    json!({
+        "id": format!("{:x}", member.id.0), "name": escaped_line(&member.name), "urls": escaped_line(member.urls.join(", ")),
+        "leader": member.is_leader, "learner": member.is_learner, "here": member.is_here,
+        "state": state, "silentSeconds": silent_seconds, "lag": facts.lag_of(member), "told": told,
+    })
+}
+
+pub(super) async fn status(server: &PageServer, client: &ApiClient, when: Option<When>) -> Result<Value, PastError> {
+    let history = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await?;
+    let store: etcd::StatusResponse = client.call("/etcdserverpb.Maintenance/Status", etcd::StatusRequest {}).await?;
+    Ok(json!({
+        "asked": moment(history.asked), "floor": moment(history.floor), "now": moment(history.now),
+        "history": [history.bytes, history.bytes_max], "data": [store.db_size_in_use, store.db_size_quota],
+        "quietFloor": moment(history.quiet_floor), "disk": store.db_size, "alarms": store.errors, "mayWrite": server.settings.may_write,
+    }))
+}

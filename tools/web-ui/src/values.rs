@@ -1,0 +1,248 @@
+//! The value of a key and its versions, as readable text.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use objects::{FieldChange, ReadableValue, escaped_line};
+use serde_json::{Value, json};
+use tools_history_client::{ApiClient, ChangeStory, KeySelection, KubeRegistry, PastError, one_key, pb, resource_name};
+
+use super::json_forms::moment;
+use super::restore_outcome::shortened;
+use super::secret_text;
+use super::work::PageTurn;
+
+/// An answer ends after this many versions, or this many bytes of values or changes.
+const VERSIONS_MAX: usize = 30;
+const VERSIONS_BYTES: usize = 2 << 20;
+/// It also ends after this many hidden versions, or this many bytes of their values.
+const HIDDEN_MAX: usize = 300;
+const HIDDEN_BYTES: usize = 16 << 20;
+/// The lines of the changes of one version. Further fields have a note instead.
+const LINES_MAX: usize = 20_000;
+/// The fields of a change in a list of many, the lines of each, and the bytes of all.
+const BRIEF_FIELDS_MAX: usize = 8;
+const BRIEF_LINES_MAX: usize = 12;
+pub(super) const BRIEF_BYTES_MAX: usize = 8 << 10;
+
+pub(super) fn fields(fields: &[FieldChange], veiled: bool) -> Value {
+    let mut lines_left = LINES_MAX;
+    let field = |field: &FieldChange| {
+        let lines = (!veiled).then(|| {
+            let lines = if lines_left > 0 { lines(field) } else { Vec::new() };
+            let fits = lines_left > 0 && lines.len() <= lines_left;
+            lines_left = lines_left.saturating_sub(lines.len());
+            if fits {
+                lines
+            } else {
+                vec![" (too many lines for the web UI: `sternpost history` prints them)".to_owned()]
+            }
+        });
+        json!({"path": escaped_line(&field.path), "lines": lines})
+    };
+    fields.iter().map(field).collect()
+}
+
+fn lines(field: &FieldChange) -> Vec<String> {
+    field.text_diff().unwrap_or_else(|| {
+        let [old, new] = field.sides();
+        let sides = [field.old.as_ref().map(|_| format!("-{old}")), field.new.as_ref().map(|_| format!("+{new}"))];
+        sides.into_iter().flatten().collect()
+    })
+}
+
+/// The first fields and lines of a change, for a list of many changes.
+pub(super) fn brief_fields(fields: &[FieldChange], veiled: bool) -> Value {
+    let mut bytes = 0;
+    let mut shown = Vec::new();
+    for field in fields.iter().take(BRIEF_FIELDS_MAX) {
+        let all = if veiled { Vec::new() } else { lines(field) };
+        let mut lines: Vec<String> = all.iter().take(BRIEF_LINES_MAX).map(|line| shortened(line)).collect();
+        if all.len() > lines.len() {
+            lines.push(" …".to_owned());
+        }
+
+        let path = shortened(&escaped_line(&field.path));
+        bytes += path.len() + lines.iter().map(String::len).sum::<usize>();
+        if bytes > BRIEF_BYTES_MAX {
+            break;
+        }
+        shown.push(json!({"path": path, "lines": if veiled { None } else { Some(lines) }}));
+    }
+    json!({"more": fields.len() - shown.len(), "fields": shown})
+}
+
+pub(super) async fn value(
+    client: &ApiClient,
+    turn: PageTurn,
+    veiled: bool,
+    selection: KeySelection,
+    revision: i64,
+) -> Result<Value, PastError> {
+    let key = selection.keys.key.clone();
+    let gaps =
+        client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
+    let found = client.get(key.clone(), revision).await?;
+    let revision = found.as_ref().map(|kv| kv.mod_revision);
+    let facts =
+        found.as_ref().map(|kv| json!({"bytes": kv.value.len(), "version": kv.version, "leased": kv.lease != 0}));
+    let mut shown = ShownValue::default();
+    if let Some(mut found) = found.filter(|_| !veiled) {
+        let bytes = turn.afford(&mut found.value);
+        shown = turn.run(bytes, move || ShownValue::of(&found.value)).await?;
+    }
+    Ok(json!({
+        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": veiled,
+        "notes": selection.gap_notes(&gaps, 0), "revision": revision,
+        "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
+    }))
+}
+
+/// The words with which kubectl names the object of a key.
+fn object_name(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
+    let object = registry.parse(key)?;
+    let namespace = object.namespace.map(|name| format!("-n {name} ")).unwrap_or_default();
+    Some(escaped_line(format!("{namespace}{}/{}", resource_name(object.folder), object.name)))
+}
+
+/// A value for the clipboard or a file: an object as YAML, and any other value as it is stored.
+pub(super) async fn export(
+    client: &ApiClient,
+    turn: PageTurn,
+    veiled: bool,
+    key: Bytes,
+    revision: i64,
+) -> Result<Value, PastError> {
+    if veiled {
+        return Err("show the secret first".to_owned().into());
+    }
+    let found = client.get(key, revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
+    let too_large = || "this value is too large for the web UI: `sternpost show -o raw` prints it".to_owned();
+    let needed = turn.price(&found.value).ok_or_else(too_large)?;
+
+    let encode = move || {
+        let value = ReadableValue::of(&found.value);
+        let version = value.object().and_then(|object| object.get("apiVersion")).and_then(Value::as_str);
+        match version {
+            Some(version) if !version.ends_with("(abridged)") => {
+                json!({"base64": BASE64_STANDARD.encode(value.yaml() + "\n"), "isYaml": true})
+            }
+            _ => json!({"base64": BASE64_STANDARD.encode(&found.value), "isYaml": false}),
+        }
+    };
+    Ok(turn.run(needed, encode).await?)
+}
+
+#[derive(Default)]
+struct ShownValue {
+    text: Option<String>,
+    /// `yaml` or `json`, if the text can be coloured.
+    syntax: Option<&'static str>,
+    /// The `managedFields` of an object as YAML, which its text leaves out.
+    managers: Option<String>,
+}
+
+impl ShownValue {
+    fn of(stored: &[u8]) -> ShownValue {
+        let mut value = ReadableValue::of(stored);
+        if secret_text::has_base64(&value) {
+            secret_text::decode_object(&mut value);
+        }
+
+        let text = Some(value.text());
+        match value {
+            ReadableValue::Object(mut object) => {
+                let managers = object.pointer_mut("/metadata/managedFields").map(Value::take);
+                let managers = managers.map(|managers| ReadableValue::Json(managers, String::new()).yaml());
+                ShownValue { text, syntax: Some("yaml"), managers }
+            }
+            ReadableValue::Json(..) => ShownValue { text, syntax: Some("json"), managers: None },
+            ReadableValue::Text(_) | ReadableValue::Opaque(_) => ShownValue { text, syntax: None, managers: None },
+        }
+    }
+}
+
+/// How the versions of a key are told.
+#[derive(Clone, Copy)]
+pub(super) struct VersionStyle {
+    /// Without the values of fields.
+    pub(super) veiled: bool,
+    /// Without the changes of an object's status.
+    pub(super) skips_status: bool,
+}
+
+/// The versions that an answer has passed.
+#[derive(Default)]
+struct VersionPage {
+    versions: Vec<Value>,
+    bytes: usize,
+    hidden: usize,
+    hidden_bytes: usize,
+}
+
+impl VersionPage {
+    fn is_full(&self) -> bool {
+        self.versions.len() == VERSIONS_MAX
+            || self.bytes > VERSIONS_BYTES
+            || self.hidden == HIDDEN_MAX
+            || self.hidden_bytes > HIDDEN_BYTES
+    }
+}
+
+pub(super) async fn versions(
+    client: &ApiClient,
+    turn: PageTurn,
+    style: VersionStyle,
+    key: Bytes,
+    upto: i64,
+) -> Result<Value, PastError> {
+    let limit = (VERSIONS_MAX + 1 + if style.skips_status { HIDDEN_MAX } else { 0 }) as u64;
+    let request =
+        pb::VersionsRequest { keys: Some(one_key(key)), upto, limit, newest_first: true, ..Default::default() };
+    let mut reader = client.versions(request).await?;
+    let mut page = VersionPage::default();
+    let mut last = None::<pb::Moment>;
+    let mut next = None;
+    while let Some(mut change) = reader.next().await? {
+        if page.is_full() {
+            // The next version itself may lie below the floor.
+            next = last.map(|last| last.revision - 1);
+            break;
+        }
+        last = change.moment;
+        let stored_bytes = prost::Message::encoded_len(&change);
+        let sides = change.before.iter_mut().chain(&mut change.after);
+        let needed = sides.map(|side| turn.afford(&mut side.value)).sum();
+        match turn.run(needed, move || version(change, style)).await? {
+            Some((told_bytes, told)) => {
+                page.bytes += stored_bytes.max(told_bytes);
+                page.versions.push(told);
+            }
+            None => {
+                page.hidden += 1;
+                page.hidden_bytes += stored_bytes;
+            }
+        }
+    }
+    let mut answer = json!({"next": next, "hidden": page.hidden});
+    // `json!` would copy the versions.
+    answer.as_object_mut().expect("an object").insert("versions".to_owned(), page.versions.into());
+    Ok(answer)
+}
+
+/// One entry of the list of versions, after its length as JSON; `None` if the style hides it.
+fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
+    let story = ChangeStory::new(change);
+    let is_undoable = story.change.before.is_some() && (story.change.after.is_none() || story.is_edit());
+    let mark = story.changes.fields.iter().find(|field| field.path == "metadata.deletionTimestamp");
+    let is_terminating = mark.map(|mark| mark.new.is_some());
+    let mut story = if style.skips_status { story.without_status()? } else { story };
+    if !style.veiled && story.value.as_ref().is_some_and(secret_text::has_base64) {
+        secret_text::decode_fields(&mut story.changes.fields);
+    }
+    let fields = fields(&story.changes.fields, style.veiled);
+    let version = json!({
+        "at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields,
+        "undoable": is_undoable, "terminating": is_terminating,
+    });
+    Some((version.to_string().len(), version))
+}
