@@ -4,7 +4,7 @@
 
 pub use crate::api::reply::{OpenReport, Shrunk};
 pub use crate::base::Lost;
-pub use crate::keyspace::erasure::{Erasure, FileKind, Remains};
+pub use crate::keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
 #[doc(hidden)]
 pub use crate::offline::downgrade::downgrade;
 pub use crate::offline::import::{Import, ImportReport, ImportedLease};

@@ -1,6 +1,6 @@
 //! The library's compactor and defragmenter, and the figures of a full store, for the server. No stable API.
 
 pub use crate::apply::time::ClockCorrection;
-pub use crate::keyspace::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
-pub use crate::keyspace::space_use::RefusedPuts;
+pub use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
+pub use crate::keyspace::server::space_use::RefusedPuts;
 pub use crate::read::times::begins_undated;

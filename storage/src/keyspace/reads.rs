@@ -8,7 +8,7 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{place, read_only};
 use crate::engine::shared::View;
 use crate::keyspace::Keyspace;
-use crate::keyspace::listing::Listing;
+use crate::keyspace::server::listing::Listing;
 use crate::read::range::{RangeReader, Selected};
 use crate::read::tally::Question;
 

@@ -7,7 +7,7 @@ use crate::api::error::Error;
 use crate::base;
 use crate::data_dir::Directory;
 use crate::fs::FileSystem;
-use crate::keyspace::open::check_log;
+use crate::keyspace::lifecycle::open::check_log;
 use crate::offline::verify::look;
 
 /// Returns false if the directory had those names already. After an interruption, this release opens the directory and

@@ -10,8 +10,8 @@ use crate::base::{self, Damaged, Snapshot};
 use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
-use crate::keyspace::log_end;
-use crate::keyspace::open::{check_log, on_a_large_stack};
+use crate::keyspace::lifecycle::log_end;
+use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
 use crate::log::{Held, LocalLog, Log, frames};
 use crate::recent::rows::Applied;
 

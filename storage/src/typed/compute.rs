@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
-use crate::keyspace::update::{UpdateError, UpdateReply};
+use crate::keyspace::library::update::{UpdateError, UpdateReply};
 use crate::typed::{Codec, Object, ObjectError, ObjectFuture, Objects};
 
 /// Of several closures that wait at once, one wins and the others run again. So this bounds the concurrent calls on one

@@ -1,6 +1,6 @@
 //! How a value becomes bytes.
 
-use crate::keyspace::transaction::BoxError;
+use crate::keyspace::library::transaction::BoxError;
 
 /// The format of stored objects; see [`Keyspace::objects_with`](crate::Keyspace::objects_with).
 pub trait Encoding<T>: Send + Sync {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use futures_core::Stream;
 
 use crate::api::types::Revision;
-use crate::keyspace::scan::{Scan, ScanStream};
+use crate::keyspace::library::scan::{Scan, ScanStream};
 use crate::typed::{Codec, Object, ObjectError, ObjectSubset, Objects};
 
 /// The objects at one revision, by name. It is a [`Scan`], and has its limits. `Undecodable` is one item, and more follow.

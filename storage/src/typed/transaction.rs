@@ -4,8 +4,8 @@ use std::iter::FusedIterator;
 use std::sync::Arc;
 
 use crate::api::types::LeaseId;
-use crate::keyspace::transaction::Transaction;
-use crate::keyspace::transaction_scan::TransactionScan;
+use crate::keyspace::library::transaction::Transaction;
+use crate::keyspace::library::transaction_scan::TransactionScan;
 use crate::typed::{Codec, Object, ObjectError, ObjectSubset, Objects};
 
 /// The objects as a transaction sees them, by name; see [`Objects::list_in`]. `Undecodable` is one item, and more follow.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision};
+use crate::keyspace::library::update::{UpdateError, UpdateReply};
 use crate::keyspace::pending::block_on;
-use crate::keyspace::update::{UpdateError, UpdateReply};
 use crate::typed::{Codec, Object, ObjectError, Objects};
 
 /// A write of an object, or the next event of a watch: await it, or call `wait`. It begins when it is polled. Dropping

@@ -3,7 +3,7 @@
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::CrashStyle;
-use crate::keyspace::monitor::QUIET_LOOKS;
+use crate::keyspace::lifecycle::monitor::QUIET_LOOKS;
 
 const MIB: u64 = 1 << 20;
 /// Each put is a frame that may leave its value in the log, and is not bulky.

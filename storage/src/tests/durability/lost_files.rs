@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::fs::{FileSystem, OpenMode};
-use crate::keyspace::monitor::QUIET_LOOKS;
+use crate::keyspace::lifecycle::monitor::QUIET_LOOKS;
 
 /// From 4000 bytes on, a value stays in its segment.
 const SMALL: usize = 100;

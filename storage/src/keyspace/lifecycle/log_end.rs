@@ -1,0 +1,97 @@
+//! Holds a WAL against the record of how far it has reached, and names the revisions that it lacks.
+
+use std::sync::Arc;
+
+use crate::api::error::Error;
+use crate::api::types::Revision;
+use crate::apply::State;
+use crate::base::Snapshot;
+use crate::base::file::panics::catch_redb_panic;
+use crate::data_dir::Directory;
+use crate::fs::FileSystem;
+use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
+use crate::keyspace::lifecycle::replay;
+use crate::log::{LocalLog, Log, LogEnd, MIXED_COPIES};
+use crate::read::Sources;
+
+/// The page cache for finding the last revision of a refused directory, in bytes.
+const CACHE_BYTES: usize = 8 << 20;
+
+/// Errors: `Corrupt` if the log ends too early, or if the record is lost; `Io`.
+pub(crate) fn check(fs: &Arc<dyn FileSystem>, directory: &Directory, log: &mut LocalLog) -> Result<(), Error> {
+    let recorded = match directory.log_end() {
+        Ok(Some(recorded)) => recorded,
+        Ok(None) => return Ok(()),
+        // A salvage does not read a member's WAL.
+        Err(Error::Corrupt { place, reason }) if directory.identity.replicated => {
+            return Err(Error::corrupt(place, format!("{reason} (`sternpost export etcd` saves all that it has)")));
+        }
+        Err(error) => return Err(error),
+    };
+    let Some(lack) = lack(log, recorded) else { return Ok(()) };
+
+    let revisions = if directory.identity.replicated {
+        format!("this member had confirmed them, and had reached revision {}", recorded.revision)
+    } else {
+        missing_revisions(last_revision(fs, directory, Some(log)), recorded)
+    };
+    Err(Error::corrupt(directory.log().display().to_string(), format!("{lack}: {revisions}")))
+}
+
+/// What the log lacks, if it ends too early.
+pub(crate) fn lack(log: &LocalLog, recorded: LogEnd) -> Option<String> {
+    if log.end() < recorded.end {
+        Some(format!("the WAL ends too early, without the frames {} to {}", log.end(), recorded.end.0 - 1))
+    } else if log.newest_segment() < recorded.segment {
+        Some(format!("the WAL ends too early, without the segment of the frames from {} on", recorded.segment))
+    } else {
+        None
+    }
+}
+
+/// Adds to the damage of a log that cannot be opened which revisions only the log had.
+pub(crate) fn explain(fs: &Arc<dyn FileSystem>, directory: &Directory, error: Error) -> Error {
+    let Error::Corrupt { place, reason } = &error else { return error };
+    let Ok(Some(LogEnd { revision: reached, segment, .. })) = directory.log_end() else { return error };
+    if LocalLog::newest_stored(&**fs, &directory.log()) > Some(segment) {
+        return Error::corrupt(
+            place,
+            format!("{reason}; a segment is newer than the WAL's recorded end, so {MIXED_COPIES}"),
+        );
+    }
+
+    match last_revision(fs, directory, None) {
+        Some(flushed) if flushed < reached => {
+            let only = format!("only the WAL had the revisions {} to {reached}", flushed.next());
+            Error::corrupt(place, format!("{reason}; {only}"))
+        }
+        _ => error,
+    }
+}
+
+/// The record may be up to a second old, so more may be missing than it tells.
+fn missing_revisions(last: Option<Revision>, recorded: LogEnd) -> String {
+    match last {
+        Some(last) if last < recorded.revision => {
+            format!("the revisions {} to {} are missing, and any later ones", last.next(), recorded.revision)
+        }
+        Some(last) => format!("any revisions from {} on are missing", last.next()),
+        None => format!("the store had reached revision {}", recorded.revision),
+    }
+}
+
+/// The revision of the database file, with those frames of `log` that continue it. `None` if the file is unreadable.
+fn last_revision(fs: &Arc<dyn FileSystem>, directory: &Directory, log: Option<&mut LocalLog>) -> Option<Revision> {
+    let fs = Arc::clone(fs);
+    let path = directory.base();
+    let read = move || Snapshot::of_file(&fs, &path, CACHE_BYTES).and_then(|base| Ok((base.tables_at_start()?, base)));
+    let (tables, base) = catch_redb_panic(read).ok()?.ok()?;
+
+    let mut state = State::new(tables);
+    if let Some(log) = log
+        && check_log(log, state.applied.position, state.applied.digest).is_ok()
+    {
+        on_a_large_stack(|| replay::in_memory(&mut state, &Sources::of_base(base.into()), log)).ok()?.ok()?;
+    }
+    Some(state.applied.revision)
+}

@@ -1,0 +1,59 @@
+//! An environment on the simulated disk in which the same writes give the same bytes.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::api::env::{Clock, Entropy};
+use crate::api::options::Environment;
+use crate::fs::SimFs;
+use crate::fs::sim::Prng;
+use crate::locks::lock;
+
+/// 1 January 2026, 00:00 UTC.
+const WALL_MS: u64 = 1_767_225_600_000;
+
+#[derive(Debug)]
+struct FixedClock;
+
+#[derive(Debug)]
+struct SeededEntropy(Mutex<Prng>);
+
+pub(crate) fn environment(disk: &SimFs, dir: &Path) -> Environment {
+    let entropy = SeededEntropy(Mutex::new(Prng::new(seed(disk, dir))));
+    Environment { fs: Arc::new(disk.clone()), clock: Arc::new(FixedClock), entropy: Arc::new(entropy) }
+}
+
+/// A constant seed would give every start the ids of the start before: a new lease would get the id of a revoked one. So
+/// the seed is a hash of the files. It skips database files, which are large: every write changes the WAL too.
+fn seed(disk: &SimFs, dir: &Path) -> u64 {
+    let mut hash = blake3::Hasher::new();
+    hash.update(dir.as_os_str().as_encoded_bytes());
+
+    for file in disk.files() {
+        if file.extension().is_none_or(|extension| extension != "redb") {
+            hash.update(&disk.contents(&file).unwrap_or_default());
+        }
+    }
+    u64::from_le_bytes(*hash.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
+impl Clock for FixedClock {
+    fn monotonic(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn wall_ms(&self) -> u64 {
+        WALL_MS
+    }
+
+    fn is_fixed(&self) -> bool {
+        true
+    }
+}
+
+impl Entropy for SeededEntropy {
+    fn next_u64(&self) -> u64 {
+        lock(&self.0).next_u64()
+    }
+}

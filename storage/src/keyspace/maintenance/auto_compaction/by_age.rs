@@ -1,0 +1,99 @@
+//! Compacts the revisions that are beyond the retention, in rounds, and follows each compaction until it is swept.
+
+use std::time::Duration;
+
+use compaction::{Policy, Progress, Retention};
+
+use crate::api::error::Error;
+use crate::api::types::Revision;
+use crate::keyspace::Keyspace;
+use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
+
+/// The longest time that watches get to resume after a start. gRPC's clients reconnect within two minutes.
+const GRACE_MAX: Duration = Duration::from_secs(300);
+
+pub(super) struct AgeCompactor {
+    settings: UpkeepSettings,
+    retention: Retention,
+    progress: Progress,
+    next_round: Duration,
+    /// Until then, rounds only sample.
+    grace_end: Duration,
+}
+
+impl AgeCompactor {
+    pub(super) fn new(settings: UpkeepSettings) -> AgeCompactor {
+        let retention = Retention::new(settings.retention, Duration::ZERO);
+        AgeCompactor {
+            settings,
+            retention,
+            progress: Progress::default(),
+            next_round: Duration::ZERO,
+            grace_end: Duration::ZERO,
+        }
+    }
+
+    /// Compacts nothing until the watches that a restart has cut off can be back.
+    pub(super) fn after_grace(self, keyspace: &Keyspace) -> AgeCompactor {
+        let grace = match self.settings.retention {
+            Policy::Age(age) => age.min(GRACE_MAX),
+            Policy::KeepAll | Policy::Revisions(_) => GRACE_MAX,
+        };
+        AgeCompactor { grace_end: keyspace.now() + grace, ..self }
+    }
+
+    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+        let round = self.retention.round()?;
+        let now = keyspace.now();
+        if self.progress.sweep(keyspace.status().swept, now) {
+            return Some(UpkeepEvent::Swept(self.progress.clone()));
+        }
+        if now < self.next_round {
+            return None;
+        }
+
+        self.next_round = now + round;
+        match self.compact(keyspace) {
+            Ok(is_done) => is_done.then(|| UpkeepEvent::Compacted(self.progress.clone())),
+            Err(Error::Stopped) => None,
+            Err(error) => {
+                self.progress.fail(error.to_string());
+                Some(UpkeepEvent::CompactionFailed(self.progress.clone(), error))
+            }
+        }
+    }
+
+    /// False if nothing is due.
+    fn compact(&mut self, keyspace: &Keyspace) -> Result<bool, Error> {
+        let compacted = keyspace.status().compacted;
+        let mut target = self.expired(keyspace)?;
+        if self.settings.spares_watches {
+            // A watch may fall behind at any revision that the hub has not reached.
+            target = target.min(keyspace.inner.hub.reached());
+            target = keyspace.oldest_watched(compacted).map_or(target, |watched| watched.min(target));
+        }
+        // The leader compacts. The others only sample, so that a new leader knows the ages of revisions.
+        if target <= compacted.max(Revision::FIRST) || !keyspace.keeps_time() || keyspace.now() < self.grace_end {
+            return Ok(false);
+        }
+
+        self.progress.propose(target, keyspace.now());
+        keyspace.compact_within(target, self.settings.timeout)?;
+        self.progress.accept(keyspace.now());
+        Ok(true)
+    }
+
+    fn expired(&mut self, keyspace: &Keyspace) -> Result<Revision, Error> {
+        let dated = match self.settings.retention {
+            Policy::Age(age) => {
+                let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                keyspace.history().revision_at(keyspace.wall_ms().saturating_sub(age_ms))?
+            }
+            Policy::KeepAll | Policy::Revisions(_) => None,
+        };
+
+        // The revision is read before the clock, so that none counts as older than it is.
+        let current = keyspace.revision();
+        Ok(self.retention.expired(keyspace.now(), current, dated))
+    }
+}

@@ -1,0 +1,81 @@
+//! Carries out the proposals of `Shrinking`, without waiting for a rewrite: puts may need a compaction meanwhile.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use compaction::{Proposal, Shrinking, Sizes};
+
+use crate::api::error::Error;
+use crate::api::reply::Shrunk;
+use crate::keyspace::Keyspace;
+use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
+use crate::keyspace::pending::Pending;
+use crate::locks::lock;
+
+pub(super) struct Defragmenter {
+    settings: UpkeepSettings,
+    shrinking: Shrinking,
+    /// The time of the last request for a proposal, and so the start of `rewrite`.
+    asked: Duration,
+    rewrite: Option<Pending<Shrunk>>,
+}
+
+impl Defragmenter {
+    pub(super) fn new(settings: UpkeepSettings, now: Duration) -> Defragmenter {
+        Defragmenter { settings, shrinking: Shrinking::default(), asked: now, rewrite: None }
+    }
+
+    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.unasked_rewrite).take() {
+            return Some(UpkeepEvent::DefragmentedEarly(shrunk, took));
+        }
+
+        let now = keyspace.now();
+        let Some(rewrite) = &mut self.rewrite else { return self.ask(keyspace, now) };
+        let Poll::Ready(outcome) = Pin::new(rewrite).poll(&mut Context::from_waker(Waker::noop())) else { return None };
+
+        self.rewrite = None;
+        match outcome.clone().and_then(|_| self.sizes(keyspace)) {
+            Ok(sizes) => self.shrinking.done(self.asked, now, sizes),
+            Err(_) => self.shrinking.failed(now),
+        }
+        Some(UpkeepEvent::Defragmented(outcome, now.saturating_sub(self.asked)))
+    }
+
+    fn ask(&mut self, keyspace: &Keyspace, now: Duration) -> Option<UpkeepEvent> {
+        if now < self.asked.saturating_add(self.settings.defragment_interval?) {
+            return None;
+        }
+
+        self.asked = now;
+        // If the free space is unknown, the next look tries again.
+        match self.shrinking.propose(now, self.sizes(keyspace).ok()?)? {
+            Proposal::Flush => {
+                keyspace.inner.shared.request_flush();
+                None
+            }
+            proposal => {
+                self.rewrite = Some(keyspace.defragment());
+                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().base_bytes))
+            }
+        }
+    }
+
+    fn sizes(&self, keyspace: &Keyspace) -> Result<Sizes, Error> {
+        let status = keyspace.status();
+        // One segment stays, in whole pages.
+        let segment_bytes = self.settings.segment_bytes.next_multiple_of(4096);
+        let log = status.size_bytes.saturating_sub(status.base_bytes).saturating_sub(segment_bytes);
+        // A small deletion may free most of the file, but only after a flush. So it counts as log to release.
+        let flushed = keyspace.inner.shared.view().sources.base.applied().revision;
+
+        Ok(Sizes {
+            file: status.base_bytes,
+            rewritten: status.base_bytes_if_rewritten,
+            free: keyspace.free_bytes()?,
+            log: log.max(u64::from(flushed < status.compacted)),
+            revision: status.revision.0,
+        })
+    }
+}

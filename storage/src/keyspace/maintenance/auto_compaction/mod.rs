@@ -1,0 +1,156 @@
+//! The thread that compacts and defragments a keyspace, for the library and the server alike. `compaction` has its rules.
+
+use std::time::Duration;
+
+use compaction::{Fullness, Policy};
+
+use crate::api::error::Error;
+use crate::api::types::Revision;
+use crate::keyspace::Keyspace;
+use crate::keyspace::lifecycle::open;
+use crate::keyspace::maintenance::auto_compaction::by_age::AgeCompactor;
+use crate::keyspace::maintenance::auto_compaction::defragmenter::Defragmenter;
+use crate::keyspace::maintenance::auto_compaction::for_space::SpaceCompactor;
+use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
+use crate::keyspace::pending::block_on;
+use crate::locks::lock;
+
+mod by_age;
+mod defragmenter;
+mod for_space;
+pub(crate) mod settings;
+
+/// The pause between two looks at the store, and the same while a put may soon wait for the next one.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const LOOK_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(25);
+/// The library's settings.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFRAGMENT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The work of [automatic compaction](crate::KeyspaceBuilder::auto_compact) since the keyspace was opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AutoCompactionStats {
+    /// Compactions of revisions that were older than the retention.
+    pub compactions: u64,
+    /// Compactions of a full store, regardless of the retention. A larger quota or volume avoids them.
+    pub early_compactions: u64,
+    /// Rewrites of the database file.
+    pub defragmentations: u64,
+    /// The error of the latest step that failed. Such a step is tried again later.
+    pub last_error: Option<Error>,
+}
+
+impl AutoCompactionStats {
+    fn count(&mut self, event: UpkeepEvent) {
+        match event {
+            UpkeepEvent::Compacted(_) => self.compactions += 1,
+            UpkeepEvent::CompactedEarly { .. } => self.early_compactions += 1,
+            UpkeepEvent::Defragmented(Ok(_), _) | UpkeepEvent::DefragmentedEarly(..) => self.defragmentations += 1,
+            UpkeepEvent::Swept(_) | UpkeepEvent::Defragmenting(..) => {}
+            UpkeepEvent::Defragmented(Err(Error::Stopped), _) => {}
+            UpkeepEvent::CompactionFailed(_, error)
+            | UpkeepEvent::EarlyCompactionFailed(error)
+            | UpkeepEvent::Defragmented(Err(error), _) => self.last_error = Some(error),
+        }
+    }
+}
+
+impl Keyspace {
+    /// The work of [automatic compaction](crate::KeyspaceBuilder::auto_compact); all zero if it is off.
+    pub fn auto_compaction_stats(&self) -> AutoCompactionStats {
+        lock(&self.inner.auto_compaction).clone()
+    }
+
+    /// Errors: `Io` if the thread cannot start.
+    pub(crate) fn start_auto_compaction(&self, retention: Duration, segment_bytes: u64) -> Result<(), Error> {
+        let settings = UpkeepSettings {
+            retention: Policy::Age(retention),
+            spares_watches: true,
+            early: EarlyCompaction::Always,
+            timeout: COMPACTION_TIMEOUT,
+            defragment_interval: Some(DEFRAGMENT_INTERVAL),
+            segment_bytes,
+        };
+        let keyspace = self.unowned();
+        let report = move |event| lock(&keyspace.inner.auto_compaction).count(event);
+
+        // A program that runs only for a moment compacts too.
+        let mut by_age = AgeCompactor::new(settings);
+        by_age.look(self).into_iter().for_each(&report);
+        self.spawn_upkeep(settings, by_age, report)
+    }
+
+    /// Starts the thread, which ends with the keyspace. `report` must not block. Errors: `Io` if it cannot start.
+    ///
+    /// # Panics
+    ///
+    /// If the keyspace has that thread already.
+    #[doc(hidden)]
+    pub fn start_upkeep(
+        &self,
+        settings: UpkeepSettings,
+        report: impl Fn(UpkeepEvent) + Send + 'static,
+    ) -> Result<(), Error> {
+        self.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self), report)
+    }
+
+    fn spawn_upkeep(
+        &self,
+        settings: UpkeepSettings,
+        mut by_age: AgeCompactor,
+        report: impl Fn(UpkeepEvent) + Send + 'static,
+    ) -> Result<(), Error> {
+        let keyspace = self.unowned();
+        let mut for_space = SpaceCompactor::new(settings);
+        let mut defragmenter = Defragmenter::new(settings, self.now());
+        let run = move || {
+            while !keyspace.inner.shared.queue.is_ending() {
+                let events = [by_age.look(&keyspace), for_space.look(&keyspace), defragmenter.look(&keyspace)];
+                events.into_iter().flatten().for_each(&report);
+                std::thread::park_timeout(
+                    keyspace.look_interval().min(settings.defragment_interval.unwrap_or(LOOK_INTERVAL)),
+                );
+            }
+        };
+
+        self.expect_compaction(settings.early != EarlyCompaction::Never);
+        let thread = open::spawn("compactor", &self.inner.shared, run, |_| ())?;
+        let earlier = lock(&self.inner.held).compactor.replace(thread);
+        assert!(earlier.is_none(), "a keyspace has one upkeep thread");
+        Ok(())
+    }
+
+    fn look_interval(&self) -> Duration {
+        let may_be_awaited = self.inner.shared.published().retention.compactable == u64::MAX;
+        if may_be_awaited && Fullness::of(&self.space_use()).is_near_limit() {
+            LOOK_INTERVAL_NEAR_LIMIT
+        } else {
+            LOOK_INTERVAL
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.inner.shared.clock.monotonic()
+    }
+
+    /// Like `now`, for the pauses that a put waits for. It advances under a fixed clock too.
+    fn pause_time(&self) -> Duration {
+        self.inner.pause_clock.monotonic()
+    }
+
+    /// The revision that the slowest watch from `from` on needs: the one before its next event, for previous values.
+    fn oldest_watched(&self, from: Revision) -> Option<Revision> {
+        self.oldest_awaited(from).map(|awaited| Revision(awaited.0 - 1))
+    }
+
+    /// Errors: `OutcomeUnknown` after the timeout; those of `compact`, unless a client was first.
+    fn compact_within(&self, target: Revision, timeout: Duration) -> Result<(), Error> {
+        let deadline = self.inner.timers.sleep(timeout);
+        match block_on(deadline.limit(self.compact(target.0))) {
+            Ok(Some(_)) | Err(Error::Compacted { .. }) => Ok(()),
+            Ok(None) => Err(Error::OutcomeUnknown),
+            Err(error) => Err(error),
+        }
+    }
+}

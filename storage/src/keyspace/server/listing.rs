@@ -1,0 +1,140 @@
+//! A range result that reads its values on demand.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::request::At;
+use crate::api::types::Revision;
+use crate::base::Snapshot;
+use crate::keyspace::Keyspace;
+use crate::read::FoundVersion;
+use crate::read::range::Selected;
+
+/// The keys of a range. Values are read when they are taken, so that they are never in memory all at once.
+///
+/// Until `release` it pins old pages of the database file. Call that before a long pause.
+pub struct Listing {
+    /// The store's revision when it was read.
+    pub revision: Revision,
+    /// True if the limit cut keys off.
+    pub more: bool,
+    /// The number of keys in the range, regardless of limit and filters.
+    pub count: i64,
+    found: std::vec::IntoIter<FoundVersion>,
+    values: bool,
+    /// The revision that it was read at.
+    at: Revision,
+    /// The snapshot of base at that time, until `release`.
+    base: Option<Arc<Snapshot>>,
+}
+
+/// A key of a listing, with its numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entry<'a> {
+    /// The key.
+    pub key: &'a Bytes,
+    /// The revision of the put that created it.
+    pub create_revision: i64,
+    /// The revision of its last put.
+    pub mod_revision: i64,
+    /// 1 when created, one more per put.
+    pub version: i64,
+    /// The length of the value that comes with it, in bytes; 0 where only keys were asked for.
+    pub value_len: usize,
+    /// The lease it is attached to; 0 if none.
+    pub lease: i64,
+}
+
+impl Listing {
+    pub(crate) fn new(selected: Selected) -> Listing {
+        let Selected { revision, more, count, found, values, at, base } = selected;
+        Listing { revision, more, count, found, values, at, base }
+    }
+
+    /// The entries that are not taken yet.
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = Entry<'_>> + DoubleEndedIterator {
+        self.found.as_slice().iter().map(|found| Entry::of(found, self.values))
+    }
+
+    /// True if `take` needs no disk for the remaining entries.
+    pub fn is_in_memory(&self) -> bool {
+        !self.values || self.found.as_slice().iter().all(|found| found.value_in_history().is_none())
+    }
+
+    /// Takes the next entries, about `max_bytes` of keys and values, and at least one if any remain. Calls `each` for
+    /// every entry in order, with the stored pieces of its value. Blocks on the disk, unless `is_in_memory`.
+    /// Errors, with nothing taken: `Io`, `Corrupt`; `Compacted` after `release`.
+    pub fn take(
+        &mut self,
+        keyspace: &Keyspace,
+        max_bytes: usize,
+        each: &mut dyn FnMut(Entry<'_>, &[&[u8]]),
+    ) -> Result<(), Error> {
+        let base = match &self.base {
+            Some(base) => Arc::clone(base),
+            None => keyspace.inner.shared.view_at(At::Revision(self.at.0))?.sources.base,
+        };
+        let next = self.next(max_bytes);
+        let taken = next.len();
+        let places: Vec<_> = next.iter().filter(|_| self.values).filter_map(FoundVersion::value_in_history).collect();
+        let pages = base.on_pages(&places)?;
+        for (found, page) in next.iter().filter(|found| found.value_in_history().is_some()).zip(&pages) {
+            if page.value_len() != found.numbers().value_len {
+                let reason = format!("index and history disagree about a length at revision {}", found.place().main.0);
+                return Err(Error::corrupt("history", reason));
+            }
+        }
+        let mut pages = pages.iter();
+        let mut pieces = Vec::new();
+        for found in next {
+            pieces.clear();
+            match found.value_in_history().and_then(|_| pages.next()) {
+                Some(page) => pieces.extend(page.pieces()),
+                None => pieces.extend(found.value_at_hand().filter(|_| self.values).map(AsRef::as_ref)),
+            }
+            each(Entry::of(found, self.values), &pieces);
+        }
+        self.found.by_ref().take(taken).for_each(drop);
+        Ok(())
+    }
+
+    fn next(&self, max_bytes: usize) -> &[FoundVersion] {
+        let mut bytes = 0_usize;
+        let fits = |entry: &Entry<'_>| {
+            bytes = bytes.saturating_add(entry.key.len()).saturating_add(entry.value_len);
+            bytes <= max_bytes
+        };
+        let fitting = self.entries().take_while(fits).count().max(1);
+        let all = self.found.as_slice();
+        all.get(..fitting).unwrap_or(all)
+    }
+
+    /// Unpins the old pages. Later values are read from the current database file, at the same revision.
+    pub fn release(&mut self) {
+        self.base = None;
+    }
+}
+
+impl<'a> Entry<'a> {
+    pub(crate) fn of(found: &'a FoundVersion, with_value: bool) -> Entry<'a> {
+        let numbers = found.numbers();
+        Entry {
+            key: found.key(),
+            create_revision: numbers.create.0,
+            mod_revision: found.place().main.0,
+            version: numbers.version,
+            value_len: if with_value { numbers.value_len } else { 0 },
+            lease: numbers.lease,
+        }
+    }
+}
+
+impl fmt::Debug for Listing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let left = self.found.len();
+        f.debug_struct("Listing").field("revision", &self.revision).field("left", &left).finish_non_exhaustive()
+    }
+}

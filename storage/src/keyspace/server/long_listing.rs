@@ -1,0 +1,126 @@
+//! A list of any length in bounded memory: its first keys, and the position from which the others are read again.
+
+use std::fmt;
+
+use crate::api::error::Error;
+use crate::api::permit::{ReadPermit, ToTheEnd};
+use crate::api::request::{At, Content, KeyRange, RangeRequest};
+use crate::api::types::{Revision, RevisionPair};
+use crate::keyspace::Keyspace;
+use crate::keyspace::server::listing::{Entry, Listing};
+use crate::read::range::{RangeReader, Selected, lists_whole_range};
+use crate::read::{FoundVersion, Sources};
+
+/// The most memory for the keys of a later listing, in bytes. More would save no work.
+const LATER_BYTES_MAX: usize = 4 << 20;
+
+/// The keys of a range that follow a [`Listing`]. They are not in memory: `next` reads a few MiB of them at a time.
+///
+/// Until `release` it pins old pages of the database file, and the changes that were in memory. Call that before a long
+/// pause.
+pub struct ListingRest {
+    /// The keys that are not read yet; `None` after the last.
+    range: Option<KeyRange>,
+    /// The data as the first listing saw it, until `release`.
+    sources: Option<Sources>,
+    window_bytes: usize,
+    whole: WholeList,
+}
+
+/// What all listings of one list have in common.
+#[derive(Clone, Copy)]
+struct WholeList {
+    /// The store's revision when the list began.
+    revision: Revision,
+    at: RevisionPair,
+    count: i64,
+    values: bool,
+}
+
+impl Keyspace {
+    /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The listing has the first
+    /// keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them again.
+    ///
+    /// A request with a limit, a filter or another order than that of the keys gets all its keys in the listing.
+    /// Errors: `Compacted`, `Future`, those of `permit`.
+    #[doc(hidden)]
+    pub fn list_long(
+        &self,
+        request: &RangeRequest,
+        window_bytes: usize,
+        permit: &dyn ReadPermit,
+        announce: &mut dyn FnMut(Entry<'_>),
+    ) -> Result<(Listing, Option<ListingRest>), Error> {
+        if !lists_whole_range(request) {
+            return Ok((self.list_with(request, permit)?, None));
+        }
+        self.check_open()?;
+        failpoint!(Read, Err);
+        self.inner.shared.meters.ranges.add(1);
+        let view = self.inner.shared.view_at(request.at)?;
+        let reader = self.reader(&view, request.at, permit);
+        let (first, rest) = reader.window(&request.range, window_bytes)?;
+        let mut whole = WholeList {
+            revision: view.current,
+            at: reader.at,
+            count: i64::try_from(first.len()).unwrap_or(i64::MAX),
+            values: request.content == Content::Full,
+        };
+        if let Some(rest) = &rest {
+            reader.visit(rest, &mut |found| {
+                whole.count += 1;
+                announce(Entry::of(&found, whole.values));
+                Ok(true)
+            })?;
+        }
+        let listing = whole.listing(first, Some(&view.sources));
+        let window_bytes = window_bytes.min(LATER_BYTES_MAX);
+        Ok((
+            listing,
+            rest.map(|range| ListingRest { range: Some(range), sources: Some(view.sources), window_bytes, whole }),
+        ))
+    }
+}
+
+impl ListingRest {
+    /// The next keys; `None` after the last. Blocks on the disk. Errors: `Io`, `Corrupt`; `Compacted` after `release`.
+    pub fn next(&mut self, keyspace: &Keyspace) -> Result<Option<Listing>, Error> {
+        let Some(range) = &self.range else { return Ok(None) };
+        let sources = match &self.sources {
+            Some(sources) => sources.clone(),
+            None => keyspace.inner.shared.view_at(At::Revision(self.whole.at.main.0))?.sources,
+        };
+        let WholeList { at, revision, .. } = self.whole;
+        // No permit: the first listing has asked for the memory of a window.
+        let reader =
+            RangeReader { sources: &sources, at, current: revision, counts: None, known: None, permit: &ToTheEnd };
+        let (found, rest) = reader.window(range, self.window_bytes)?;
+        self.range = rest;
+        Ok(Some(self.whole.listing(found, self.sources.as_ref())))
+    }
+
+    /// Unpins the old data. Later keys are read from the current data, at the same revision, and pin nothing.
+    pub fn release(&mut self) {
+        self.sources = None;
+    }
+}
+
+impl WholeList {
+    fn listing(self, found: Vec<FoundVersion>, pinned: Option<&Sources>) -> Listing {
+        Listing::new(Selected {
+            revision: self.revision,
+            more: false,
+            count: self.count,
+            found: found.into_iter(),
+            values: self.values,
+            at: self.at.main,
+            base: pinned.map(|sources| sources.base.clone()),
+        })
+    }
+}
+
+impl fmt::Debug for ListingRest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ListingRest").field("revision", &self.whole.revision).finish_non_exhaustive()
+    }
+}

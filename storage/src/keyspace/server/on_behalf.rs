@@ -1,0 +1,170 @@
+//! Writes for a caller: users and roles judge each of them at its place in the log.
+
+use std::sync::Arc;
+
+use crate::access::{Access, AccessChange, Caller, Judged};
+use crate::api::error::Error;
+use crate::api::permit::ToTheEnd;
+use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
+use crate::api::request::{DeleteRange, KeyRange, Put, Txn};
+use crate::api::types::{LeaseId, Revision};
+use crate::apply::command::Command;
+use crate::apply::unread::Settled;
+use crate::apply::{Reply, judge};
+use crate::keyspace::Keyspace;
+use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
+use crate::keyspace::leases::{done, granted};
+use crate::keyspace::pending::Pending;
+
+/// One write for a caller. Each method is that of [`Keyspace`], and may be refused as well.
+#[derive(Debug)]
+pub struct OnBehalf<'a> {
+    keyspace: &'a Keyspace,
+    caller: Caller,
+}
+
+impl Keyspace {
+    /// The current users and roles.
+    #[doc(hidden)]
+    pub fn access(&self) -> Arc<Access> {
+        self.inner.shared.access.borrow().clone()
+    }
+
+    /// Resolves when `access` answers something else than `known`.
+    #[doc(hidden)]
+    pub async fn access_changed(&self, known: &Arc<Access>) {
+        // The sender lives as long as `self`.
+        drop(self.inner.shared.access.subscribe().wait_for(|now| !Arc::ptr_eq(now, known)).await);
+    }
+
+    /// Begins a write for a caller. A permission that is revoked while the write is queued refuses it.
+    #[doc(hidden)]
+    pub fn on_behalf_of(&self, caller: Caller) -> OnBehalf<'_> {
+        OnBehalf { keyspace: self, caller }
+    }
+}
+
+impl OnBehalf<'_> {
+    /// Changes users and roles. Needs the role `root`. Replies with the store's revision.
+    pub fn change_access(self, change: AccessChange) -> Pending<Judged<Revision>> {
+        self.send(Command::ChangeAccess(Box::new(change)), revision)
+    }
+
+    /// Needs the right to write the key, and all keys of the lease.
+    pub fn commit_put(self, put: Put) -> Pending<Judged<Committed<PutReply>>> {
+        self.commit(Command::Put(put), usize::MAX, pick_put)
+    }
+
+    /// Needs the right to write the whole range.
+    pub fn commit_delete_range(self, delete: DeleteRange) -> Pending<Judged<Committed<DeleteRangeReply>>> {
+        self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
+    }
+
+    /// Needs the rights for all conditions and both branches.
+    pub fn commit_txn(self, txn: Txn, effort_max: usize) -> Pending<Judged<Committed<TxnReply>>> {
+        match check(&txn) {
+            Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),
+            Err(error) => Pending::new(std::future::ready(Err(error))),
+        }
+    }
+
+    /// Needs the role `root`. Begins when it is polled.
+    pub fn compact(self, upto: i64) -> Pending<Judged<Revision>> {
+        self.send_delivered(upto, Command::Compact(upto))
+    }
+
+    /// Needs the role `root`.
+    pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
+        self.send_delivered(upto.0, Command::Forget(range, upto.0))
+    }
+
+    /// Sends a command that compacts, once watches that are up to date have their events.
+    fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
+        let keyspace = self.keyspace.unowned();
+        let caller = self.caller;
+        Pending::new(async move {
+            keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
+            keyspace.on_behalf_of(caller).send(command, revision).await
+        })
+    }
+
+    /// Needs the role `root`.
+    pub fn set_alarm(self, alarm: Alarm, raised: bool) -> Pending<Judged<(Revision, bool)>> {
+        self.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
+    }
+
+    /// Needs a name.
+    pub fn lease_grant(self, id: Option<LeaseId>, ttl_seconds: i64) -> Pending<Judged<LeaseGrantReply>> {
+        let caller = self.caller;
+        self.keyspace.grant_by(id, ttl_seconds, move |keyspace, grant| {
+            keyspace.on_behalf_of(caller.clone()).send(grant, granted)
+        })
+    }
+
+    /// Needs the right to write all keys of the lease.
+    pub fn lease_revoke(self, id: LeaseId) -> Pending<Judged<Revision>> {
+        self.send(Command::LeaseRevoke(id), revision)
+    }
+
+    /// Checks that the caller may renew a lease, which needs the right to write all of its keys. Blocks on the disk.
+    pub fn check_keep_alive(self, id: LeaseId) -> Result<Judged<()>, Error> {
+        let sources = self.keyspace.inner.shared.view().sources;
+        let access = self.keyspace.access();
+        match access.check_named(&self.caller) {
+            Ok(()) => judge::lease_writable(&access, &sources, &self.caller, id),
+            refused => Ok(refused),
+        }
+    }
+
+    fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
+        let committed = self.commit(command, usize::MAX, pick);
+        Pending::new(async move {
+            match committed.await? {
+                Ok(committed) => committed.read(&ToTheEnd).map(Ok),
+                Err(refusal) => Ok(Err(refusal)),
+            }
+        })
+    }
+
+    fn commit<T: Send + 'static>(
+        self,
+        command: Command,
+        effort_max: usize,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<Judged<Committed<T>>> {
+        // A caller without the permission must not fill the queue and the log, or raise an alarm.
+        let early = judge::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
+        if early.is_ok() {
+            return self.queue(command, effort_max, pick);
+        }
+        let keyspace = self.keyspace.unowned();
+        let caller = self.caller;
+        Pending::new(async move {
+            // Another member may just have granted the permission.
+            keyspace.caught_up().await?;
+            match judge::without_leases(&keyspace.access(), &caller, &command) {
+                Ok(()) => keyspace.on_behalf_of(caller).queue(command, effort_max, pick).await,
+                Err(refusal) => Ok(Err(refusal)),
+            }
+        })
+    }
+
+    fn queue<T: Send + 'static>(
+        self,
+        command: Command,
+        effort_max: usize,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<Judged<Committed<T>>> {
+        let queued = self.keyspace.submit(Command::OnBehalf(self.caller, Box::new(command)), effort_max);
+        Pending::new(async move {
+            match queued?.await {
+                Ok(Settled { outcome: Ok(Reply::Refused(refusal)), .. }) => Ok(Err(refusal)),
+                settled => Committed::new(settled, pick).map(Ok),
+            }
+        })
+    }
+}
+
+pub(crate) fn revision(reply: Reply) -> Option<Revision> {
+    done(reply).map(|(revision, _)| revision)
+}

@@ -1,0 +1,102 @@
+//! Tells a server what fills the store, and what refused puts lack.
+
+use storage_types::SpaceUse;
+
+use crate::api::error::Error;
+use crate::api::history::HistoryLoss;
+use crate::api::types::{Revision, RevisionPair};
+use crate::engine::space::COMPACTOR_KEY;
+use crate::keyspace::Keyspace;
+
+/// The space that refused puts lack, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RefusedPuts {
+    /// The free space of the quota or of the volume, whichever sets the limit.
+    pub free_bytes: u64,
+    /// The free space there with which the last of them would be taken.
+    pub needed_bytes: u64,
+    /// The data that would have to go instead.
+    pub excess_bytes: u64,
+}
+
+impl Keyspace {
+    /// What fills the store. Takes one lock and touches no file.
+    #[doc(hidden)]
+    pub fn space_use(&self) -> SpaceUse {
+        let head = self.inner.shared.published();
+        let mut space = SpaceUse::default();
+        space.limit = head.data_limit();
+        space.used_bytes = head.used_bytes();
+        space.unflushed_bytes = head.unflushed_bytes();
+        space.history_bytes = head.retention.kept_bytes().total();
+        space.writes_wait = head.disk.puts_lack_space();
+        space
+    }
+
+    /// The figures of the puts that were refused since the last call, or that would be refused now.
+    #[doc(hidden)]
+    pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
+        let mut head = self.inner.shared.published();
+        let to_resume =
+            (head.disk.awaits_useful_room() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
+        let wanted = head.disk.note_refusal_logged().max(to_resume)?;
+
+        let disk = &head.disk;
+        let excess_bytes = disk.lacking(head.unflushed_bytes() + wanted);
+        let (free_bytes, needed_bytes) = if disk.limit().by_volume {
+            (disk.sizes().free, disk.free_space_for(head.unflushed_bytes() + wanted))
+        } else {
+            (disk.limits().quota.saturating_sub(head.used_bytes()), wanted)
+        };
+        (excess_bytes > 0).then_some(RefusedPuts { free_bytes, needed_bytes, excess_bytes })
+    }
+
+    /// The bytes of the volume that other programs' files take, and its size.
+    #[doc(hidden)]
+    pub fn foreign_bytes(&self) -> (u64, u64) {
+        let disk = &self.inner.shared.published().disk;
+        (disk.sizes().total.saturating_sub(disk.sizes().available), disk.sizes().total)
+    }
+
+    /// While this is true, a put for which no kept history can make space waits for a compaction, and is not refused.
+    /// So the caller must watch [`SpaceUse::writes_wait`], and then either compact or pass false.
+    #[doc(hidden)]
+    pub fn expect_compaction(&self, is_expected: bool) {
+        self.expect_gain(if is_expected { u64::MAX } else { 0 });
+    }
+
+    /// Lets those puts wait for a compaction that need no more than `bytes` from it.
+    pub(crate) fn expect_gain(&self, bytes: u64) {
+        let shared = &self.inner.shared;
+        if std::mem::replace(&mut shared.published().retention.compactable, bytes) != bytes {
+            shared.queue.poke();
+        }
+    }
+
+    /// Adds up the stored bytes that the flushed changes after `behind` and up to `upto` have replaced or deleted. Takes
+    /// one bounded step, and also returns the revision that it reached. Blocks on the disk. Errors: `Io`.
+    #[doc(hidden)]
+    pub fn bytes_replaced(&self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
+        self.inner.shared.view().sources.base.bytes_replaced(behind, upto)
+    }
+
+    /// True if the compactor of a Kubernetes apiserver uses this store: its key exists, or has a watch of its own.
+    /// Blocks on the disk. Errors: `Io`, `Corrupt`.
+    #[doc(hidden)]
+    pub fn has_apiserver_compactor(&self) -> Result<bool, Error> {
+        let newest = self.inner.shared.view().sources.get(COMPACTOR_KEY, RevisionPair::MAX)?;
+        Ok(newest.is_some_and(|newest| !newest.is_tombstone()) || self.inner.hub.is_watched(COMPACTOR_KEY))
+    }
+
+    /// The lowest revision from `from` on that a watch has yet to read from stored data.
+    #[doc(hidden)]
+    pub fn oldest_awaited(&self, from: Revision) -> Option<Revision> {
+        self.inner.hub.oldest_awaited(from)
+    }
+
+    /// The kept history that was dropped before its time since the last call, oldest first.
+    #[doc(hidden)]
+    pub fn take_history_losses(&self) -> Vec<HistoryLoss> {
+        self.inner.shared.published().retention.losses.take()
+    }
+}
