@@ -8,7 +8,7 @@ use std::time::Duration;
 use storage_types::Revision;
 
 use crate::early::GAIN_SHARE_MIN_FOR_WRITES;
-use crate::history::{HistoryRule, Shortfall};
+use crate::history::{KeptHistoryRule, Shortfall};
 
 /// Changes in memory are flushed before history is dropped if they take this share of the slack.
 const FLUSHED_SHARE: u64 = 4;
@@ -23,7 +23,7 @@ pub enum Remedy {
     /// Deletes compacted versions, and counts those that stay as history.
     Sweep,
     /// Drops kept history, at most down to its reserves.
-    DropHistory,
+    DropKeptHistory,
     /// Compacts early.
     Compact,
 }
@@ -42,7 +42,7 @@ pub struct Deficit {
     /// The step that an earlier compaction still awaits.
     pub pending: Option<Remedy>,
     /// The kept history.
-    pub history: HistoryRule,
+    pub history: KeptHistoryRule,
     /// The most that an early compaction may free; 0 if nothing compacts.
     pub compactable: u64,
 }
@@ -55,20 +55,20 @@ impl Deficit {
             // Flushing ever smaller parts would make many puts wait, and history would go soon after.
             let is_nearly_counted = self.unflushed <= self.slack / FLUSHED_SHARE && self.pending.is_none();
             return Some(if is_nearly_counted && self.lacking <= yieldable {
-                Remedy::DropHistory
+                Remedy::DropKeptHistory
             } else {
                 Remedy::Flush
             });
         }
 
-        let dropping = (self.counted() <= yieldable).then_some(Remedy::DropHistory);
+        let dropping = (self.counted() <= yieldable).then_some(Remedy::DropKeptHistory);
         self.pending.or(dropping).or((self.gain_needed() <= self.compactable).then_some(Remedy::Compact))
     }
 
     /// The history to drop, if that is the next step.
     pub fn shortfall(&self) -> Option<Shortfall> {
         let lacking = self.lacking.min(self.history.yieldable());
-        (self.remedy() == Some(Remedy::DropHistory)).then_some(Shortfall { lacking, slack: self.slack })
+        (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
     /// The bytes that an early compaction must free. Compacted versions fill the history's reserves first. A tiny gain
@@ -127,13 +127,13 @@ impl CopySpace {
 
 #[cfg(test)]
 mod tests {
-    use super::Remedy::{Compact, DropHistory, Flush, Sweep};
+    use super::Remedy::{Compact, DropKeptHistory, Flush, Sweep};
     use super::*;
-    use crate::history::HistoryBytes;
+    use crate::history::KeptBytes;
 
     /// With reserves of 100, 900 bytes of history above them, and 2,000 that a compaction would free.
     fn deficit(lacking: u64, unflushed: u64) -> Deficit {
-        let history = HistoryRule::new(HistoryBytes { replaced: 1000, deleted: 60 }, 3200, 6400);
+        let history = KeptHistoryRule::new(KeptBytes { replaced: 1000, deleted: 60 }, 3200, 6400);
         Deficit { lacking, unflushed, slack: 400, limit: 6400, pending: None, history, compactable: 2000 }
     }
 
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(deficit(10, 101).remedy(), Some(Flush));
         assert_eq!(Deficit { pending: Some(Sweep), ..deficit(10, 0) }.remedy(), Some(Sweep));
         let remedies = [900, 901, 2860, 2861].map(|lacking| deficit(lacking, 0).remedy());
-        assert_eq!(remedies, [Some(DropHistory), Some(Compact), Some(Compact), None]);
+        assert_eq!(remedies, [Some(DropKeptHistory), Some(Compact), Some(Compact), None]);
     }
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
         let without_compactor = |lacking, unflushed| Deficit { compactable: 0, ..deficit(lacking, unflushed) }.remedy();
         assert_eq!(
             [without_compactor(5000, 5000), without_compactor(5900, 5000), without_compactor(5901, 5000)],
-            [Some(Flush), Some(DropHistory), None]
+            [Some(Flush), Some(DropKeptHistory), None]
         );
     }
 

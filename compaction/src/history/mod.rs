@@ -4,7 +4,7 @@ mod busiest_range;
 mod rule;
 
 pub use busiest_range::{BusyRange, NamedBytes, busiest};
-pub use rule::{Demand, HistoryRule, Shortfall, age_step, default_limit};
+pub use rule::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 
 /// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,14 +17,14 @@ pub enum OldVersions {
 
 /// The stored bytes of kept history, by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HistoryBytes {
+pub struct KeptBytes {
     /// Of replaced versions.
     pub replaced: u64,
     /// Of deletions and the last version before each.
     pub deleted: u64,
 }
 
-impl HistoryBytes {
+impl KeptBytes {
     /// The bytes of one kind.
     pub fn of(self, versions: OldVersions) -> u64 {
         match versions {
@@ -39,9 +39,9 @@ impl HistoryBytes {
     }
 }
 
-impl std::iter::Sum for HistoryBytes {
-    fn sum<I: Iterator<Item = HistoryBytes>>(all: I) -> HistoryBytes {
-        all.fold(HistoryBytes::default(), |sum, one| HistoryBytes {
+impl std::iter::Sum for KeptBytes {
+    fn sum<I: Iterator<Item = KeptBytes>>(all: I) -> KeptBytes {
+        all.fold(KeptBytes::default(), |sum, one| KeptBytes {
             replaced: sum.replaced + one.replaced,
             deleted: sum.deleted + one.deleted,
         })

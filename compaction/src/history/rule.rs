@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{HistoryBytes, LossCause, OldVersions};
+use super::{KeptBytes, LossCause, OldVersions};
 
 /// The default share of the data limit for kept history.
 const LIMIT_SHARE: u64 = 8;
@@ -38,8 +38,8 @@ pub fn age_step(retention: Duration) -> Duration {
 
 /// The kept history and its bounds, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct HistoryRule {
-    kept: HistoryBytes,
+pub struct KeptHistoryRule {
+    kept: KeptBytes,
     limit: u64,
     reserve: u64,
 }
@@ -64,11 +64,11 @@ pub struct Demand {
     pub cause: LossCause,
 }
 
-impl HistoryRule {
+impl KeptHistoryRule {
     /// The rule for so much history, its own limit, and the limit for all data.
-    pub fn new(kept: HistoryBytes, limit: u64, data_limit: u64) -> HistoryRule {
+    pub fn new(kept: KeptBytes, limit: u64, data_limit: u64) -> KeptHistoryRule {
         let reserve = (data_limit / RESERVE_SHARE).min(RESERVE_BYTES_MAX).min(limit / REPLACED_SHARE);
-        HistoryRule { kept, limit, reserve }
+        KeptHistoryRule { kept, limit, reserve }
     }
 
     /// The bytes that waiting writes may take.
@@ -123,7 +123,7 @@ mod tests {
 
     /// With a limit of 3,200 and reserves of 100.
     fn demand(replaced: u64, deleted: u64, lacking: u64) -> Option<(OldVersions, u64, LossCause)> {
-        let rule = HistoryRule::new(HistoryBytes { replaced, deleted }, 3200, 6400);
+        let rule = KeptHistoryRule::new(KeptBytes { replaced, deleted }, 3200, 6400);
         rule.demand(Shortfall { lacking, slack: 10 }).map(|demand| (demand.versions, demand.bytes, demand.cause))
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use compaction::history::LossCause;
-pub(crate) use compaction::history::{HistoryBytes, OldVersions};
+pub(crate) use compaction::history::{KeptBytes, OldVersions};
 
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
@@ -56,26 +56,30 @@ impl HistoryGap {
 
 /// The lowest readable revision of each key.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeyFloors {
-    pub(crate) floor: Revision,
+pub(crate) struct OldestRetained {
+    pub(crate) of_all_keys: Revision,
     pub(crate) gaps: Vec<HistoryGap>,
 }
 
-impl KeyFloors {
+impl OldestRetained {
     /// The same revision for all keys.
-    pub(crate) fn even(floor: Revision) -> KeyFloors {
-        KeyFloors { floor, gaps: Vec::new() }
+    pub(crate) fn even(oldest_retained: Revision) -> OldestRetained {
+        OldestRetained { of_all_keys: oldest_retained, gaps: Vec::new() }
     }
 
     /// The revision below which the key has no history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
         let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
-        gaps.map(|gap| gap.begins).fold(self.floor, Revision::max)
+        gaps.map(|gap| gap.begins).fold(self.of_all_keys, Revision::max)
     }
 
     /// The revision from which on the key has all its versions.
     pub(crate) fn complete_from(&self, key: &[u8]) -> Revision {
-        self.gaps.iter().filter(|gap| gap.range.contains(key)).map(|gap| gap.begins).fold(self.floor, Revision::max)
+        self.gaps
+            .iter()
+            .filter(|gap| gap.range.contains(key))
+            .map(|gap| gap.begins)
+            .fold(self.of_all_keys, Revision::max)
     }
 }
 

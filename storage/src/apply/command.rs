@@ -11,7 +11,7 @@ use crate::api::error::Error;
 use crate::api::request::{AlarmKind, DeleteRange, KeyRange, Op, Put, PutValue, Txn};
 use crate::api::types::{LeaseId, MemberId, Position};
 use crate::apply::branches::Branches;
-use crate::apply::value_span::{TxnStep, ValueSpan};
+use crate::apply::value_span::{TxnOperation, ValueSpan};
 use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 
 /// A deterministic state change: it does not depend on a clock, on randomness or on the machine.
@@ -35,7 +35,7 @@ pub(crate) enum Command {
     /// An alarm, raised or cleared by an operator.
     SetAlarm(MemberId, AlarmKind, bool),
     /// NOSPACE, raised or cleared by the store itself. Does not affect an alarm that an operator raised.
-    OutOfRoom(MemberId, bool),
+    OutOfSpace(MemberId, bool),
     ChangeAccess(Box<AccessChange>),
     /// A command that users and roles judge first. In the log: the caller, the kind, the command.
     OnBehalf(Caller, Box<Command>),
@@ -87,7 +87,7 @@ impl Command {
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
             Command::LeaseExpire(..) => kind::LEASE_EXPIRE,
             Command::SetAlarm(..) => kind::SET_ALARM,
-            Command::OutOfRoom(..) => kind::OUT_OF_ROOM,
+            Command::OutOfSpace(..) => kind::OUT_OF_ROOM,
             Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
             Command::OnBehalf(..) => kind::ON_BEHALF,
         }
@@ -132,7 +132,7 @@ impl Command {
             Command::LeaseRenew(id) => encode(id, out),
             Command::LeaseExpire(id, mark) => encode(&(id, mark), out),
             Command::SetAlarm(member, alarm, raised) => encode(&(member, alarm, raised), out),
-            Command::OutOfRoom(member, raised) => encode(&(member, raised), out),
+            Command::OutOfSpace(member, raised) => encode(&(member, raised), out),
             Command::ChangeAccess(change) => encode(change, out),
             Command::OnBehalf(caller, action) => {
                 encode(&(caller, action.kind()), out);
@@ -158,7 +158,7 @@ impl Command {
                 from_bytes(kind, payload).map(|(member, alarm, raised)| Command::SetAlarm(member, alarm, raised))?
             }
             kind::OUT_OF_ROOM => {
-                from_bytes(kind, payload).map(|(member, raised)| Command::OutOfRoom(member, raised))?
+                from_bytes(kind, payload).map(|(member, raised)| Command::OutOfSpace(member, raised))?
             }
             kind::CHANGE_ACCESS => Command::ChangeAccess(from_bytes(kind, payload)?),
             kind::ON_BEHALF => match from_front(kind, payload)? {
@@ -175,12 +175,12 @@ impl Command {
     pub(crate) fn needs_no_memory(&self) -> bool {
         matches!(
             self.action(),
-            Command::Compact(_) | Command::ChangeAccess(_) | Command::SetAlarm(..) | Command::OutOfRoom(..)
+            Command::Compact(_) | Command::ChangeAccess(_) | Command::SetAlarm(..) | Command::OutOfSpace(..)
         )
     }
 
     /// True if the command adds data, which a full store refuses.
-    pub(crate) fn needs_room(&self) -> bool {
+    pub(crate) fn needs_space(&self) -> bool {
         match self.action() {
             Command::Put(_) | Command::LeaseGrant(..) => true,
             Command::Txn(txn, _) => txn.puts_anything(),
@@ -248,7 +248,11 @@ fn write_txn(txn: &Txn, out: &mut impl Output, values: &mut ValueReport) {
                 }
                 Op::Range(_) | Op::DeleteRange(_) => encode(op, out),
             }
-            values.spans.iter_mut().skip(earlier).for_each(|span| span.path.push(TxnStep { succeeded, op: number }));
+            values
+                .spans
+                .iter_mut()
+                .skip(earlier)
+                .for_each(|span| span.path.push(TxnOperation { succeeded, op: number }));
         }
     }
 }
@@ -333,7 +337,7 @@ mod tests {
             Command::LeaseRenew(LeaseId(1 << 40)),
             Command::LeaseExpire(LeaseId(1), Position(300)),
             Command::SetAlarm(MemberId(u64::MAX), AlarmKind::NoSpace, true),
-            Command::OutOfRoom(MemberId(1), false),
+            Command::OutOfSpace(MemberId(1), false),
             decided(txn(vec![Op::Put(put(vec![1; 300]))])),
             Command::ChangeAccess(Box::new(AccessChange::GrantRole("ann".into(), "reader".into()))),
             Command::OnBehalf(Caller::LoggedIn("ann".into(), 300), Box::new(decided(txn(Vec::new())))),
@@ -366,9 +370,9 @@ mod tests {
         let [first, second, ..] = spans.as_slice() else { panic!("{spans:?}") };
         assert_eq!(spans.len(), 301);
         assert_eq!(written.get(first.bytes.clone()), Some([2; 100].as_slice()));
-        assert_eq!(first.path, [TxnStep { succeeded: false, op: 0 }, TxnStep { succeeded: true, op: 1 }]);
+        assert_eq!(first.path, [TxnOperation { succeeded: false, op: 0 }, TxnOperation { succeeded: true, op: 1 }]);
         assert_eq!(written.get(second.bytes.clone()), Some(vec![3; 70_000].as_slice()));
-        assert_eq!(second.path, [TxnStep { succeeded: false, op: 0 }]);
+        assert_eq!(second.path, [TxnOperation { succeeded: false, op: 0 }]);
     }
 
     #[test]

@@ -13,8 +13,8 @@ use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnR
 use crate::api::request::{AlarmKind, KeyRange};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision};
 use crate::apply::command::Command;
+use crate::apply::deferred_reads::{DeferredRead, DeferredReads};
 use crate::apply::time::ClockCorrection;
-use crate::apply::unread::{OwedRead, Unread};
 use crate::base::SmallTables;
 use crate::log::TERM_WRITER;
 use crate::log::frame::FrameHeader;
@@ -24,17 +24,17 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 pub(crate) mod branches;
 pub(crate) mod command;
+pub(crate) mod deferred_reads;
 pub(crate) mod deletion_cost;
-pub(crate) mod judge;
 mod key_arena;
 pub(crate) mod lease;
 pub(crate) mod overlap;
+pub(crate) mod permissions;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests;
 pub(crate) mod time;
 pub(crate) mod txn;
-pub(crate) mod unread;
 pub(crate) mod value_span;
 mod write;
 
@@ -96,7 +96,7 @@ pub(crate) struct Effects {
     /// The changes to leases, in order.
     pub(crate) leases: Vec<LeaseEvent>,
     /// The deferred reads of the outcomes, each with the index of its command, in order.
-    pub(crate) unread: Vec<(usize, Box<Unread>)>,
+    pub(crate) unread: Vec<(usize, Box<DeferredReads>)>,
     pub(crate) clock: Option<ClockCorrection>,
 }
 
@@ -185,7 +185,7 @@ impl State {
                     return Err(error.clone());
                 }
                 if outcome.is_ok() {
-                    effects.unread.extend(Unread::new(sources, owed).map(|unread| (number, unread)));
+                    effects.unread.extend(DeferredReads::new(sources, owed).map(|unread| (number, unread)));
                 }
                 effects.outcomes.push(outcome);
                 if self.applied.revision > before {
@@ -256,11 +256,11 @@ impl State {
         command: &Command,
         as_decided: bool,
         news: &mut Vec<LeaseEvent>,
-        owed: &mut Vec<OwedRead>,
+        owed: &mut Vec<DeferredRead>,
     ) -> Outcome {
         self.check_alarms(command)?;
         match command {
-            Command::OnBehalf(caller, action) => match judge::verdict(&self.access, sources, caller, action)? {
+            Command::OnBehalf(caller, action) => match permissions::verdict(&self.access, sources, caller, action)? {
                 Ok(()) => self.command(sources, action, as_decided, news, owed),
                 Err(refusal) => Ok(Reply::Refused(refusal)),
             },
@@ -275,7 +275,7 @@ impl State {
             Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, news)),
             Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, news),
             Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
-            Command::OutOfRoom(member, raised) => {
+            Command::OutOfSpace(member, raised) => {
                 let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);
                 Ok(Reply::Done(self.applied.revision, *raised || was_raised))
             }
@@ -288,14 +288,14 @@ impl State {
             command.action(),
             Command::ChangeAccess(_)
                 | Command::SetAlarm(..)
-                | Command::OutOfRoom(..)
+                | Command::OutOfSpace(..)
                 | Command::LeaseRenew(_)
                 | Command::LeaseExpire(..)
         );
         if !exempt && raised(AlarmKind::Corrupt) {
             return Err(Error::CorruptAlarm);
         }
-        if command.needs_room() && raised(AlarmKind::NoSpace) {
+        if command.needs_space() && raised(AlarmKind::NoSpace) {
             return Err(Error::NoSpace);
         }
         Ok(())

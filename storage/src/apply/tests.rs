@@ -23,7 +23,7 @@ impl Bench {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         fs.create_dir(Path::new("/data")).unwrap();
         let base = Base::create(&fs, Path::new("/data/base.redb"), 1 << 20).unwrap();
-        let sources = Sources::of_base(base.snapshot().unwrap());
+        let sources = Sources::of_base(base.reader().unwrap());
         let next = FrameHeader {
             member: MemberId(1),
             generation: 1,
@@ -199,7 +199,7 @@ fn under_the_alarm_for_damage_only_time_goes_on_and_the_alarm_can_be_cleared() {
     let expiry = [Command::LeaseRenew(LeaseId(8)), Command::LeaseExpire(LeaseId(7), granted)];
     assert!(bench.go_on(0, &expiry).iter().all(Result::is_ok));
     assert!(!bench.state.leases.contains_key(&LeaseId(7)) && bench.state.leases[&LeaseId(8)].renewed);
-    let rows = [Command::OutOfRoom(MEMBER, true), Command::SetAlarm(MEMBER, AlarmKind::Corrupt, false)];
+    let rows = [Command::OutOfSpace(MEMBER, true), Command::SetAlarm(MEMBER, AlarmKind::Corrupt, false)];
     assert!(bench.go_on(0, &rows).iter().all(Result::is_ok));
     assert_eq!(bench.go_on(0, &[put("a")]), [Err(Error::NoSpace)], "the other alarm is left");
 }
@@ -212,14 +212,14 @@ fn the_alarm_for_room_has_two_origins_and_an_operator_clears_both() {
     let rows = |bench: &Bench| bench.state.alarms.iter().copied().collect::<Vec<_>>();
     let (own, asked) = ((MEMBER, AlarmRow::NoSpace), (MEMBER, AlarmRow::Asked(AlarmKind::NoSpace)));
     assert_eq!(bench.go_on(0, &[no_space(false)]), done(false));
-    assert_eq!(bench.go_on(0, &[Command::OutOfRoom(MEMBER, true)]), done(true));
+    assert_eq!(bench.go_on(0, &[Command::OutOfSpace(MEMBER, true)]), done(true));
     assert_eq!(bench.go_on(0, &[no_space(true)]), done(true));
     assert_eq!(BTreeSet::from_iter(rows(&bench)), BTreeSet::from([own, asked]));
     assert_eq!(bench.go_on(0, &[Command::SetAlarm(MEMBER, AlarmKind::Corrupt, false)]), done(false));
     assert_eq!(rows(&bench).len(), 2, "an alarm of another kind clears nothing");
-    assert_eq!(bench.go_on(0, &[Command::OutOfRoom(MEMBER, false)]), done(true));
+    assert_eq!(bench.go_on(0, &[Command::OutOfSpace(MEMBER, false)]), done(true));
     assert_eq!(rows(&bench), [asked], "the store clears what it raised");
-    assert_eq!(bench.go_on(0, &[Command::OutOfRoom(MEMBER, true)]), done(true));
+    assert_eq!(bench.go_on(0, &[Command::OutOfSpace(MEMBER, true)]), done(true));
     assert_eq!(bench.go_on(0, &[no_space(false)]), done(true));
     assert_eq!(rows(&bench), []);
     let changed = &bench.sources.active.read().alarms;
@@ -229,10 +229,10 @@ fn the_alarm_for_room_has_two_origins_and_an_operator_clears_both() {
 #[test]
 fn what_needs_no_room_is_taken_without() {
     let mut bench = Bench::new();
-    bench.go_on(0, &[put("a"), Command::OutOfRoom(MEMBER, true)]);
+    bench.go_on(0, &[put("a"), Command::OutOfSpace(MEMBER, true)]);
     assert!(bench.state.is_out_of_room(MEMBER));
     assert_eq!(bench.go_on(0, &[put("a")]), [Err(Error::NoSpace)]);
     assert!(bench.go_on(0, &[Command::Compact(2)])[0].is_ok());
-    bench.go_on(0, &[Command::OutOfRoom(MEMBER, false)]);
+    bench.go_on(0, &[Command::OutOfSpace(MEMBER, false)]);
     assert!(!bench.state.is_out_of_room(MEMBER) && bench.go_on(0, &[put("a")])[0].is_ok());
 }

@@ -8,7 +8,7 @@ use crate::api::reply::{KeyValue, OpReply, TxnReply};
 use crate::api::request::{At, Compare, CompareResult, CompareTarget, Op, RangeRequest, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::branches::{Branches, Taken};
-use crate::apply::unread::OwedRead;
+use crate::apply::deferred_reads::DeferredRead;
 use crate::apply::write::RequestWriter;
 use crate::apply::{Outcome, Reply, State};
 use crate::read::range::RangeReader;
@@ -21,7 +21,7 @@ impl State {
         sources: &Sources,
         txn: &Txn,
         decided: Option<&Branches>,
-        owed: &mut Vec<OwedRead>,
+        owed: &mut Vec<DeferredRead>,
     ) -> Outcome {
         let mut run = RequestWriter::new(sources, self.applied.revision, owed);
         let chosen;
@@ -137,7 +137,7 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
         }
     }
     if let (true, Some(hollow), Some(found)) = (succeeded, &reader.sources.hollow, open) {
-        return Err(hollow.need(found.key(), found.place()));
+        return Err(hollow.need(found.key(), found.revision_pair()));
     }
     for op in branches.take(txn, succeeded) {
         if let Op::Txn(txn) = op {
@@ -161,7 +161,12 @@ fn holds(
     reader.visit_in_steps(&compare.range, small!(STEP, 2), &mut |found| {
         any = true;
         effort.spend(if needs_value { found.numbers().value_len } else { 0 })?;
-        if reader.sources.hollow.as_ref().is_some_and(|hollow| hollow.leaves_open(found.place(), &compare.target)) {
+        if reader
+            .sources
+            .hollow
+            .as_ref()
+            .is_some_and(|hollow| hollow.leaves_open(found.revision_pair(), &compare.target))
+        {
             open.get_or_insert(found);
             return Ok(true);
         }

@@ -14,12 +14,12 @@ pub(crate) struct ValueSpan {
     pub(crate) bytes: Range<usize>,
     pub(crate) key: Key,
     /// The put's place in its transactions, the innermost first. Empty if the put is the command.
-    pub(super) path: Vec<TxnStep>,
+    pub(super) path: Vec<TxnOperation>,
 }
 
 /// One operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TxnStep {
+pub(super) struct TxnOperation {
     /// The operation is in the branch for success.
     pub(super) succeeded: bool,
     /// Its index in that branch.

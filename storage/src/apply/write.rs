@@ -8,9 +8,9 @@ use crate::api::permit::ToTheEnd;
 use crate::api::reply::{DeleteRangeReply, PutReply, RangeReply};
 use crate::api::request::{DeleteRange, Put, PutLease, PutValue, RangeRequest};
 use crate::api::types::{LeaseId, Revision, RevisionPair};
+use crate::apply::deferred_reads::{DeferredRead, ReadKind};
 use crate::apply::key_arena::KeyArena;
 use crate::apply::txn::place;
-use crate::apply::unread::{LateRead, OwedRead};
 use crate::apply::{Outcome, Reply, State};
 use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources};
@@ -28,12 +28,12 @@ pub(super) struct RequestWriter<'a> {
     /// The operations carried out so far.
     ops: usize,
     /// The deferred reads of those operations.
-    owed: &'a mut Vec<OwedRead>,
+    owed: &'a mut Vec<DeferredRead>,
     deleted_keys: KeyArena,
 }
 
 impl<'a> RequestWriter<'a> {
-    pub(super) fn new(sources: &'a Sources, base: Revision, owed: &'a mut Vec<OwedRead>) -> RequestWriter<'a> {
+    pub(super) fn new(sources: &'a Sources, base: Revision, owed: &'a mut Vec<DeferredRead>) -> RequestWriter<'a> {
         RequestWriter { sources, base, subs: 0, ops: 0, owed, deleted_keys: KeyArena::default() }
     }
 
@@ -42,7 +42,7 @@ impl<'a> RequestWriter<'a> {
         if self.subs > 0 { self.base.next() } else { self.base }
     }
 
-    fn place(&mut self) -> RevisionPair {
+    fn revision_pair(&mut self) -> RevisionPair {
         failpoint!(Change);
         let place = RevisionPair { main: self.base.next(), sub: self.subs };
         self.subs += 1;
@@ -70,15 +70,15 @@ impl<'a> RequestWriter<'a> {
             PutLease::Keep => old.lease,
         };
         let key = before.as_ref().map_or_else(|| Bytes::copy_from_slice(put.key.bytes()), |found| found.key().clone());
-        let at = self.place();
+        let at = self.revision_pair();
         let create = if before.is_some() { Revision(old.create_revision) } else { at.main };
         if let (Some(hollow), Some(before)) = (&self.sources.hollow, &before) {
-            hollow.put_over(before.place(), put, &key, at);
+            hollow.put_over(before.revision_pair(), put, &key, at);
         }
         let kind = ChangeKind::Put { create, version: old.version + 1, lease, value };
         self.reattach(&key, old.lease, lease);
         self.sources.active.write().push(Change { key, at, kind });
-        self.answer_later(before.filter(|_| put.prev_kv).map(|found| LateRead::Before(vec![found])));
+        self.answer_later(before.filter(|_| put.prev_kv).map(|found| ReadKind::Before(vec![found])));
         Ok(PutReply { revision: at.main, prev_kv: None })
     }
 
@@ -93,7 +93,7 @@ impl<'a> RequestWriter<'a> {
         })?;
 
         let deleted = self.subs - before;
-        self.answer_later(delete.prev_kv.then_some(LateRead::Before(previous)));
+        self.answer_later(delete.prev_kv.then_some(ReadKind::Before(previous)));
         Ok(DeleteRangeReply { revision: self.revision(), deleted, prev_kvs: Vec::new() })
     }
 
@@ -105,20 +105,20 @@ impl<'a> RequestWriter<'a> {
         };
         let at = place(request.at, newest);
         let current = self.revision();
-        self.answer_later(Some(LateRead::Range { request: request.clone(), at, current }));
+        self.answer_later(Some(ReadKind::Range { request: request.clone(), at, current }));
         RangeReply::default()
     }
 
     /// Finishes an operation and records its deferred read, if any.
-    fn answer_later(&mut self, read: Option<LateRead>) {
-        self.owed.extend(read.map(|read| OwedRead { op: self.ops, read }));
+    fn answer_later(&mut self, read: Option<ReadKind>) {
+        self.owed.extend(read.map(|read| DeferredRead { op: self.ops, read }));
         self.ops += 1;
     }
 
     /// Deletes one key, known to exist.
     pub(super) fn delete(&mut self, found: &FoundVersion) {
         let key = self.deleted_keys.store(found.key());
-        let at = self.place();
+        let at = self.revision_pair();
         self.reattach(&key, found.numbers().lease, 0);
         self.sources.active.write().push(Change { key, at, kind: ChangeKind::Tombstone });
     }
@@ -150,7 +150,7 @@ impl<'a> RequestWriter<'a> {
 }
 
 impl State {
-    pub(super) fn put(&mut self, sources: &Sources, put: &Put, owed: &mut Vec<OwedRead>) -> Outcome {
+    pub(super) fn put(&mut self, sources: &Sources, put: &Put, owed: &mut Vec<DeferredRead>) -> Outcome {
         let mut run = RequestWriter::new(sources, self.applied.revision, owed);
         self.check_put(&run, put)?;
         let reply = run.put(put)?;
@@ -176,7 +176,7 @@ impl State {
         &mut self,
         sources: &Sources,
         delete: &DeleteRange,
-        owed: &mut Vec<OwedRead>,
+        owed: &mut Vec<DeferredRead>,
     ) -> Outcome {
         let mut run = RequestWriter::new(sources, self.applied.revision, owed);
         let reply = run.delete_range(delete)?;

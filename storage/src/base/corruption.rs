@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::api::error::Error;
 use crate::base::file::verdict::{CorruptionVerdict, Severity};
-use crate::base::{Base, Snapshot, open};
+use crate::base::{Base, BaseReader, open};
 use crate::data_dir::Entry;
 use crate::locks::lock;
 
@@ -94,7 +94,7 @@ impl Base {
 
     /// A snapshot for the readers, if damage during a commit has ended the database. Only the thread that removes value
     /// files may call this.
-    pub(crate) fn snapshot_after_damage(&self) -> Option<Arc<Snapshot>> {
+    pub(crate) fn snapshot_after_damage(&self) -> Option<Arc<BaseReader>> {
         if !self.guard.has_failed() {
             return None;
         }
@@ -103,7 +103,7 @@ impl Base {
         let file = self.backend.file();
         let (database, _) = open::database_beside(file, &self.file, self.cache_bytes, Some(&guard)).ok()?;
         guard.admit_readers();
-        let snapshot = Snapshot::new(&database, &self.files).ok()?;
-        (snapshot.meta == *self.meta()).then(|| Arc::new(snapshot))
+        let reader = BaseReader::new(&database, &self.files).ok()?;
+        (reader.meta == *self.meta()).then(|| Arc::new(reader))
     }
 }

@@ -42,7 +42,7 @@ mod usage;
 mod write;
 
 pub(crate) use copy::builder::Builder;
-pub(crate) use copy::rewrite::{Rewrite, RewriteStep, unfinished};
+pub(crate) use copy::defragmentation::{Defragmentation, DefragmentationStep, unfinished};
 use file::backend::Backend;
 use file::errors::{InTable, name_file};
 use file::guard::PageGuard;
@@ -62,7 +62,7 @@ use schema::row_count::RowCount;
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
-use tally::{CountBasis, HistoryTally};
+use tally::{CountBasis, KeptHistoryTally};
 pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
@@ -160,7 +160,7 @@ pub(crate) struct Base {
     scrub: Mutex<scrub::ScrubState>,
     row_count: Mutex<RowCount>,
     /// The count of the kept history. It changes only under `commits`.
-    tally: Mutex<HistoryTally>,
+    tally: Mutex<KeptHistoryTally>,
     /// The value files that the last commit points into.
     used_files: Mutex<UsedValueFiles>,
     files: Arc<ValueFiles>,
@@ -170,7 +170,7 @@ pub(crate) struct Base {
 }
 
 /// Base at one commit, for reading. Cheap to share; pins pages while it lives.
-pub(crate) struct Snapshot {
+pub(crate) struct BaseReader {
     index: read::scan::ScannedRows,
     history: read::scan::ScannedRows,
     lease_keys: read::scan::ScannedRows,
@@ -197,12 +197,12 @@ impl Base {
 
     /// Reads the small tables. Errors: `Io`, `Corrupt`.
     pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
-        self.snapshot().and_then(|snapshot| snapshot.small_tables()).map_err(|error| self.named(error))
+        self.reader().and_then(|reader| reader.small_tables()).map_err(|error| self.named(error))
     }
 
     /// Base as it is now. Only the thread that removes value files may call this. Errors: `Io`, `Corrupt`.
-    pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, Error> {
-        Snapshot::new(&self.database, &self.files).map(Arc::new)
+    pub(crate) fn reader(&self) -> Result<Arc<BaseReader>, Error> {
+        BaseReader::new(&self.database, &self.files).map(Arc::new)
     }
 
     /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
@@ -284,9 +284,9 @@ impl Base {
     /// those below the floors of their keys. Kept ones may become differences. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let rows_max = rows_max.max(1);
-        let mut differences = self.plan_differences(compacted, rows_max)?;
+        let mut differences = self.plan_deltas(compacted, rows_max)?;
         let counted = differences.as_mut().map(|plan| std::mem::take(&mut plan.counted)).unwrap_or_default();
-        let early_end = differences.as_ref().and_then(write::differences::Differences::early_end);
+        let early_end = differences.as_ref().and_then(write::deltas::Deltas::early_end);
         let step = |txn: &BaseTxn<'_>, before: &Meta| {
             let meta = differences.as_ref().map_or(Ok(*before), |differences| differences.write(txn, before))?;
             write::sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)
@@ -304,7 +304,7 @@ impl Base {
     /// The same for work that also returns the stretches of kept history that it has counted.
     fn commit_with_tally<T>(
         &self,
-        work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut HistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
+        work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut KeptHistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
     ) -> Result<T, Error> {
         let _commits = lock(&self.commits);
         self.check_name()?;
@@ -399,31 +399,31 @@ impl Base {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// Reads a file that no process has open; writes nothing. Errors: `Corrupt`; `Io`, also for a newer format.
-    pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
+    pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
         open::read_only(fs, file, cache_bytes)
     }
 
     fn new<D: ReadableDatabase + Send + Sync + 'static>(
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
-    ) -> Result<Snapshot, Error> {
+    ) -> Result<BaseReader, Error> {
         let txn = database.begin_read().in_table("the last commit")?;
         let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
         let kept = KeptHistory::read(&table, &meta)?;
         let used_files = UsedValueFiles::read(&table, &meta, files)?;
-        Ok(Snapshot { kept, used_files, ..Snapshot::with(database, files, txn, meta)? })
+        Ok(BaseReader { kept, used_files, ..BaseReader::with(database, files, txn, meta)? })
     }
 
     /// Opens the tables without reading `meta`, which may be missing or wrong.
     fn of_tables<D: ReadableDatabase + Send + Sync + 'static>(
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
-    ) -> Result<Snapshot, Error> {
+    ) -> Result<BaseReader, Error> {
         let txn = database.begin_read().in_table("the last commit")?;
-        Snapshot::with(database, files, txn, Meta::NEW)
+        BaseReader::with(database, files, txn, Meta::NEW)
     }
 
     fn with<D: Send + Sync + 'static>(
@@ -431,9 +431,9 @@ impl Snapshot {
         files: &Arc<ValueFiles>,
         txn: ReadTransaction,
         meta: Meta,
-    ) -> Result<Snapshot, Error> {
+    ) -> Result<BaseReader, Error> {
         let open = |id: TableId| txn.open_table(id.definition()).in_table(id.name());
-        Ok(Snapshot {
+        Ok(BaseReader {
             index: open(TableId::Index)?,
             history: open(TableId::History)?,
             lease_keys: open(TableId::LeaseKeys)?,
@@ -485,7 +485,7 @@ impl Snapshot {
     }
 }
 
-impl std::fmt::Debug for Snapshot {
+impl std::fmt::Debug for BaseReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Snapshot").field("meta", &self.meta).finish_non_exhaustive()
     }

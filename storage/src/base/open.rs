@@ -16,7 +16,7 @@ use crate::base::file::verdict::CorruptionVerdict;
 use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::{layout, tables};
-use crate::base::{Base, Snapshot};
+use crate::base::{Base, BaseReader};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;
@@ -39,7 +39,7 @@ pub(super) fn create_file(
     cache_bytes: usize,
 ) -> Result<(Database, Backend), Error> {
     let name = path.display();
-    let file = fs.open(path, OpenMode::CreateNew).map_err(|error| no_room(format!("creating {name}"), &error))?;
+    let file = fs.open(path, OpenMode::CreateNew).map_err(|error| no_space(format!("creating {name}"), &error))?;
     hand_over(file, path, cache_bytes, Some(&new_guard(path)))
 }
 
@@ -65,11 +65,11 @@ pub(super) fn close(base: Base) -> Result<(), Error> {
 }
 
 /// Opens base without writing to the file. If redb must repair the file, the repair stays in memory.
-pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
+pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
     match beside(fs, path, cache_bytes, Arc::default()) {
-        Ok((snapshot, _)) => Ok(snapshot),
+        Ok((reader, _)) => Ok(reader),
         Err(_) => {
-            Snapshot::new(&repaired(fs, path, cache_bytes, Some(&new_guard(path)))?, &ValueFiles::beside(fs, path))
+            BaseReader::new(&repaired(fs, path, cache_bytes, Some(&new_guard(path)))?, &ValueFiles::beside(fs, path))
         }
     }
 }
@@ -84,31 +84,30 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
     let database = Arc::new(builder.create_with_backend(backend).map_err(|error| file_fault(&doing, path, error))?);
-    let found = Snapshot::new(&database, &ValueFiles::beside(fs, path))?.meta;
+    let found = BaseReader::new(&database, &ValueFiles::beside(fs, path))?.meta;
     if found == expected {
         return Ok(());
     }
-    let reason =
-        format!("one of the last two commits is damaged; a repair finds {}", found.differences_from(&expected));
+    let reason = format!("one of the last two commits is damaged; a repair finds {}", found.deltas_from(&expected));
     Err(Error::corrupt(path.display().to_string(), reason))
 }
 
 /// Like `read_only`, for a salvage. It passes damaged pages to redb, which may panic: their intact rows are wanted.
-pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
+pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
     database_beside(file, path, cache_bytes, None)
-        .and_then(|(database, _)| Snapshot::new(&database, &files))
-        .or_else(|_| Snapshot::new(&repaired(fs, path, cache_bytes, None)?, &files))
+        .and_then(|(database, _)| BaseReader::new(&database, &files))
+        .or_else(|_| BaseReader::new(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
 /// Like `read_unchecked`, but ignores `meta`, which may be damaged.
-pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
+pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
     database_beside(file, path, cache_bytes, None)
-        .and_then(|(database, _)| Snapshot::of_tables(&database, &files))
-        .or_else(|_| Snapshot::of_tables(&repaired(fs, path, cache_bytes, None)?, &files))
+        .and_then(|(database, _)| BaseReader::of_tables(&database, &files))
+        .or_else(|_| BaseReader::of_tables(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
 /// The file as redb would repair it, with everything that it writes kept in memory.
@@ -169,7 +168,7 @@ pub(super) fn base(
     guard.admit_readers();
     let database = Arc::new(database);
     let files = ValueFiles::beside(fs, path);
-    let opened = Snapshot::new(&database, &files)
+    let opened = BaseReader::new(&database, &files)
         .and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened.stored_tally()?, opened)));
     if opened.is_err() {
         // A refused base must stay untouched, so block the commit that redb makes on drop.
@@ -206,7 +205,7 @@ pub(super) fn reserve(fs: &Arc<dyn FileSystem>, path: &Path, backend: &Backend, 
     Ok(())
 }
 
-fn no_room(doing: String, error: &std::io::Error) -> Error {
+fn no_space(doing: String, error: &std::io::Error) -> Error {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::NoSpace,
         _ => Error::io(doing, error),
@@ -247,12 +246,12 @@ pub(super) fn beside(
     path: &Path,
     cache_bytes: usize,
     verdict: Arc<CorruptionVerdict>,
-) -> Result<(Snapshot, Backend), Error> {
+) -> Result<(BaseReader, Backend), Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let guard = guard(path, verdict);
     let (database, backend) = database_beside(file, path, cache_bytes, Some(&guard))?;
-    let snapshot = Snapshot::new(&database, &ValueFiles::beside(fs, path))?;
-    Ok((snapshot, backend))
+    let reader = BaseReader::new(&database, &ValueFiles::beside(fs, path))?;
+    Ok((reader, backend))
 }
 
 /// Opens a file that no process has open, to read its `meta`.
@@ -263,8 +262,8 @@ fn closed_database(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Arc<ReadOnly
     Ok(database)
 }
 
-fn closed_snapshot(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Snapshot, Error> {
-    Snapshot::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
+fn closed_snapshot(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<BaseReader, Error> {
+    BaseReader::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
 }
 
 /// Opens the database in `file` read-only. Also returns the backend, which counts the bytes read.
@@ -292,7 +291,7 @@ pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Err
 
 /// Pins the segments that a base points into. No process may have it open. Errors: `Corrupt`, `Io`.
 pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc<ValueFiles>) -> Result<(), Error> {
-    Snapshot::new(&closed_database(fs, path)?, files).map(drop)
+    BaseReader::new(&closed_database(fs, path)?, files).map(drop)
 }
 
 /// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
@@ -310,7 +309,7 @@ pub(crate) fn has_newer_format(fs: &Arc<dyn FileSystem>, path: &Path) -> bool {
     read().is_ok_and(|format| format.features("reading").is_err())
 }
 
-impl Snapshot {
+impl BaseReader {
     /// Reads only the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
     pub(super) fn stored_format(&self) -> Result<StoredFormat, Error> {
         StoredFormat::read(&self.txn.open_table(tables::META).in_table("meta")?)

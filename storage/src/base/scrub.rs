@@ -26,12 +26,12 @@ use crate::base::file::verdict::Severity;
 use crate::base::open::beside;
 use crate::base::read::scan;
 use crate::base::read::scan::ScannedRows;
+use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout;
-use crate::base::schema::layout::{HistoryValue, Indexed, Placed, Quoted, Stored};
-use crate::base::schema::piece_check::PieceCheck;
+use crate::base::schema::layout::{HistoryValue, Indexed, Quoted, Stored, VersionAt};
 use crate::base::schema::tables::{Sum, TableId};
 use crate::base::schema::transaction::RowObserver;
-use crate::base::{Base, Snapshot, Totals, Version};
+use crate::base::{Base, BaseReader, Totals, Version};
 use crate::locks::lock;
 
 /// The most rows per step, regardless of size, because a flush has to wait for the step.
@@ -92,20 +92,20 @@ impl Scrub {
     }
 
     /// Checks the next rows. Errors: `Corrupt` if a read could give a wrong answer; `Io`.
-    fn step(&mut self, snapshot: &Snapshot, bytes_max: usize) -> Result<Scrubbed, Error> {
+    fn step(&mut self, reader: &BaseReader, bytes_max: usize) -> Result<Scrubbed, Error> {
         let mut did = Scrubbed::default();
-        let Some(table) = snapshot.meta.sums.tables().nth(self.table) else {
+        let Some(table) = reader.meta.sums.tables().nth(self.table) else {
             return Ok(Scrubbed { done: true, ..did });
         };
-        let rows = snapshot.open_table(table)?;
-        let leases = snapshot.open_table(TableId::Leases)?;
+        let rows = reader.open_table(table)?;
+        let leases = reader.open_table(TableId::Leases)?;
         let mut bytes = 0;
         let mut more = false;
-        let mut chain = PieceCheck::default();
-        let mut reader = snapshot.files.reader();
-        snapshot.rows_behind(table, &self.behind.clone(), |key, row| {
+        let mut chain = ChunkCheck::default();
+        let mut value_reader = reader.files.reader();
+        reader.rows_behind(table, &self.behind.clone(), |key, row| {
             // Stop only between versions: a whole version may be dropped between two steps.
-            if (bytes >= bytes_max || did.rows >= ROWS_MAX) && !table.is_piece(key) {
+            if (bytes >= bytes_max || did.rows >= ROWS_MAX) && !table.is_chunk(key) {
                 more = true;
                 return Ok(false);
             }
@@ -116,8 +116,8 @@ impl Scrub {
             if rows.get(key).in_table(table.name())?.is_none_or(|found| found.value() != row) {
                 return Err(layout::not_found(table.name(), key));
             }
-            if let Err(error) = check_row(snapshot, &leases, table, key, row) {
-                if !is_harmless(snapshot, table, key, row) {
+            if let Err(error) = check_row(reader, &leases, table, key, row) {
+                if !is_harmless(reader, table, key, row) {
                     return Err(error);
                 }
                 did.damage.push(error);
@@ -126,7 +126,7 @@ impl Scrub {
             if table == TableId::History {
                 chain.pass(key, row)?;
                 if let Some(value) = layout::pointer(key, row) {
-                    did.damage.extend(reader.read(value).err().map(|error| of_version(error, key, row)));
+                    did.damage.extend(value_reader.read(value).err().map(|error| of_version(error, key, row)));
                     did.bytes_read += u64::from(value.len);
                     bytes += value.len as usize;
                 }
@@ -139,16 +139,16 @@ impl Scrub {
         chain.end()?;
         if more
             && table == TableId::History
-            && let Ok((at, _)) = layout::read_place(&self.behind)
+            && let Ok((at, _)) = layout::read_revision_key(&self.behind)
         {
             // Carrying may give the last version pieces. They count as passed.
-            self.behind = layout::piece_key(at, u32::MAX).to_vec();
+            self.behind = layout::chunk_key(at, u32::MAX).to_vec();
         }
         if !more {
-            self.check_end(snapshot, table)?;
+            self.check_end(reader, table)?;
             self.table += 1;
             self.behind.clear();
-            did.done = self.table == snapshot.meta.sums.tables().count();
+            did.done = self.table == reader.meta.sums.tables().count();
         }
         Ok(did)
     }
@@ -170,17 +170,17 @@ impl Scrub {
     }
 
     /// At the end of a table, compares the sum of the passed rows with the sum in `meta`.
-    fn check_end(&self, snapshot: &Snapshot, table: TableId) -> Result<(), Error> {
+    fn check_end(&self, reader: &BaseReader, table: TableId) -> Result<(), Error> {
         let altered = |table: TableId| self.altered.get(table as usize).is_some_and(|altered| *altered > 0);
         let found = self.passed.get(table as usize).copied().unwrap_or_default();
-        let expected = snapshot.meta.sums.of(table);
+        let expected = reader.meta.sums.of(table);
         if found.rows != expected.rows || (found.checksums != expected.checksums && !altered(table)) {
-            let place = locate(snapshot, table)?;
+            let place = locate(reader, table)?;
             return Err(Error::corrupt(table.name(), format!("it has {found} instead of {expected}: {place}")));
         }
         let [index, history] = self.versions;
         if table == TableId::History && index != history && !altered(TableId::Index) && !altered(TableId::History) {
-            let place = locate(snapshot, TableId::Index)?;
+            let place = locate(reader, TableId::Index)?;
             return Err(Error::corrupt("history", format!("it disagrees with index: {place}")));
         }
         Ok(())
@@ -199,7 +199,7 @@ fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
 
 /// Checks a row's checksum and, where possible, its contents.
 fn check_row(
-    snapshot: &Snapshot,
+    reader: &BaseReader,
     leases: &scan::ScannedRows,
     table: TableId,
     key: &[u8],
@@ -211,16 +211,16 @@ fn check_row(
             layout::versions_of(key, row).map(drop)
         }
         TableId::History => {
-            let (_, number) = layout::read_place(key)?;
+            let (_, number) = layout::read_revision_key(key)?;
             if number > 0 {
-                layout::read_piece(key, row).map(drop)
+                layout::read_chunk(key, row).map(drop)
             } else {
                 layout::read_history_row(key, row).map(drop)
             }
         }
         TableId::LeaseKeys => {
             layout::unseal(table.name(), key, row)?;
-            snapshot.check_attached(leases, key)
+            reader.check_attached(leases, key)
         }
         _ => layout::unseal(table.name(), key, row).map(drop),
     }
@@ -228,11 +228,11 @@ fn check_row(
 
 /// True if every read that needs this damaged row finds it and fails. That requires an intact key; with a damaged key
 /// the version would silently disappear.
-fn is_harmless(snapshot: &Snapshot, table: TableId, key: &[u8], row: &[u8]) -> bool {
+fn is_harmless(reader: &BaseReader, table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
         // A history row is found through `index`, by a scan, or as the next piece. None of these skips it.
-        TableId::History => layout::read_place(key).is_ok(),
-        TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(snapshot, key).unwrap_or(false),
+        TableId::History => layout::read_revision_key(key).is_ok(),
+        TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(reader, key).unwrap_or(false),
         TableId::LeaseKeys => has_only_a_wrong_value(table, key, row),
         _ => false,
     }
@@ -243,15 +243,15 @@ fn has_only_a_wrong_value(table: TableId, key: &[u8], row: &[u8]) -> bool {
     *corrected != *row && layout::unseal(table.name(), key, &corrected).is_ok()
 }
 
-fn names_its_version(snapshot: &Snapshot, key: &[u8]) -> Result<bool, Error> {
+fn names_its_version(reader: &BaseReader, key: &[u8]) -> Result<bool, Error> {
     let (prefix, at) = layout::split_index_key(key)?;
     let place = layout::history_key(at);
-    let Some(row) = snapshot.history.get(place.as_slice()).in_table("history")? else { return Ok(false) };
+    let Some(row) = reader.history.get(place.as_slice()).in_table("history")? else { return Ok(false) };
     Ok(layout::read_history_row(&place, row.value())?.key == layout::unescape(prefix)?)
 }
 
 /// Identifies a missing row by its counterpart in the other table. After `LOCATE_ROWS` rows it names the whole table.
-fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
+fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
     let other = match table {
         TableId::Index => TableId::History,
         TableId::History => TableId::Index,
@@ -261,22 +261,22 @@ fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
     let mut missing = None;
     let mut look = |key: &[u8], row: &[u8]| {
         looked_at += 1;
-        if other.is_piece(key) {
+        if other.is_chunk(key) {
             return Ok(looked_at < LOCATE_ROWS);
         }
         missing = match table {
             TableId::Index => {
                 let user_key = layout::read_history_row(key, row)?.key;
                 let at = layout::read_history_key(key)?;
-                let there = snapshot.indexed(user_key, at, |_| Ok(()));
+                let there = reader.indexed(user_key, at, |_| Ok(()));
                 there.err().map(|_| layout::index_key(&layout::key_prefix(user_key), at))
             }
-            _ => missing_of(snapshot, &layout::versions_of(key, row)?)?,
+            _ => missing_of(reader, &layout::versions_of(key, row)?)?,
         };
         Ok(missing.is_none() && looked_at < LOCATE_ROWS)
     };
-    snapshot.rows_behind(other, &[], &mut look)?;
-    let rows = snapshot.open_table(table)?;
+    reader.rows_behind(other, &[], &mut look)?;
+    let rows = reader.open_table(table)?;
     let ends = (rows.first().in_table(table.name())?, rows.last().in_table(table.name())?);
     Ok(match (missing, ends) {
         (Some(place), _) => layout::missing(table.name(), &place).to_string(),
@@ -289,10 +289,10 @@ fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
 }
 
 /// The first of these versions that `history` does not have.
-fn missing_of(snapshot: &Snapshot, versions: &[Placed]) -> Result<Option<Vec<u8>>, Error> {
+fn missing_of(reader: &BaseReader, versions: &[VersionAt]) -> Result<Option<Vec<u8>>, Error> {
     for (at, _) in versions {
         let place = layout::history_key(*at);
-        if snapshot.history.get(place.as_slice()).in_table("history")?.is_none() {
+        if reader.history.get(place.as_slice()).in_table("history")?.is_none() {
             return Ok(Some(place.to_vec()));
         }
     }
@@ -320,7 +320,7 @@ fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u64, Error> {
         }
         return Ok(sum);
     }
-    if table.is_piece(key) {
+    if table.is_chunk(key) {
         return Ok(0);
     }
     let at = layout::read_history_key(key)?;
@@ -384,16 +384,16 @@ impl Base {
     }
 
     fn scrub_on(&self, scrub: &mut Scrub, bytes_max: usize) -> Result<Scrubbed, Error> {
-        let (snapshot, backend) = beside(&self.fs, &self.file, CACHE_BYTES, Arc::clone(self.verdict()))?;
-        let found = snapshot.meta;
+        let (reader, backend) = beside(&self.fs, &self.file, CACHE_BYTES, Arc::clone(self.verdict()))?;
+        let found = reader.meta;
         let written = *self.meta();
         if found != written {
             return Err(Error::corrupt(
                 "meta",
-                format!("it differs from the last commit: {}", found.differences_from(&written)),
+                format!("it differs from the last commit: {}", found.deltas_from(&written)),
             ));
         }
-        let did = scrub.step(&snapshot, bytes_max)?;
+        let did = scrub.step(&reader, bytes_max)?;
         if did.done {
             backend.guard().expect("only a salvage reads without checks").check_system_tables(&*backend.file())?;
         }
@@ -416,7 +416,7 @@ impl Base {
 /// The running scrub, if any. Commits update its sums.
 pub(super) type ScrubState = Option<RefCell<Scrub>>;
 
-impl Snapshot {
+impl BaseReader {
     /// Scrubs everything, decodes the encoded values, and compares the totals. Cost: the whole file up to three
     /// times, and one lookup per row. Errors: `Corrupt`, `Io`.
     pub(crate) fn verify(&self) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use crate::base::file::errors::InTable;
 use crate::base::schema::layout;
 use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::{META, TableId};
-use crate::base::{Base, Snapshot};
+use crate::base::{Base, BaseReader};
 use crate::recent::cost::{self, split_bytes};
 
 /// The size of a redb page.
@@ -39,7 +39,7 @@ impl Base {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The stored count of the rows. A file that an earlier release wrote last is counted anew. Errors: `Io`, `Corrupt`.
     pub(super) fn stored_row_count(&self, backend: &Backend) -> Result<RowCount, Error> {
         if let Some(stored) = RowCount::read(&self.txn.open_table(META).in_table("meta")?, &self.meta.sums) {

@@ -7,9 +7,9 @@ const LOSSES_MAX: usize = 256;
 
 /// The losses that nobody has taken yet, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct HistoryLosses(Vec<HistoryLoss>);
+pub(crate) struct KeptHistoryLosses(Vec<HistoryLoss>);
 
-impl HistoryLosses {
+impl KeptHistoryLosses {
     /// Joins the loss with an earlier one of the same kind.
     pub(crate) fn add(&mut self, mut loss: HistoryLoss) {
         let is_alike = |old: &mut HistoryLoss| {

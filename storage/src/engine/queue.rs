@@ -11,7 +11,7 @@ use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::apply::Outcome;
 use crate::apply::command::Command;
-use crate::apply::unread::Settled;
+use crate::apply::deferred_reads::Settled;
 use crate::base::file::pacer::Pacer;
 use crate::engine::sequencer::LATE;
 use crate::locks::{CountedCondvar, lock};
@@ -84,7 +84,7 @@ impl Queued {
 
 /// A command's claim to its place in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QueuePlace {
+pub(crate) enum QueueSlot {
     IfFree,
     /// The caller has waited for room, so a full queue takes the command too.
     Reserved,
@@ -170,17 +170,17 @@ impl Queue {
 
     /// Adds a command. Errors: `TooManyRequests`, `Stopped`.
     pub(crate) fn push(&self, queued: Queued) -> Result<(), Error> {
-        self.push_to(QueuePlace::IfFree, queued)
+        self.push_to(QueueSlot::IfFree, queued)
     }
 
     /// Like `push`, but the place may be reserved.
-    pub(crate) fn push_to(&self, place: QueuePlace, queued: Queued) -> Result<(), Error> {
+    pub(crate) fn push_to(&self, place: QueueSlot, queued: Queued) -> Result<(), Error> {
         let mut inner = self.lock();
         if inner.end.is_some() {
             return Err(Error::Stopped);
         }
         let size = queued.bytes;
-        if !self.limits.hold(inner.waiting.len() + 1, inner.bytes + size) && place == QueuePlace::IfFree {
+        if !self.limits.hold(inner.waiting.len() + 1, inner.bytes + size) && place == QueueSlot::IfFree {
             return Err(Error::TooManyRequests { queued: inner.waiting.len() });
         }
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));

@@ -1,19 +1,19 @@
 //! Decides which versions may go: compacted ones, unless a hold or the kept history needs them.
 //!
-//! Kept history is dropped when it is too old, or by `compaction`'s `HistoryRule`. Anything else that must keep
+//! Kept history is dropped when it is too old, or by `compaction`'s `KeptHistoryRule`. Anything else that must keep
 //! versions stored takes a hold.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use compaction::history::{Demand, HistoryRule, Shortfall, age_step, default_limit};
+use compaction::history::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 use compaction::space::Remedy;
 
-use crate::api::history::{HistoryBytes, HistoryPolicy};
+use crate::api::history::{HistoryPolicy, KeptBytes};
 use crate::api::types::Revision;
-use crate::base::{KeptHistory, Snapshot};
-use crate::engine::history_losses::HistoryLosses;
-use crate::engine::holds::{RevisionHold, RevisionHolds};
+use crate::base::{BaseReader, KeptHistory};
+use crate::engine::history_losses::KeptHistoryLosses;
+use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
 
 /// The state of the sweep, and all reasons to hold it back.
@@ -21,17 +21,17 @@ use crate::engine::space::DiskUse;
 pub(crate) struct Retention {
     compacted: Revision,
     stored: StoredVersions,
-    holds: RevisionHolds,
+    holds: RevisionPins,
     policy_change: PolicyChange,
     /// The compacted revision and the monotonic time at which the floor last followed the clock.
     aged: Option<(Revision, Duration)>,
-    count: HistoryCount,
+    count: KeptHistoryCount,
     /// The stored policy may be that of an earlier start, so nothing is dropped by it. Setting a policy ends that, and so
     /// does the first write.
     awaits_settings: bool,
     /// The most bytes that an early compaction may free: 0 if nothing compacts, all until the compactor has counted.
     pub(crate) compactable: u64,
-    pub(crate) losses: HistoryLosses,
+    pub(crate) losses: KeptHistoryLosses,
 }
 
 /// The figures of the last commit of base.
@@ -50,17 +50,17 @@ struct StoredVersions {
 struct Encodings {
     compresses: bool,
     /// The replaced versions up to this revision are stored as deltas.
-    differenced: Revision,
+    deltas_upto: Revision,
     /// Some values still follow an earlier setting.
     has_backlog: bool,
 }
 
 impl Encodings {
-    fn of(base: &Snapshot) -> Encodings {
+    fn of(base: &BaseReader) -> Encodings {
         let compression = base.compression();
         Encodings {
             compresses: compression.is_on,
-            differenced: compression.differenced,
+            deltas_upto: compression.deltas_upto,
             has_backlog: compression.has_backlog(),
         }
     }
@@ -76,14 +76,14 @@ pub(crate) enum PolicyChange {
 
 /// The bytes of kept history that the maintenance thread has counted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct HistoryCount {
+pub(crate) struct KeptHistoryCount {
     /// The revision that the count has reached; `None` while revisions are missing.
     pub(crate) upto: Option<Revision>,
-    pub(crate) bytes: HistoryBytes,
+    pub(crate) bytes: KeptBytes,
 }
 
 impl StoredVersions {
-    fn of(base: &Snapshot) -> StoredVersions {
+    fn of(base: &BaseReader) -> StoredVersions {
         StoredVersions {
             flushed: base.applied().revision,
             swept: base.swept(),
@@ -95,22 +95,22 @@ impl StoredVersions {
 }
 
 impl Retention {
-    pub(super) fn new(base: &Snapshot, compacted: Revision) -> Retention {
+    pub(super) fn new(base: &BaseReader, compacted: Revision) -> Retention {
         Retention {
             compacted,
             stored: StoredVersions::of(base),
-            holds: RevisionHolds::default(),
+            holds: RevisionPins::default(),
             policy_change: PolicyChange::Unchanged,
             aged: None,
-            count: HistoryCount::default(),
+            count: KeptHistoryCount::default(),
             awaits_settings: true,
             compactable: 0,
-            losses: HistoryLosses::default(),
+            losses: KeptHistoryLosses::default(),
         }
     }
 
     /// Takes the figures of a commit of base.
-    pub(super) fn take_base(&mut self, base: &Snapshot) {
+    pub(super) fn take_base(&mut self, base: &BaseReader) {
         let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
         let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
         if has_other_gaps || before.encodings != self.stored.encodings {
@@ -158,33 +158,33 @@ impl Retention {
     }
 
     /// The lowest revision from `from` on that a hold keeps.
-    pub(crate) fn oldest_held(&self, from: Revision) -> Option<Revision> {
+    pub(crate) fn oldest_pinned(&self, from: Revision) -> Option<Revision> {
         self.holds.lowest_from(from)
     }
 
     /// True if a hold keeps compacted versions stored.
-    pub(super) fn is_held_back(&self) -> bool {
+    pub(super) fn is_pinned(&self) -> bool {
         self.droppable() < self.compacted
     }
 
     /// True if the sweep has work. It never goes beyond the revision of base.
     pub(crate) fn sweep_is_due(&self) -> bool {
         let upto = self.countable();
-        self.visited() < upto || self.kept().is_some_and(|kept| self.swept() < kept.floor.min(upto))
+        self.visited() < upto || self.kept().is_some_and(|kept| self.swept() < kept.oldest_retained.min(upto))
     }
 
     /// Holds a revision that is not compacted. A flush or sweep that is under way drops nothing of it.
-    pub(super) fn hold(&mut self, revision: Revision, now: Duration) -> Arc<RevisionHold> {
+    pub(super) fn hold(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
         self.holds.add(revision, now)
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(super) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
+    pub(super) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
         self.holds.renew(hold, now)
     }
 
     /// Ends the holds below the compacted revision that have stalled, and all of them if space is scarce.
-    pub(super) fn end_holds(&mut self, space_is_scarce: bool, now: Duration) {
+    pub(super) fn end_pins(&mut self, space_is_scarce: bool, now: Duration) {
         self.holds.end_below(self.compacted, space_is_scarce, now);
     }
 
@@ -220,17 +220,17 @@ impl Retention {
         self.aged = Some((compacted, now));
     }
 
-    pub(super) fn note_counted(&mut self, count: HistoryCount) {
+    pub(super) fn note_counted(&mut self, count: KeptHistoryCount) {
         self.count = count;
     }
 
     /// The kept history, unless its floor has reached the compacted revision.
     fn history(&self) -> Option<&KeptHistory> {
-        self.kept().filter(|kept| kept.floor < self.compacted)
+        self.kept().filter(|kept| kept.oldest_retained < self.compacted)
     }
 
-    pub(crate) fn kept_bytes(&self) -> HistoryBytes {
-        self.history().map_or(HistoryBytes::default(), |_| self.count.bytes)
+    pub(crate) fn kept_bytes(&self) -> KeptBytes {
+        self.history().map_or(KeptBytes::default(), |_| self.count.bytes)
     }
 
     /// The most bytes that kept history may take.
@@ -257,7 +257,7 @@ impl Retention {
 
     /// The sweep, if it may still free space or find history to drop.
     pub(super) fn pending_sweep(&self) -> Option<Remedy> {
-        (self.sweep_is_due() || self.count_is_due() || self.is_held_back()).then_some(Remedy::Sweep)
+        (self.sweep_is_due() || self.count_is_due() || self.is_pinned()).then_some(Remedy::Sweep)
     }
 
     /// The history that must go next. None must while the count includes versions that are about to go.
@@ -269,7 +269,7 @@ impl Retention {
     }
 
     /// The history's limit ignores other programs' files, which may go again. Its reserves follow the space that is left.
-    pub(super) fn rule(&self, disk: &DiskUse) -> HistoryRule {
-        HistoryRule::new(self.kept_bytes(), self.bytes_max(disk.steady_limit()), disk.limit().bytes)
+    pub(super) fn rule(&self, disk: &DiskUse) -> KeptHistoryRule {
+        KeptHistoryRule::new(self.kept_bytes(), self.bytes_max(disk.steady_limit()), disk.limit().bytes)
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct Agreement {
     /// Signalled by a frame whose writer had another history than this member.
     pub(crate) other_history: Notify,
     /// Committed frames wait, because memory and disk are full.
-    pub(crate) lacks_room: AtomicBool,
+    pub(crate) lacks_space: AtomicBool,
     /// The other members with free space are no quorum.
     pub(crate) is_volume_needed: AtomicBool,
 }
@@ -47,7 +47,7 @@ impl Sequencer {
             colleagues,
             fingerprints: Mutex::default(),
             other_history: Notify::new(),
-            lacks_room: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
             is_volume_needed: AtomicBool::new(false),
         }))
     }

@@ -16,12 +16,12 @@ use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
 use crate::apply::time::{ClockCorrection, StoreTime};
 use crate::apply::txn::{check_at, place};
-use crate::base::{Base, Snapshot};
-use crate::engine::holds::RevisionHold;
+use crate::base::{Base, BaseReader};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_turns::TestTurns;
 use crate::engine::pauses::Pauses;
+use crate::engine::pins::RevisionPin;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
 use crate::engine::running_lists::RunningLists;
@@ -69,7 +69,7 @@ pub(crate) struct Published {
     /// A setting for compression that is not in base yet.
     pub(crate) compression_asked: Option<bool>,
     /// The earlier snapshots of base that may still have readers.
-    earlier_bases: Vec<Weak<Snapshot>>,
+    earlier_bases: Vec<Weak<BaseReader>>,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -107,7 +107,7 @@ pub(crate) struct Shared {
     pub(crate) meters: Meters,
     pub(crate) slow_writes: SlowWriteTally,
     /// Requests to rewrite base. Each names the position that base must have reached first.
-    pub(crate) rewrites: Requests<Position, Shrunk>,
+    pub(crate) defragmentations: Requests<Position, Shrunk>,
     /// The last rewrite that nobody asked for and its duration, until the upkeep has reported it.
     pub(crate) unasked_rewrite: Mutex<Option<(Shrunk, Duration)>>,
     /// The commands that were refused for lack of space.
@@ -162,7 +162,7 @@ impl Shared {
             clock,
             meters,
             slow_writes: SlowWriteTally::default(),
-            rewrites: Requests::default(),
+            defragmentations: Requests::default(),
             unasked_rewrite: Mutex::default(),
             refusals: AtomicUsize::new(0),
             sweep_waiters: AtomicUsize::new(0),
@@ -184,7 +184,7 @@ impl Shared {
     }
 
     /// Replaces base with a copy at the same position. New views read the copy; existing views keep the old base.
-    pub(crate) fn replace_base(&self, copy: Base, snapshot: Arc<Snapshot>) {
+    pub(crate) fn replace_base(&self, copy: Base, snapshot: Arc<BaseReader>) {
         let copy = Arc::new(copy);
         let old = {
             let mut head = self.published();
@@ -381,7 +381,7 @@ impl Shared {
     pub(crate) fn refuse_maintenance_if_over(&self) {
         if let Some(error) = self.over() {
             self.scrubs.answer_all(&Err(error.clone()));
-            self.rewrites.answer_all(&Err(error));
+            self.defragmentations.answer_all(&Err(error));
         }
     }
 
@@ -472,7 +472,7 @@ impl Published {
     }
 
     /// Publishes a commit of base.
-    pub(crate) fn take_base(&mut self, snapshot: Arc<Snapshot>, base: &Base) {
+    pub(crate) fn take_base(&mut self, snapshot: Arc<BaseReader>, base: &Base) {
         self.disk.note_base(base);
         self.retention.take_base(&snapshot);
         self.earlier_bases.retain(|earlier| earlier.strong_count() > 0);
@@ -486,17 +486,17 @@ impl Published {
     }
 
     /// True if the kept history is to be counted, or some of it may have to go.
-    pub(crate) fn floor_is_due(&self, now: Duration) -> bool {
-        self.retention.age_is_due(now) || self.retention.count_is_due() || self.history_demand().is_some()
+    pub(crate) fn retention_is_due(&self, now: Duration) -> bool {
+        self.retention.age_is_due(now) || self.retention.count_is_due() || self.kept_history_demand().is_some()
     }
 
     /// Holds the current revision. A flush or sweep that is under way drops nothing of it.
-    pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionHold> {
+    pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionPin> {
         self.retention.hold(self.revision, now)
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(crate) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
+    pub(crate) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
         self.retention.renew(hold, now)
     }
 

@@ -22,7 +22,7 @@ const METADATA_BYTES_MAX: u64 = 16 << 20;
 const TAKEN_BYTES_MIN: u64 = 64 << 10;
 /// The ballast is allocated in pieces: Btrfs frees no part of an allocation until all of it is cut off, and XFS refuses
 /// one that needs all free space.
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Ballast {
@@ -168,9 +168,9 @@ impl HeldBlocks {
         let Some(file) = self.file.clone() else { return };
 
         let end = self.bytes + more;
-        let mut piece = PIECE_BYTES;
-        while self.bytes < end && piece >= TAKEN_BYTES_MIN {
-            let len = piece.min(end - self.bytes);
+        let mut chunk = CHUNK_BYTES;
+        while self.bytes < end && chunk >= TAKEN_BYTES_MIN {
+            let len = chunk.min(end - self.bytes);
             let Err(error) = file.allocate(self.bytes, len) else {
                 self.bytes += len;
                 continue;
@@ -181,7 +181,7 @@ impl HeldBlocks {
             if error.kind() != ErrorKind::StorageFull {
                 return;
             }
-            piece = len / 2;
+            chunk = len / 2;
         }
     }
 }

@@ -57,7 +57,7 @@ impl HeldLock for RealLock {
 
         // The note is a courtesy, so a full volume must not stop a start. In place, it usually needs no new block.
         let written = self.file.write_all_at(self.note.as_bytes(), 0);
-        match written.and_then(|()| self.file.set_len(self.note.len() as u64)).map_err(no_room) {
+        match written.and_then(|()| self.file.set_len(self.note.len() as u64)).map_err(no_space) {
             Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
             signed => signed,
         }
@@ -78,7 +78,7 @@ impl FileSystem for RealFs {
         match DirBuilder::new().mode(DIR_MODE).create(path) {
             // Another process was faster.
             Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => {}
-            other => other.map_err(no_room)?,
+            other => other.map_err(no_space)?,
         }
         self.sync_dir(parent)
     }
@@ -112,7 +112,7 @@ impl FileSystem for RealFs {
             OpenMode::ReadWrite => _ = options.write(true),
             OpenMode::CreateNew => _ = options.write(true).create_new(true),
         }
-        let file = options.open(path).map_err(no_room)?;
+        let file = options.open(path).map_err(no_space)?;
         Ok(Arc::new(RealFile {
             file,
             direct: Direct::new(path.to_owned()),
@@ -123,7 +123,7 @@ impl FileSystem for RealFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        std::fs::rename(from, to).map_err(no_room)
+        std::fs::rename(from, to).map_err(no_space)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -239,11 +239,15 @@ impl File for RealFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(data, offset).map_err(no_room)
+        self.file.write_all_at(data, offset).map_err(no_space)
     }
 
     fn write_direct(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        if self.direct.write(&self.file, offset, data).map_err(no_room)? { Ok(()) } else { self.write_at(offset, data) }
+        if self.direct.write(&self.file, offset, data).map_err(no_space)? {
+            Ok(())
+        } else {
+            self.write_at(offset, data)
+        }
     }
 
     fn is_on_disk(&self, offset: u64, data: &[u8]) -> bool {
@@ -261,11 +265,11 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len).map_err(no_room)
+        self.file.set_len(len).map_err(no_space)
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        if len == 0 || system::allocate(&self.file, offset, len).map_err(no_room)? {
+        if len == 0 || system::allocate(&self.file, offset, len).map_err(no_space)? {
             return Ok(());
         }
         self.write_zeros_to(offset.saturating_add(len))
@@ -305,9 +309,9 @@ impl RealFile {
         let mut at = self.len()?;
         while at < end {
             let want = usize::try_from(end - at).unwrap_or(ZEROS);
-            let piece = zeros.get(..want).unwrap_or(&zeros);
-            self.write_at(at, piece)?;
-            at += piece.len() as u64;
+            let chunk = zeros.get(..want).unwrap_or(&zeros);
+            self.write_at(at, chunk)?;
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -324,7 +328,7 @@ fn volume_of(blocks: u64, free: u64, block_bytes: u64) -> Volume {
 }
 
 /// Reports an exceeded disk quota as `StorageFull`.
-fn no_room(error: io::Error) -> io::Error {
+fn no_space(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::QuotaExceeded { io::Error::new(ErrorKind::StorageFull, error) } else { error }
 }
 

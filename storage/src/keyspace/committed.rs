@@ -8,7 +8,7 @@ use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::Revision;
 use crate::apply::command::Command;
-use crate::apply::unread::{Settled, Unread};
+use crate::apply::deferred_reads::{DeferredReads, Settled};
 use crate::apply::{Reply, overlap};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
@@ -19,7 +19,7 @@ use crate::keyspace::pending::Pending;
 #[must_use = "the answer is still to be read"]
 pub struct Committed<T> {
     reply: Reply,
-    unread: Option<Box<Unread>>,
+    unread: Option<Box<DeferredReads>>,
     pick: fn(Reply) -> Option<T>,
 }
 

@@ -19,10 +19,10 @@ use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::Reply;
 use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
-use crate::apply::unread::Settled;
+use crate::apply::deferred_reads::Settled;
 use crate::data_dir::{Contents, Directory, Identity};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
-use crate::engine::queue::{Call, QueueEnd, QueuePlace, Queued};
+use crate::engine::queue::{Call, QueueEnd, QueueSlot, Queued};
 use crate::engine::shared::Shared;
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
@@ -224,7 +224,7 @@ impl Keyspace {
         shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
         let swept = shared.wait_for_base(|head| {
             let revision = revision.min(head.compacted);
-            let is_settled = !head.retention.sweep_is_due() && !head.floor_is_due(shared.clock.monotonic());
+            let is_settled = !head.retention.sweep_is_due() && !head.retention_is_due(shared.clock.monotonic());
             let swept = head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled);
             if swept {
                 Some(Ok(()))
@@ -289,7 +289,7 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
         let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
-        Ok(found.map(|found| found.place()))
+        Ok(found.map(|found| found.revision_pair()))
     }
 
     /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the
@@ -342,7 +342,7 @@ impl Keyspace {
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {
         let shared = &self.inner.shared;
-        let asked = shared.rewrites.add(shared.published().position);
+        let asked = shared.defragmentations.add(shared.published().position);
         shared.request_flush();
         shared.nudge();
         shared.refuse_maintenance_if_over();
@@ -401,12 +401,12 @@ impl Keyspace {
 
     /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
     pub(crate) fn send<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<T> {
-        self.send_to(QueuePlace::IfFree, command, pick)
+        self.send_to(QueueSlot::IfFree, command, pick)
     }
 
     fn send_to<T: Send + 'static>(
         &self,
-        place: QueuePlace,
+        place: QueueSlot,
         command: Command,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<T> {
@@ -421,13 +421,13 @@ impl Keyspace {
         command: Command,
         effort_max: usize,
     ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
-        self.submit_to(QueuePlace::IfFree, command, effort_max)
+        self.submit_to(QueueSlot::IfFree, command, effort_max)
     }
 
     /// Queues a command. The future fails with `OutcomeUnknown` at the timeout, or if the committer ends while it writes.
     fn submit_to(
         &self,
-        place: QueuePlace,
+        place: QueueSlot,
         command: Command,
         effort_max: usize,
     ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::log::frame::FrameBuffer;
-use crate::recent::rows::ValuePlace;
+use crate::recent::rows::ValueLocation;
 
 mod colleagues;
 pub mod frame;
@@ -22,7 +22,7 @@ pub use local::spare_descriptors::keep_value_files_open;
 #[doc(hidden)]
 pub use local::{DirectoryLoss, WalRefusal};
 pub(crate) use local::{
-    EndFile, FrameMark, LONG, LogDamage, LogEnd, LogScrub, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL,
+    EndFile, FrameMark, LONG, LogCorruption, LogEnd, LogScrub, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL,
     SegmentPin, ValueFiles, ValuePointer, ValueReader,
 };
 pub use local::{FrameReader, Held, LocalLog, Recovery};
@@ -87,7 +87,7 @@ pub struct StoredFrame {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FramePlace {
     /// The place of its first byte.
-    pub(crate) start: ValuePlace,
+    pub(crate) start: ValueLocation,
     /// The length of the segment's file.
     pub(crate) segment_len: u64,
     /// The bytes that were synced together. On a member, those are several frames.
@@ -98,7 +98,7 @@ impl FramePlace {
     /// The place of a frame that this one holds from its byte `offset` on.
     #[must_use]
     pub fn inner(self, offset: usize) -> FramePlace {
-        FramePlace { start: ValuePlace { offset: self.start.offset + offset as u64, ..self.start }, ..self }
+        FramePlace { start: ValueLocation { offset: self.start.offset + offset as u64, ..self.start }, ..self }
     }
 }
 

@@ -269,7 +269,7 @@ impl Import {
     /// Attaches each key to the lease in its newest version. Reads base once, in key order.
     fn attach_keys(&mut self, leases: &[ImportedLease], applied: Applied) -> Result<(), Error> {
         let known: std::collections::HashSet<i64> = leases.iter().map(|lease| lease.id.0).collect();
-        let snapshot = self.writer.settled()?.snapshot()?;
+        let snapshot = self.writer.settled()?.reader()?;
         let mut failure = None;
         snapshot.scan(b"", None, RevisionPair::MAX, &mut |key, _, version| {
             failure = self.attach(&key, &version, &known, applied).err();

@@ -87,7 +87,7 @@ impl SalvageWork<'_> {
     fn fill(&self, directory: &mut Directory) -> Result<SalvageReport, Error> {
         let Salvaged { base, mut lost, whole, hollow } = self.base(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
-        let held = base.snapshot()?.applied();
+        let held = base.reader()?.applied();
         let first_of_log = lost.len();
         let log = self.log(held, whole, &mut lost)?;
         let unread_frames = lost.len() - first_of_log;
@@ -102,7 +102,7 @@ impl SalvageWork<'_> {
         if self.source.identity.replicated {
             member::end_terms(&base)?;
         }
-        let snapshot = base.snapshot()?;
+        let snapshot = base.reader()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
         // The replay has saved the revisions before those frames.
         for lost in lost.iter_mut().skip(first_of_log).take(unread_frames) {
@@ -229,7 +229,7 @@ impl SalvageWork<'_> {
     ) -> Result<(Arc<Base>, u64), Error> {
         let mut state = State::new(base.small_tables()?);
         let before = state.applied.position;
-        let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_base(base.snapshot()?) };
+        let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_base(base.reader()?) };
         let path = directory.ballast();
         let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
@@ -281,7 +281,7 @@ fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Posit
 
 /// Transfers the alarms of the old directory's member to the new member.
 fn rename_alarms(base: &Base, (old, new): (MemberId, MemberId)) -> Result<(), Error> {
-    let mut part = PartData { applied: base.snapshot()?.applied(), ..PartData::default() };
+    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
     for (member, kind) in base.small_tables()?.alarms {
         if member == old {
             part.alarms.insert((old, kind), false);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
 use crate::base::file::panics::catch_redb_panic;
-use crate::base::{self, Damaged, Snapshot};
+use crate::base::{self, BaseReader, Damaged};
 use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
@@ -96,7 +96,7 @@ fn verify_base(
     let rows_path = file.clone();
     let pages_path = file;
     let numbers = catch_redb_panic(move || {
-        let snapshot = Snapshot::of_file(&of_meta, &path, cache_bytes)?;
+        let snapshot = BaseReader::of_file(&of_meta, &path, cache_bytes)?;
         Ok((snapshot.applied(), (snapshot.changes_stored(), snapshot.rows())))
     });
     let (applied, (versions, rows)) = match numbers.and_then(|numbers| numbers) {
@@ -110,7 +110,7 @@ fn verify_base(
     report.compacted = applied.compacted;
     report.versions = versions;
     report.rows = rows;
-    let rows = catch_redb_panic(move || Snapshot::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
+    let rows = catch_redb_panic(move || BaseReader::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
     let pages =
         || catch_redb_panic(move || base::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
     // Row errors locate the damage, so pages are checked only if all rows are intact.

@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
-use crate::base::{BackwardReader, ChangeHead, Hollow, IndexValue, NextVersion, Snapshot, Version};
+use crate::base::{BackwardReader, BaseReader, ChangeHead, Hollow, IndexValue, NextVersion, Version};
 use crate::recent::{Part, Scanned};
 
 mod lease_keys;
@@ -27,7 +27,7 @@ pub(crate) mod times;
 pub(crate) struct Sources {
     pub(crate) active: Arc<Part>,
     pub(crate) frozen: Option<Arc<Part>>,
-    pub(crate) base: Arc<Snapshot>,
+    pub(crate) base: Arc<BaseReader>,
     /// The newest versions of some keys in base, looked up ahead.
     pub(crate) known: Option<Arc<Known>>,
     /// The versions with missing data. Set only during a salvage.
@@ -62,7 +62,7 @@ pub(crate) struct Chunk {
 
 impl Sources {
     /// Base alone, with a new part in front of it.
-    pub(crate) fn of_base(base: Arc<Snapshot>) -> Sources {
+    pub(crate) fn of_base(base: Arc<BaseReader>) -> Sources {
         Sources { active: Arc::new(Part::default()), frozen: None, base, known: None, hollow: None }
     }
 
@@ -234,7 +234,7 @@ impl Sources {
             Some(NextVersion::NoneUpTo(reached)) if reached >= self.base.applied().revision => {
                 self.parts().all(|part| part.get(change.key, seen).is_none())
             }
-            _ => self.get(change.key, seen)?.is_some_and(|found| found.place() == change.at),
+            _ => self.get(change.key, seen)?.is_some_and(|found| found.revision_pair() == change.at),
         })
     }
 
@@ -279,7 +279,7 @@ impl FoundVersion {
         }
     }
 
-    pub(crate) fn place(&self) -> RevisionPair {
+    pub(crate) fn revision_pair(&self) -> RevisionPair {
         match self {
             FoundVersion::Recent(change) => change.at,
             FoundVersion::Base(found) => found.at,
@@ -312,7 +312,7 @@ impl FoundVersion {
         KeyValue {
             key: self.key().clone(),
             create_revision: create.0,
-            mod_revision: self.place().main.0,
+            mod_revision: self.revision_pair().main.0,
             version,
             value: Bytes::new(),
             lease,
@@ -389,7 +389,7 @@ pub(crate) const KEY_VALUE_BYTES: usize = std::mem::size_of::<KeyValue>() + 32;
 
 /// Fetches the values of `found` and keeps their order. Checks `permit` between steps.
 pub(crate) fn fetched_in_steps(
-    base: &Snapshot,
+    base: &BaseReader,
     found: &[FoundVersion],
     permit: &dyn ReadPermit,
 ) -> Result<Vec<KeyValue>, Error> {
@@ -412,7 +412,7 @@ pub(crate) fn fetched_in_steps(
 }
 
 /// Fetches values from `history` in revision order, and returns them in the order of `found`.
-fn fetched(base: &Snapshot, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
+fn fetched(base: &BaseReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
     let far: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_history).collect();
     let mut fetched = base.values(&far)?.into_iter();
     let filled = found.iter().map(|found| {

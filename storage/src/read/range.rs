@@ -10,7 +10,7 @@ use crate::api::permit::ReadPermit;
 use crate::api::reply::{KeyValue, RangeReply};
 use crate::api::request::{Content, Filters, Key, KeyRange, RangeEnd, RangeRequest, SortOrder, SortTarget};
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::read::tally::RangeCounts;
 use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetched_in_steps};
 
@@ -48,7 +48,7 @@ pub(crate) struct Selected {
     pub(crate) values: bool,
     /// The revision that it was read at.
     pub(crate) at: Revision,
-    pub(crate) base: Option<Arc<Snapshot>>,
+    pub(crate) base: Option<Arc<BaseReader>>,
 }
 
 impl Selected {
@@ -297,7 +297,7 @@ fn by_value(request: &RangeRequest) -> bool {
 fn passes(filters: &Filters, found: &FoundVersion) -> bool {
     let within = |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
     let numbers = found.numbers();
-    within(found.place().main.0, filters.min_mod_revision, filters.max_mod_revision)
+    within(found.revision_pair().main.0, filters.min_mod_revision, filters.max_mod_revision)
         && within(numbers.create.0, filters.min_create_revision, filters.max_create_revision)
 }
 
@@ -310,7 +310,7 @@ fn sort(found: &mut [FoundVersion], request: &RangeRequest) {
         SortTarget::Value => found.sort_by(|a, b| a.value_at_hand().cmp(&b.value_at_hand())),
         SortTarget::Version => found.sort_by_cached_key(|found| found.numbers().version),
         SortTarget::Create => found.sort_by_cached_key(|found| found.numbers().create.0),
-        SortTarget::Mod => found.sort_by_key(|found| found.place().main),
+        SortTarget::Mod => found.sort_by_key(|found| found.revision_pair().main),
     });
 }
 
@@ -340,5 +340,5 @@ fn cut<T>(items: &mut Vec<T>, limit: usize) -> bool {
 fn loaded(found: &FoundVersion, kv: KeyValue) -> FoundVersion {
     let KeyValue { key, create_revision, version, value, lease, .. } = kv;
     let kind = ChangeKind::Put { create: Revision(create_revision), version, lease, value };
-    FoundVersion::Recent(Arc::new(Change { key, at: found.place(), kind }))
+    FoundVersion::Recent(Arc::new(Change { key, at: found.revision_pair(), kind }))
 }

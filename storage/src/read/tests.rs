@@ -38,11 +38,11 @@ impl World {
         let dir = PathBuf::from("/data");
         fs.create_dir(&dir).unwrap();
         let base = Base::create(&fs, &dir.join("base"), 1 << 20).unwrap();
-        let sources = Sources::of_base(base.snapshot().unwrap());
+        let sources = Sources::of_base(base.reader().unwrap());
         let mut world = World { random: Prng::new(seed), changes: Vec::new(), base, sources };
         world.fill(1);
         world.base.flush(&world.sources.active.read(), crate::base::Garbage::Drop).unwrap();
-        world.sources.base = world.base.snapshot().unwrap();
+        world.sources.base = world.base.reader().unwrap();
         for position in [2, 3] {
             world.sources.frozen = (position == 3).then(|| world.sources.active.clone());
             world.sources.active = Arc::default();
@@ -99,7 +99,7 @@ impl World {
         self.changes.last().unwrap().at.main
     }
 
-    fn place(&mut self) -> RevisionPair {
+    fn revision_pair(&mut self) -> RevisionPair {
         let main = Revision(i64::try_from(self.random.below(u64::try_from(self.last().0).unwrap() + 2)).unwrap());
         if self.random.below(5) == 0 { RevisionPair { main, sub: 0 } } else { RevisionPair::last_of(main) }
     }
@@ -115,10 +115,10 @@ impl World {
     }
 
     fn check_get(&mut self) {
-        let (at, key) = (self.place(), key(self.random.below(46)));
+        let (at, key) = (self.revision_pair(), key(self.random.below(46)));
         let found = self.sources.get(&key, at).unwrap();
         assert_eq!(
-            found.map(|found| found.place()),
+            found.map(|found| found.revision_pair()),
             self.newest(&key, at).map(|change| change.at),
             "{key:?} at {at:?}"
         );
@@ -126,14 +126,14 @@ impl World {
 
     /// Steps of any size find every key once, tombstones included, in order.
     fn check_scan(&mut self) {
-        let (at, range) = (self.place(), self.some_range());
+        let (at, range) = (self.revision_pair(), self.some_range());
         let RangeEnd::Before(end) = &range.end else { return };
         let step = usize::try_from(1 + self.random.below(7)).unwrap();
         let mut found = Vec::new();
         let mut start = Some(range.start.bytes().clone());
         while let Some(from) = start {
             let chunk = self.sources.scan(&from, Some(end), at, step).unwrap();
-            found.extend(chunk.found.iter().map(|found| (found.key().clone(), found.place())));
+            found.extend(chunk.found.iter().map(|found| (found.key().clone(), found.revision_pair())));
             assert!(chunk.next.as_ref().is_none_or(|next| *next > from), "no headway from {from:?}");
             start = chunk.next;
         }
@@ -146,7 +146,7 @@ impl World {
 
     /// Pages of a list, with counts that are remembered from page to page.
     fn check_pages(&mut self, counts: &RangeCounts) {
-        let (at, range) = (RevisionPair::last_of(self.place().main), self.some_range());
+        let (at, range) = (RevisionPair::last_of(self.revision_pair().main), self.some_range());
         let all = self.range(&range, at);
         let limit = 1 + self.random.below(6);
         let content = if self.random.below(2) == 0 { Content::Full } else { Content::KeysOnly };
@@ -180,7 +180,7 @@ impl World {
     }
 
     fn check_changes(&mut self) {
-        let (from, upto) = (self.place().main, self.place().main);
+        let (from, upto) = (self.revision_pair().main, self.revision_pair().main);
         let bytes = usize::try_from(self.random.below(2000)).unwrap();
         let mut got: Vec<Change> = Vec::new();
         let mut next = from;
@@ -214,7 +214,7 @@ fn three_sources_read_like_one_list() {
 fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
     for seed in seeds(60) {
         let mut world = World::new(seed);
-        let (compacted, max_bytes) = (world.place().main, 1 << world.random.below(16));
+        let (compacted, max_bytes) = (world.revision_pair().main, 1 << world.random.below(16));
         let is_left = |change: &&Change| {
             change.at.main >= compacted || world.live(&change.key, RevisionPair::last_of(compacted)) == Some(change)
         };
@@ -231,7 +231,7 @@ fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
                 && let Some(frozen) = world.sources.frozen.take()
             {
                 world.base.flush(&frozen.read(), crate::base::Garbage::Drop).unwrap();
-                world.sources.base = world.base.snapshot().unwrap();
+                world.sources.base = world.base.reader().unwrap();
             }
         }
         assert_eq!(visited, expected, "seed {seed}");

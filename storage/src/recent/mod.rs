@@ -18,7 +18,7 @@ use crate::api::options::Options;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::recent::cuts::Cut;
 use crate::recent::key_changes::KeyChanges;
-use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValuePlace, WriterRow};
+use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValueLocation, WriterRow};
 
 /// The least time between two marks, in milliseconds.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
@@ -31,8 +31,8 @@ pub(crate) struct PartData {
     /// All changes, in order.
     pub(crate) changes: Vec<Arc<Change>>,
     /// Where large values lie in the log, by ascending index in `changes`.
-    pub(crate) value_places: Vec<(usize, ValuePlace)>,
-    /// The file length of each segment in `value_places`.
+    pub(crate) value_locations: Vec<(usize, ValueLocation)>,
+    /// The file length of each segment in `value_locations`.
     pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// Leases granted or altered (`Some`) and gone (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,

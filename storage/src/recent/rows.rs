@@ -77,7 +77,7 @@ pub(crate) struct Applied {
 
 /// Where a value begins in the local log or in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ValuePlace {
+pub(crate) struct ValueLocation {
     /// The first position of its segment.
     pub(crate) segment: Position,
     /// Its offset there, not counting the first eight bytes of each sector.

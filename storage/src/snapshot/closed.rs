@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::options::Environment;
 use crate::api::types::{MemberId, Position, Revision};
 use crate::apply::State;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::data_dir::Directory;
 use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
 use crate::keyspace::lifecycle::replay;
@@ -35,7 +35,7 @@ struct ClosedKeyspace {
 
 impl ClosedKeyspace {
     fn read(directory: Directory, environment: &Environment) -> Result<ClosedKeyspace, Error> {
-        let sources = Sources::of_base(Snapshot::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
+        let sources = Sources::of_base(BaseReader::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
         let state = State::new(sources.base.tables_at_start()?);
         Ok(ClosedKeyspace { directory, environment: environment.clone(), sources, state, is_end_overlooked: false })
     }

@@ -7,13 +7,13 @@ use super::etcd::SavedState;
 use crate::api::error::Error;
 use crate::api::types::Revision;
 use crate::data_dir::Directory;
-use crate::engine::holds::RevisionHold;
+use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
 use crate::read::Sources;
 
 #[derive(Debug)]
 pub(super) enum SnapshotOrigin {
-    Open(Keyspace, Option<Arc<RevisionHold>>),
+    Open(Keyspace, Option<Arc<RevisionPin>>),
     Closed { sources: Sources, _locked: Directory },
 }
 

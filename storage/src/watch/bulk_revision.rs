@@ -33,11 +33,11 @@ impl BulkRevision {
 
         let mut from = RevisionPair { main: revision, sub: 0 };
         loop {
-            let piece = sources.changes_cut(from, revision, STEP_BYTES, STEP_BYTES)?;
-            let Some(last) = piece.last() else { return Ok(bulk) };
+            let chunk = sources.changes_cut(from, revision, STEP_BYTES, STEP_BYTES)?;
+            let Some(last) = chunk.last() else { return Ok(bulk) };
             from.sub = last.at.sub + 1;
 
-            for change in piece {
+            for change in chunk {
                 let mut is_needed = false;
                 registry.matching(&change.key, &mut |watchers| {
                     let entry = matched.entry(std::ptr::from_ref(watchers)).or_insert(Some(0));

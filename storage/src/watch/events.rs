@@ -63,7 +63,7 @@ fn previous(sources: &Sources, compacted: Revision, change: &Change) -> Result<O
                 lease: kv.lease,
                 value: kv.value,
             };
-            Ok(Some(Arc::new(Change { key: kv.key, at: found.place(), kind })))
+            Ok(Some(Arc::new(Change { key: kv.key, at: found.revision_pair(), kind })))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! New database files, built row by row: for a rewrite, an import, a restore, a salvage or another member.
 
 pub(super) mod builder;
+pub(super) mod defragmentation;
 mod inlining;
-pub(super) mod rewrite;
 pub(crate) mod transfer;

@@ -22,10 +22,10 @@ use crate::base::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::base::schema::layout;
 use crate::base::schema::meta::{Meta, push_applied, read_applied};
 use crate::base::schema::tables::{Sum, TableId};
-use crate::base::{KeptHistory, Snapshot};
+use crate::base::{BaseReader, KeptHistory};
 use crate::fs::FileSystem;
 
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The receiver only appends, so a larger cache would cost time and save no read.
 const RECEIVER_CACHE_BYTES: usize = 64 << 20;
 const FEATURES: u8 = 254;
@@ -36,7 +36,7 @@ const FORMAT_MIN: u32 = 5;
 /// The pieces of a database file at one position. Until it is dropped, it pins the pages of that state.
 #[derive(Debug)]
 pub struct StatePieces {
-    snapshot: Arc<Snapshot>,
+    reader: Arc<BaseReader>,
     /// The `meta` of the rows before `inlining`.
     meta: Meta,
     inlining: Inlining,
@@ -48,11 +48,11 @@ pub struct StatePieces {
 }
 
 impl StatePieces {
-    pub(crate) fn new(snapshot: Arc<Snapshot>) -> StatePieces {
+    pub(crate) fn new(reader: Arc<BaseReader>) -> StatePieces {
         let inlining = Inlining::new();
-        let meta = inlining.meta_of_copy(snapshot.meta);
+        let meta = inlining.meta_of_copy(reader.meta);
         let next = Some((0, Vec::new()));
-        StatePieces { snapshot, meta, inlining, is_decoded: false, first: first_piece(&meta), next }
+        StatePieces { reader, meta, inlining, is_decoded: false, first: first_chunk(&meta), next }
     }
 
     /// The same state without the feature `compressed-values`. No piece may have been taken.
@@ -62,20 +62,20 @@ impl StatePieces {
         }
         let mut meta = Meta { compression: Compression::UNUSED, ..self.meta };
         meta.sums.set(TableId::History, Sum::default());
-        StatePieces { meta, is_decoded: true, first: first_piece(&meta), ..self }
+        StatePieces { meta, is_decoded: true, first: first_chunk(&meta), ..self }
     }
 
     /// Fills a piece with decoded rows of `history`, from the revision with the key `from` on. Returns the key of the
     /// next revision, if there is one.
-    fn push_decoded(&mut self, from: &[u8], piece: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+    fn push_decoded(&mut self, from: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
         let from = if from.is_empty() { Revision(0) } else { layout::read_history_key(from)?.main };
-        let decoded = self.snapshot.recoded(from, Revision(i64::MAX), false, PIECE_BYTES)?;
+        let decoded = self.reader.recoded(from, Revision(i64::MAX), false, CHUNK_BYTES)?;
         let mut sum = self.meta.sums.of(TableId::History);
-        let mut reader = self.snapshot.files.reader();
+        let mut reader = self.reader.files.reader();
         for (key, row) in &decoded.rows {
             sum.add(TableId::History, key, row);
             self.inlining.pass(key, row, &mut reader, |key, row| {
-                push_row(piece, key, row);
+                push_row(chunk, key, row);
                 Ok(())
             })?;
         }
@@ -84,24 +84,24 @@ impl StatePieces {
     }
 
     /// Fills a piece with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
-    fn push_stored(&mut self, table: TableId, behind: &[u8], piece: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
-        let mut reader = self.snapshot.files.reader();
-        self.snapshot.rows_behind(table, behind, |key, row| {
+    fn push_stored(&mut self, table: TableId, behind: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+        let mut reader = self.reader.files.reader();
+        self.reader.rows_behind(table, behind, |key, row| {
             if table == TableId::History {
                 self.inlining.pass(key, row, &mut reader, |key, row| {
-                    push_row(piece, key, row);
+                    push_row(chunk, key, row);
                     Ok(())
                 })?;
             } else {
-                push_row(piece, key, row);
+                push_row(chunk, key, row);
             }
-            Ok(piece.len() < PIECE_BYTES)
+            Ok(chunk.len() < CHUNK_BYTES)
         })
     }
 
     /// The last frame that the state includes.
     pub fn position(&self) -> Position {
-        self.snapshot.applied().position
+        self.reader.applied().position
     }
 }
 
@@ -109,51 +109,51 @@ impl Iterator for StatePieces {
     type Item = Result<Vec<u8>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(piece) = self.first.take() {
-            return Some(Ok(piece));
+        if let Some(chunk) = self.first.take() {
+            return Some(Ok(chunk));
         }
         let (number, behind) = self.next.take()?;
-        let Some(table) = self.snapshot.meta.sums.tables().nth(number) else {
-            return Some(Ok(last_piece(&self.inlining.meta_of_copy(self.meta), self.snapshot.kept())));
+        let Some(table) = self.reader.meta.sums.tables().nth(number) else {
+            return Some(Ok(last_piece(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
         };
-        let mut piece = vec![table as u8];
+        let mut chunk = vec![table as u8];
         let stopped = if self.is_decoded && table == TableId::History {
-            self.push_decoded(&behind, &mut piece)
+            self.push_decoded(&behind, &mut chunk)
         } else {
-            self.push_stored(table, &behind, &mut piece)
+            self.push_stored(table, &behind, &mut chunk)
         };
         Some(stopped.map(|stopped| {
             self.next = Some(stopped.map_or((number + 1, Vec::new()), |key| (number, key)));
-            piece
+            chunk
         }))
     }
 }
 
-fn push_row(piece: &mut Vec<u8>, key: &[u8], row: &[u8]) {
+fn push_row(chunk: &mut Vec<u8>, key: &[u8], row: &[u8]) {
     for bytes in [key, row] {
-        piece.extend((bytes.len() as u64).to_be_bytes());
-        piece.extend_from_slice(bytes);
+        chunk.extend((bytes.len() as u64).to_be_bytes());
+        chunk.extend_from_slice(bytes);
     }
 }
 
-fn first_piece(meta: &Meta) -> Option<Vec<u8>> {
+fn first_chunk(meta: &Meta) -> Option<Vec<u8>> {
     let features = meta.all_features();
     (features.format() >= NAMED_FORMAT).then(|| {
-        let mut piece = vec![FEATURES];
-        piece.extend(features.format().to_be_bytes());
-        features.push_names(&mut piece);
-        piece
+        let mut chunk = vec![FEATURES];
+        chunk.extend(features.format().to_be_bytes());
+        features.push_names(&mut chunk);
+        chunk
     })
 }
 
 fn last_piece(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
-    let mut piece = vec![LAST];
-    piece.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
-    push_applied(&mut piece, &meta.applied);
-    piece.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
-    piece.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
-    kept.iter().for_each(|kept| kept.encode(&mut piece));
-    piece
+    let mut chunk = vec![LAST];
+    chunk.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
+    push_applied(&mut chunk, &meta.applied);
+    chunk.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
+    chunk.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
+    kept.iter().for_each(|kept| kept.encode(&mut chunk));
+    chunk
 }
 
 /// Makes a durable base of the pieces. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
@@ -166,9 +166,9 @@ pub(crate) fn receive(
 ) -> Result<Position, Error> {
     const PLACE: &str = "the state of another member";
     let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
-    for piece in pieces {
-        let piece = piece?;
-        let mut fields = Fields::new(PLACE, piece.as_ref());
+    for chunk in pieces {
+        let chunk = chunk?;
+        let mut fields = Fields::new(PLACE, chunk.as_ref());
         let kind = fields.u8()?;
         if kind == FEATURES {
             let format = StoredFormat::with_names(fields.u32()?, &mut fields)?;
@@ -182,8 +182,8 @@ pub(crate) fn receive(
             let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
             builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
             let base = builder.finish(applied, cursor)?;
-            let snapshot = base.snapshot()?;
-            let is_whole = last_piece(&snapshot.meta, snapshot.kept()) == piece.as_ref();
+            let reader = base.reader()?;
+            let is_whole = last_piece(&reader.meta, reader.kept()) == chunk.as_ref();
             base.halt();
             return is_whole
                 .then_some(applied.position)

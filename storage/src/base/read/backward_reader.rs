@@ -7,11 +7,11 @@ use redb::ReadableTable;
 
 use super::index_extract::{IndexExtract, NextVersion};
 use super::scan::joined;
-use super::value_pieces::PinnedValue;
+use super::value_chunks::PinnedValue;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout;
 
@@ -45,7 +45,7 @@ impl BackwardReader {
     /// False if no change remained. Errors: `Io`, `Corrupt`, those of `wanted`.
     pub(crate) fn step(
         &mut self,
-        base: &Snapshot,
+        base: &BaseReader,
         max_bytes: usize,
         wanted: impl Fn(ChangeHead<'_>) -> Result<bool, Error>,
         mut visit: impl FnMut(&Change),

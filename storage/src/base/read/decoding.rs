@@ -5,20 +5,20 @@ use std::ops::Bound;
 use bytes::Bytes;
 use redb::ReadableTable;
 
-use super::value_pieces::PinnedValue;
+use super::value_chunks::PinnedValue;
 use crate::api::error::Error;
-use crate::api::history::KeyFloors;
+use crate::api::history::OldestRetained;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout::{self, Encoding, HistoryValue, Quoted};
 use crate::base::schema::tables::TableId;
-use crate::base::{Snapshot, codec};
+use crate::base::{BaseReader, codec};
 use crate::log::ValueReader;
 
 /// The most differences between a version and a whole value. It is part of the format.
 pub(crate) const CHAIN_MAX: usize = 31;
 
-impl Snapshot {
+impl BaseReader {
     /// The version with its whole value at hand. Errors: `Corrupt`, `Io`.
     pub(crate) fn fetched<'s>(
         &'s self,
@@ -82,12 +82,12 @@ impl Snapshot {
             return Ok(());
         }
         let compacted = self.applied().compacted;
-        let floors = self.kept().map_or(KeyFloors::even(compacted), |kept| kept.floors(compacted));
+        let retained = self.kept().map_or(OldestRetained::even(compacted), |kept| kept.retained(compacted));
         self.each_row(TableId::History, |key, row| {
             let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
             // Below the floor of a key, versions go in any order.
-            let floor = floors.of(layout::checked_history_row(row)?.key);
-            if encoding.next.is_some_and(|next| next.main <= floor) {
+            let oldest_retained = retained.of(layout::checked_history_row(row)?.key);
+            if encoding.next.is_some_and(|next| next.main <= oldest_retained) {
                 return Ok(());
             }
             self.value(layout::read_history_key(key)?).map(drop)
@@ -97,7 +97,7 @@ impl Snapshot {
 
 fn decoded(version: &PinnedValue<'_>, encoding: Encoding, context: &[u8]) -> Result<Bytes, Error> {
     let len = usize::try_from(encoding.len).unwrap_or(usize::MAX);
-    match codec::decode(&version.joined_pieces(), context, len) {
+    match codec::decode(&version.joined_chunks(), context, len) {
         Some(value) if crc32fast::hash(&value) == encoding.checksum => Ok(value.into()),
         Some(_) => Err(unreadable(version, "it does not match its checksum")),
         None => Err(unreadable(version, "its steps are wrong")),

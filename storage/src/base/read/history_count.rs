@@ -3,11 +3,11 @@
 use std::ops::Bound;
 
 use crate::api::error::Error;
-use crate::api::history::{HistoryBytes, KeyFloors};
+use crate::api::history::{KeptBytes, OldestRetained};
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::read::floor_choice::version_bytes;
 use crate::base::read::old_versions::VersionSummary;
-use crate::base::{Snapshot, Version};
+use crate::base::read::retention_cut::version_bytes;
+use crate::base::{BaseReader, Version};
 
 /// A stretch ends with the revision in which it has passed this many changes.
 const CHANGES_MAX: usize = 32_000;
@@ -34,7 +34,7 @@ pub(crate) struct CountedStretch {
 pub(crate) struct PrefixCount {
     pub(crate) name: Vec<u8>,
     pub(crate) is_whole_key: bool,
-    pub(crate) bytes: HistoryBytes,
+    pub(crate) bytes: KeptBytes,
 }
 
 /// What the walk has found out about the version before a change.
@@ -50,7 +50,7 @@ pub(crate) enum Replaced {
 /// Counts the changes of a walk in the order of revisions. The walk begins with the revision `behind` itself, whose
 /// deletions belong to the stretch.
 #[derive(Debug)]
-pub(crate) struct HistoryCounter {
+pub(crate) struct KeptHistoryCounter {
     /// It ends with the last revision that was visited.
     stretch: CountedStretch,
     /// The deletions of that revision.
@@ -82,10 +82,10 @@ impl CountedStretch {
     }
 }
 
-impl HistoryCounter {
-    pub(crate) fn new(behind: Revision) -> HistoryCounter {
+impl KeptHistoryCounter {
+    pub(crate) fn new(behind: Revision) -> KeptHistoryCounter {
         assert!(behind >= Revision::FIRST, "a stretch behind {behind}");
-        HistoryCounter { stretch: CountedStretch::empty(behind), deletions: Vec::new() }
+        KeptHistoryCounter { stretch: CountedStretch::empty(behind), deletions: Vec::new() }
     }
 
     /// True if the stretch should end before this change.
@@ -97,8 +97,8 @@ impl HistoryCounter {
     /// Counts the next change. A corrupt row counts for nothing: the scrub reports it. Errors: `Io`.
     pub(crate) fn add(
         &mut self,
-        base: &Snapshot,
-        floors: &KeyFloors,
+        base: &BaseReader,
+        retained: &OldestRetained,
         key: &[u8],
         at: RevisionPair,
         replaced: Replaced,
@@ -107,9 +107,9 @@ impl HistoryCounter {
         self.stretch.changes += 1;
 
         let ended = match replaced {
-            Replaced::Unknown => base.ended_by(floors, key, at),
-            Replaced::Value(len) if at.main > floors.complete_from(key) => {
-                Ok((HistoryBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
+            Replaced::Unknown => base.ended_by(retained, key, at),
+            Replaced::Value(len) if at.main > retained.complete_from(key) => {
+                Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
             }
             Replaced::Value(_) | Replaced::Nothing => return Ok(()),
         };
@@ -118,7 +118,7 @@ impl HistoryCounter {
                 if at.main > self.stretch.behind {
                     add(&mut self.stretch.counts, key, ended);
                 }
-                add(&mut self.deletions, key, HistoryBytes { replaced: 0, deleted: deletion });
+                add(&mut self.deletions, key, KeptBytes { replaced: 0, deleted: deletion });
             }
             Err(Error::Corrupt { .. }) => self.stretch.has_damage = true,
             Err(error) => return Err(error),
@@ -142,26 +142,26 @@ impl HistoryCounter {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// Counts the next stretch after `behind`, which ends at `upto` or earlier. Corrupt rows count for nothing: the
     /// scrub reports them. Errors: `Io`.
-    pub(crate) fn count_history(
+    pub(crate) fn count_kept_history(
         &self,
-        floors: &KeyFloors,
+        retained: &OldestRetained,
         behind: Revision,
         upto: Revision,
     ) -> Result<CountedStretch, Error> {
         assert!((Revision::FIRST..upto).contains(&behind), "a stretch from {behind} to {upto}");
         let first = RevisionPair { main: behind, sub: 0 };
         let window = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
-        let mut counter = HistoryCounter::new(behind);
+        let mut counter = KeptHistoryCounter::new(behind);
         let mut failure = None;
 
         let walked = self.each_in_order(window, false, &mut |at, key| {
             if counter.is_full_before(at) {
                 return false;
             }
-            failure = counter.add(self, floors, key, at, Replaced::Unknown).err();
+            failure = counter.add(self, retained, key, at, Replaced::Unknown).err();
             failure.is_none()
         });
         failure.map_or(Ok(()), Err)?;
@@ -185,23 +185,23 @@ impl Snapshot {
         if from >= upto {
             return Ok((0, behind));
         }
-        let stretch = self.count_history(&KeyFloors::even(from), from, upto)?;
+        let stretch = self.count_kept_history(&OldestRetained::even(from), from, upto)?;
         Ok((sum(&stretch.counts).total(), stretch.upto))
     }
 
     /// The kept history that ends with the change at `at`, and the bytes of that change if it is a kept deletion.
-    fn ended_by(&self, floors: &KeyFloors, key: &[u8], at: RevisionPair) -> Result<(HistoryBytes, u64), Error> {
-        let mut bytes = HistoryBytes::default();
-        let floor = floors.of(key);
-        if at.main < floor {
+    fn ended_by(&self, retained: &OldestRetained, key: &[u8], at: RevisionPair) -> Result<(KeptBytes, u64), Error> {
+        let mut bytes = KeptBytes::default();
+        let oldest_retained = retained.of(key);
+        if at.main < oldest_retained {
             return Ok((bytes, 0));
         }
         match self.get(key, at)? {
             Some(deletion @ (_, Version::Tombstone)) => {
-                bytes.deleted = if at.main > floor { self.replaced_bytes(key, at)? } else { 0 };
+                bytes.deleted = if at.main > oldest_retained { self.replaced_bytes(key, at)? } else { 0 };
                 return Ok((bytes, self.bytes_as_history(key, VersionSummary::of_version(&deletion))?));
             }
-            Some((_, Version::Put { version: 2.., .. })) if at.main > floors.complete_from(key) => {
+            Some((_, Version::Put { version: 2.., .. })) if at.main > retained.complete_from(key) => {
                 bytes.replaced = self.replaced_bytes(key, at)?;
             }
             _ => {}
@@ -211,7 +211,7 @@ impl Snapshot {
 }
 
 /// One revision may delete millions of keys, so the counts are folded on the way too.
-fn add(counts: &mut Vec<PrefixCount>, key: &[u8], bytes: HistoryBytes) {
+fn add(counts: &mut Vec<PrefixCount>, key: &[u8], bytes: KeptBytes) {
     if bytes.total() == 0 {
         return;
     }
@@ -226,7 +226,7 @@ fn add(counts: &mut Vec<PrefixCount>, key: &[u8], bytes: HistoryBytes) {
 fn folded(mut counts: Vec<PrefixCount>) -> Vec<PrefixCount> {
     counts.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let all = sum(&counts);
-    let least = HistoryBytes { replaced: all.replaced / NAMED_SHARE + 1, deleted: all.deleted / NAMED_SHARE + 1 };
+    let least = KeptBytes { replaced: all.replaced / NAMED_SHARE + 1, deleted: all.deleted / NAMED_SHARE + 1 };
 
     let mut named = Vec::new();
     let rest = fold(&counts, least, &mut named);
@@ -238,9 +238,9 @@ fn folded(mut counts: Vec<PrefixCount>) -> Vec<PrefixCount> {
 }
 
 /// Names the keys and prefixes among the sorted `counts` that reach `least`. Returns the bytes that got no name.
-fn fold(counts: &[PrefixCount], least: HistoryBytes, named: &mut Vec<PrefixCount>) -> HistoryBytes {
-    let is_enough = |bytes: HistoryBytes| bytes.replaced >= least.replaced || bytes.deleted >= least.deleted;
-    let (Some(first), Some(last)) = (counts.first(), counts.last()) else { return HistoryBytes::default() };
+fn fold(counts: &[PrefixCount], least: KeptBytes, named: &mut Vec<PrefixCount>) -> KeptBytes {
+    let is_enough = |bytes: KeptBytes| bytes.replaced >= least.replaced || bytes.deleted >= least.deleted;
+    let (Some(first), Some(last)) = (counts.first(), counts.last()) else { return KeptBytes::default() };
     let all = sum(counts);
     if !is_enough(all) {
         return all;
@@ -256,10 +256,10 @@ fn fold(counts: &[PrefixCount], least: HistoryBytes, named: &mut Vec<PrefixCount
 
     let is_whole_key = is_one_name && counts.iter().all(|count| count.is_whole_key);
     named.push(PrefixCount { name: first.name.split_at(common).0.to_vec(), is_whole_key, bytes });
-    HistoryBytes::default()
+    KeptBytes::default()
 }
 
-fn sum(counts: &[PrefixCount]) -> HistoryBytes {
+fn sum(counts: &[PrefixCount]) -> KeptBytes {
     counts.iter().map(|count| count.bytes).sum()
 }
 
@@ -270,10 +270,10 @@ mod tests {
     #[test]
     fn heavy_keys_keep_their_names_and_light_ones_their_prefix() {
         let mut counts = Vec::new();
-        add(&mut counts, b"/secrets/big", HistoryBytes { replaced: 900_000, deleted: 0 });
-        add(&mut counts, b"/secrets/gone", HistoryBytes { replaced: 0, deleted: 7 });
+        add(&mut counts, b"/secrets/big", KeptBytes { replaced: 900_000, deleted: 0 });
+        add(&mut counts, b"/secrets/gone", KeptBytes { replaced: 0, deleted: 7 });
         for nth in 0..100_000 {
-            add(&mut counts, format!("/pods/{nth}").as_bytes(), HistoryBytes { replaced: 10, deleted: 0 });
+            add(&mut counts, format!("/pods/{nth}").as_bytes(), KeptBytes { replaced: 10, deleted: 0 });
         }
         let counts = folded(counts);
 

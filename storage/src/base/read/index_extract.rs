@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout::{self, Indexed};
 use crate::base::schema::tables::TableId;
@@ -65,20 +65,20 @@ type RecordAt = (u32, u32, u32);
 
 impl IndexExtract {
     /// True if the last pass did not reach down to this place, and another is worth its time.
-    pub(crate) fn needs_pass(&self, base: &Snapshot, at: RevisionPair) -> bool {
+    pub(crate) fn needs_pass(&self, base: &BaseReader, at: RevisionPair) -> bool {
         let kept = if self.lowest.is_some() { self.found } else { (RECORDS_BYTES / RECORD_BYTES) as u64 };
         self.lowest.is_none_or(|lowest| at.main.0 < lowest)
             && base.meta.sums.of(TableId::Index).rows <= kept * ROWS_PER_VERSION
     }
 
     /// Begins a pass, and forgets the last one.
-    pub(crate) fn begin_pass(&mut self, base: &Snapshot) {
+    pub(crate) fn begin_pass(&mut self, base: &BaseReader) {
         let reached = base.applied().revision;
         *self = IndexExtract { lowest: Some(0), reached, pass: Some(Vec::new()), ..IndexExtract::default() };
     }
 
     /// Takes a step of the pass, for the versions below a place. False if no pass is under way. Errors: `Io`, `Corrupt`.
-    pub(crate) fn step(&mut self, base: &Snapshot, below: RevisionPair) -> Result<bool, Error> {
+    pub(crate) fn step(&mut self, base: &BaseReader, below: RevisionPair) -> Result<bool, Error> {
         let Some(start) = self.pass.take() else { return Ok(false) };
         let mut rows = base.index_from(&start)?;
         let mut walked = 0;

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use redb::ReadableTable;
 
 use crate::api::error::Error;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout;
 
-impl Snapshot {
+impl BaseReader {
     /// The key of the index row that is followed by `rows` others below `end`; `None` if there are too few rows.
     /// Errors: `Io`, `Corrupt`.
     pub(crate) fn key_from_end(&self, end: Option<&[u8]>, rows: usize) -> Result<Option<Bytes>, Error> {

@@ -2,12 +2,12 @@
 
 pub(super) mod backward_reader;
 pub(super) mod decoding;
-mod floor_choice;
 pub(super) mod history_count;
 pub(super) mod index_extract;
 mod key_from_end;
 pub(super) mod old_versions;
 mod raw_rows;
+mod retention_cut;
 pub(super) mod row_owner;
 pub(super) mod scan;
-pub(super) mod value_pieces;
+pub(super) mod value_chunks;

@@ -10,10 +10,10 @@ use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::schema::compression::EncodedBytes;
-use crate::base::schema::layout::{self, Placed};
+use crate::base::schema::layout::{self, VersionAt};
 use crate::base::schema::tables::TableId;
 use crate::base::usage::VERSION_BYTES;
-use crate::base::{IndexValue, Snapshot, Version};
+use crate::base::{BaseReader, IndexValue, Version};
 
 /// A version of a key, as far as compaction and totals are concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl VersionSummary {
         VersionSummary { at: change.at, tombstone: change.is_tombstone(), value_bytes }
     }
 
-    pub(crate) fn of_version((at, version): &Placed) -> VersionSummary {
+    pub(crate) fn of_version((at, version): &VersionAt) -> VersionSummary {
         let value_bytes = match version {
             Version::Tombstone => 0,
             Version::Put { value: IndexValue::Inline(value), .. } => value.len() as u64,
@@ -42,7 +42,7 @@ impl VersionSummary {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// Visits the versions of the keys in [start, end), in key order and newest first. Errors: `Io`, `Corrupt`, those
     /// of `visit`.
     pub(crate) fn each_version(
@@ -82,7 +82,7 @@ impl Snapshot {
         let mut rows = self.history.range::<&[u8]>((low, high)).in_table("history")?;
         while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
             let (place, row) = row.in_table("history")?;
-            if layout::is_piece(place.value()) {
+            if layout::is_chunk(place.value()) {
                 continue;
             }
             let key = RowOwner::of(&self.index, place.value(), row.value())?.key;
@@ -130,8 +130,8 @@ impl Snapshot {
     /// The number and the data bytes of the versions that `compacted` hides. Errors: `Io`, `Corrupt`.
     pub(crate) fn hidden_by(&self, compacted: Revision) -> Result<(u64, u64), Error> {
         let mut hidden = (0, 0);
-        self.each_old(|floor, bytes| {
-            if floor <= compacted {
+        self.each_old(|oldest_retained, bytes| {
+            if oldest_retained <= compacted {
                 hidden = (hidden.0 + 1, hidden.1 + bytes);
             }
         })?;

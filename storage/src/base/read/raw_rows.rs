@@ -5,11 +5,11 @@ use std::ops::Bound;
 use redb::ReadableTable;
 
 use crate::api::error::Error;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
 use crate::base::schema::tables::TableId;
 
-impl Snapshot {
+impl BaseReader {
     /// Visits the rows after the key `behind`, in order, until `visit` returns false. Returns the key at which it
     /// stopped; `None` at the end of the table.
     pub(crate) fn rows_behind(

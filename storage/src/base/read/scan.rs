@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use redb::{Cursor, ReadOnlyTable, ReadableTable};
 
-use super::value_pieces::PinnedValue;
+use super::value_chunks::PinnedValue;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout::{self, HistoryRow, HistoryValue, Indexed, Stored};
 use crate::base::schema::tables::TableId;
-use crate::base::{Snapshot, Version};
+use crate::base::{BaseReader, Version};
 
 /// Rows of one key that a scan steps over before it seeks. A seek costs as much as many steps.
 /// This limit keeps the worst case close to an immediate seek, and avoids the seek for keys with few versions.
@@ -24,7 +24,7 @@ pub(crate) type ScannedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
 /// A cursor in `history`.
 type History<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
 
-impl Snapshot {
+impl BaseReader {
     /// The newest version of `key` at or below `at`, with its place. Errors: `Io`, `Corrupt`.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
         let prefix = layout::key_prefix(key);

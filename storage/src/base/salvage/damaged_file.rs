@@ -15,13 +15,13 @@ use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::usage::PAGE_BYTES;
-use crate::base::{Features, Snapshot, open};
+use crate::base::{BaseReader, Features, open};
 use crate::fs::FileSystem;
 use crate::locks::lock;
 use crate::log::ValueFiles;
 
 /// Bytes read per batch.
-const PIECE_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 /// The most rows that a backward read buffers to deliver them in ascending order.
 const BACK_ROWS: usize = 500_000;
 /// A walk gives up on a table after this many damaged places.
@@ -74,7 +74,7 @@ impl Damaged {
     /// The features of the file; none if damage hides them. Errors: `Io` for a newer format or an unknown feature, which
     /// is no damage.
     pub(crate) fn features(&self) -> Result<Features, Error> {
-        match self.read(Snapshot::stored_format) {
+        match self.read(BaseReader::stored_format) {
             Ok(format) => format.features(&format!("reading {}", self.file.display())),
             Err(_) => Ok(Features::NONE),
         }
@@ -82,8 +82,8 @@ impl Damaged {
 
     /// True if the file is known to lack the table.
     pub(crate) fn lacks(&self, table: TableId) -> bool {
-        let missing = move |snapshot: &Snapshot| {
-            Ok(matches!(snapshot.txn.open_table(table.definition()), Err(redb::TableError::TableDoesNotExist(_))))
+        let missing = move |reader: &BaseReader| {
+            Ok(matches!(reader.txn.open_table(table.definition()), Err(redb::TableError::TableDoesNotExist(_))))
         };
         self.read(missing).unwrap_or(false)
     }
@@ -95,7 +95,7 @@ impl Damaged {
 
     fn read<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Snapshot) -> Result<T, Error> + Send + 'static,
+        work: impl FnOnce(&BaseReader) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let Damaged { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
@@ -149,11 +149,11 @@ impl Damaged {
     fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<DamagedRow>, ReadEnd) {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
-        let read = self.read(move |snapshot| {
+        let read = self.read(move |reader| {
             let mut last = last;
             let mut bytes = 0;
             let from = from.as_ref().map(Vec::as_slice);
-            for row in snapshot.open_table(table)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
+            for row in reader.open_table(table)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -166,7 +166,7 @@ impl Damaged {
                 bytes += key.len() + row.len();
                 last = Some(key.clone());
                 lock(&found).push((key, row));
-                if bytes >= PIECE_BYTES {
+                if bytes >= CHUNK_BYTES {
                     hold_back_last_page(&mut lock(&found));
                     return Ok(true);
                 }
@@ -186,11 +186,11 @@ impl Damaged {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         // The error is ignored: rows that were not reached count as missing.
-        let _ = self.read(move |snapshot| {
+        let _ = self.read(move |reader| {
             let above = above.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let upto = below.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut last: Option<Vec<u8>> = None;
-            for row in snapshot.open_table(table)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
+            for row in reader.open_table(table)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -223,8 +223,8 @@ impl Damaged {
         within.chain(anywhere).find_map(|candidate| {
             let found = self.read({
                 let candidate = candidate.clone();
-                move |snapshot| {
-                    let rows = snapshot.open_table(table)?;
+                move |reader| {
+                    let rows = reader.open_table(table)?;
                     let mut range = rows.range::<&[u8]>(candidate.as_slice()..).in_table(table.name())?;
                     let first = range.next().transpose().in_table(table.name())?;
                     Ok(first.map(|(key, _)| key.value().to_vec()))

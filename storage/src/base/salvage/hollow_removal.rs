@@ -7,7 +7,7 @@ use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::row_count::RowCount;
 use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::write::index_rows::{self, KeyRow};
-use crate::base::{Snapshot, Totals};
+use crate::base::{BaseReader, Totals};
 
 /// Keys in one commit.
 const KEYS: usize = 1000;
@@ -28,13 +28,13 @@ impl Base {
     /// Removes hollow versions, and the whole key if its newest version is hollow. If anything is removed, the current
     /// revision becomes the compacted revision. Returns the losses. Errors: `Io`, `Corrupt`.
     pub(crate) fn take_out(&self, hollow: &Hollow) -> Result<Vec<Lost>, Error> {
-        let snapshot = self.snapshot()?;
+        let reader = self.reader()?;
         let mut lost = Vec::new();
         let mut keys = hollow.by_key().into_iter().peekable();
         while keys.peek().is_some() {
             let mut doomed = Vec::new();
             for (key, missing) in keys.by_ref().take(KEYS) {
-                let of_key = snapshot.doomed(&key, &missing)?;
+                let of_key = reader.doomed(&key, &missing)?;
                 let there = of_key.gone.iter().filter_map(|version| Some((version.at, missing.get(&version.at)?)));
                 lost.extend(there.map(|(at, what)| Lost::version("index", &key, at, what)));
                 if of_key.left_out {
@@ -46,14 +46,14 @@ impl Base {
                 self.commit(|txn, before| Ok((take_out(txn, before, doomed)?, ())))?;
             }
         }
-        if snapshot.applied().compacted < self.snapshot()?.applied().compacted {
+        if reader.applied().compacted < self.reader()?.applied().compacted {
             lost.push(Lost::compacted());
         }
         Ok(lost)
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     fn doomed(&self, key: &Bytes, hollow: &BTreeMap<RevisionPair, String>) -> Result<Doomed, Error> {
         let prefix = layout::key_prefix(key);
         let mut doomed = Doomed { key: key.clone(), rows: Vec::new(), gone: Vec::new(), lease: 0, left_out: false };

@@ -6,8 +6,8 @@ use super::rebuilt_index::RebuiltKind;
 use super::sort::{SortRecord, Sorted};
 use super::*;
 use crate::api::change::{Change, ChangeKind};
+use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout::{HistoryValue, Stored};
-use crate::base::schema::piece_check::PieceCheck;
 
 /// The result of joining `index` and `history`. Uses memory only for damaged versions and for sorting.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub(super) struct Join {
     /// The sum of all history rows. Altered rows count too, because their stored checksum is usually intact.
     sum: Sum,
     /// The version being read piece by piece, if `index` has it and it is intact so far.
-    open: Option<(JoinEntry, PieceCheck)>,
+    open: Option<(JoinEntry, ChunkCheck)>,
     /// The end of the current unreadable range of `history`; `Some(None)` if it reaches the end of the table.
     gap: Option<Option<Vec<u8>>>,
 }
@@ -123,7 +123,7 @@ impl Join {
             self.sum.add(TableId::History, place, row);
         }
         if let (Met::Row(place, row), Some((_, chain))) = (&met, &mut self.open)
-            && layout::is_piece(place)
+            && layout::is_chunk(place)
             && chain.pass(place, row).is_ok()
         {
             return Ok(());
@@ -133,7 +133,7 @@ impl Join {
             Met::Row(place, row) => {
                 self.up_to(Some(&place), entries)?;
                 self.gap = None;
-                if layout::is_piece(&place) {
+                if layout::is_chunk(&place) {
                     return Ok(());
                 }
                 let at = layout::read_history_key(&place)?;
@@ -145,7 +145,7 @@ impl Join {
             Met::Altered(place, ..) => {
                 self.up_to(Some(&place), entries)?;
                 // A version missing from `index` can be rebuilt only from intact history rows.
-                if let Ok((at, _)) = layout::read_place(&place) {
+                if let Ok((at, _)) = layout::read_revision_key(&place) {
                     self.alone.remove(&at);
                 }
                 // The index row may still hold the complete version.
@@ -158,7 +158,7 @@ impl Join {
                 if let Some(after) = after.as_deref() {
                     self.up_to(Some(after), entries)?;
                 }
-                let revision = |place: Option<&[u8]>| Some(layout::read_place(place?).ok()?.0.main);
+                let revision = |place: Option<&[u8]>| Some(layout::read_revision_key(place?).ok()?.0.main);
                 let revisions = revision(after.as_deref()).zip(revision(before.as_deref()));
                 let what = format!("rows cannot be read: {error}");
                 self.lost.push(Lost { table: "history", keys: None, revisions, what });
@@ -189,7 +189,7 @@ impl Join {
             (Indexed::Put { value: Stored::History(len), .. }, stored) => stored.len() == Some(len),
             _ => false,
         };
-        let mut chain = PieceCheck::default();
+        let mut chain = ChunkCheck::default();
         if fits && *key == *stored.key && chain.pass(place, row).is_ok() {
             self.open = Some((entry, chain));
         } else {

@@ -34,9 +34,9 @@ use self::small_tables::Small;
 use self::sort::Sorter;
 use super::copy::builder::Builder;
 use super::salvage::damaged_file::{Damaged, Met};
-use super::schema::layout::{self, Indexed, Placed, Quoted};
+use super::schema::chunk_check::ChunkCheck;
+use super::schema::layout::{self, Indexed, Quoted, VersionAt};
 use super::schema::meta::Meta;
-use super::schema::piece_check::PieceCheck;
 use super::schema::tables::{Sum, TableId};
 use super::write::history_rows::{self, Page};
 use super::{Base, IndexValue, Version};
@@ -116,7 +116,7 @@ pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Sa
     small.write(source, &mut builder, attached)?;
     let (applied, cursor) = applied(&join, meta.as_ref().ok(), whole, target.now_ms.max(small.last_mark_ms));
     let base = builder.finish(applied, cursor)?;
-    base.snapshot()?.find_stranded(&join.hollow)?;
+    base.reader()?.find_stranded(&join.hollow)?;
     Ok(Salvaged { base, lost, whole: whole && small.whole, hollow: join.hollow })
 }
 
@@ -182,12 +182,12 @@ impl Copy<'_> {
     }
 
     /// Writes the index rows of a key that lost some of them.
-    fn rebuild(&mut self, user_key: &Bytes, sound: Vec<Placed>) -> Result<(), Error> {
+    fn rebuild(&mut self, user_key: &Bytes, sound: Vec<VersionAt>) -> Result<(), Error> {
         let versions = self.join.rebuilt.versions(user_key, sound, &self.join.hollow);
         if let Some((_, newest)) = versions.last() {
             self.newest(user_key, newest)?;
         }
-        let mut rows: Vec<Vec<Placed>> = Vec::new();
+        let mut rows: Vec<Vec<VersionAt>> = Vec::new();
         for placed in versions {
             match rows.last_mut().filter(|_| !layout::begins_row(&placed.1)) {
                 Some(row) => row.push(placed),
@@ -223,8 +223,8 @@ impl Copy<'_> {
         let mut page = Page::EMPTY;
         source.walk(TableId::History, |met| {
             let Met::Row(place, row) = met else { return Ok(()) };
-            if layout::is_piece(&place) {
-                let follows = chain.as_mut().is_some_and(|chain: &mut PieceCheck| chain.pass(&place, &row).is_ok());
+            if layout::is_chunk(&place) {
+                let follows = chain.as_mut().is_some_and(|chain: &mut ChunkCheck| chain.pass(&place, &row).is_ok());
                 return if follows { builder.append(TableId::History, &place, &row) } else { Ok(()) };
             }
             let at = layout::read_history_key(&place)?;
@@ -244,7 +244,7 @@ impl Copy<'_> {
                 history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
                 return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
             }
-            chain.get_or_insert_with(PieceCheck::default).pass(&place, &row)?;
+            chain.get_or_insert_with(ChunkCheck::default).pass(&place, &row)?;
             builder.append(TableId::History, &place, &row)
         })?;
         made.try_for_each(

@@ -10,7 +10,7 @@ pub(super) struct Rebuilt {
     /// The leases that keys are attached to.
     leases: BTreeMap<Bytes, i64>,
     /// Compaction may have dropped versions up to this revision, except a key's last one if that is a put.
-    floor: Revision,
+    oldest_retained: Revision,
 }
 
 /// The kind of a version according to `history`.
@@ -47,8 +47,8 @@ impl Rebuilt {
         source: &Damaged,
         meta: &Meta,
     ) -> Result<Rebuilt, Error> {
-        let floor = meta.applied.compacted.max(meta.cursor.main);
-        let mut rebuilt = Rebuilt { keys, leases: BTreeMap::new(), floor };
+        let oldest_retained = meta.applied.compacted.max(meta.cursor.main);
+        let mut rebuilt = Rebuilt { keys, leases: BTreeMap::new(), oldest_retained };
         source.walk(TableId::LeaseKeys, |met| {
             if let Met::Row(key, _) = met
                 && let Some((lease, key)) = key.split_first_chunk()
@@ -68,7 +68,7 @@ impl Rebuilt {
 
     /// All versions of a key, oldest first: `sound`, from `index`, and the rebuilt ones. Records rebuilt puts and their
     /// unknown fields in `hollow`.
-    pub(super) fn versions(&self, key: &Bytes, sound: Vec<Placed>, hollow: &Hollow) -> Vec<Placed> {
+    pub(super) fn versions(&self, key: &Bytes, sound: Vec<VersionAt>, hollow: &Hollow) -> Vec<VersionAt> {
         let mut all: BTreeMap<RevisionPair, Result<Version, RebuiltKind>> =
             sound.into_iter().map(|(at, version)| (at, Ok(version))).collect();
         all.extend(self.keys.get(key).into_iter().flatten().map(|(at, kind)| (*at, Err(*kind))));
@@ -76,7 +76,7 @@ impl Rebuilt {
         let mut before = Before::Absent;
         let mut versions = Vec::with_capacity(all.len());
         for (at, found) in all {
-            if at.main <= self.floor {
+            if at.main <= self.oldest_retained {
                 before = Before::Unknown;
             }
             let version = match found {

@@ -67,7 +67,7 @@ impl Sorter {
         self.bytes = 0;
         records.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         let path = self.dir.join(format!("{SORT_FILE_PREFIX}{}-{}", self.name, self.runs.len()));
-        let failed = |error| no_room(&path, &error);
+        let failed = |error| no_space(&path, &error);
         let file = self.fs.open(&path, OpenMode::CreateNew).map_err(failed)?;
         let mut run = RunFile { fs: Arc::clone(&self.fs), path: path.clone(), file, len: 0 };
         let mut buffer = Vec::with_capacity(CHUNK_BYTES);
@@ -213,7 +213,7 @@ fn push_record(out: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), Error>
     Ok(())
 }
 
-fn no_room(path: &Path, error: &std::io::Error) -> Error {
+fn no_space(path: &Path, error: &std::io::Error) -> Error {
     match error.kind() {
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Error::NoSpace,
         _ => Error::io(format!("writing {}", path.display()), error),

@@ -3,9 +3,9 @@
 use super::hollow_versions::{Hollow, Unknown};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::{IndexValue, Snapshot, Version};
+use crate::base::{BaseReader, IndexValue, Version};
 
-impl Snapshot {
+impl BaseReader {
     /// Notes those versions as hollow, so that their keys are left out. Errors: `Io`, `Corrupt`.
     pub(super) fn find_stranded(&self, hollow: &Hollow) -> Result<(), Error> {
         if self.compression().bytes.differences.decoded == 0 {

@@ -16,7 +16,7 @@ use super::meta::Meta;
 use super::meta_rows::{read_row, remove_row, write_row};
 use crate::api::error::Error;
 use crate::api::types::Revision;
-use crate::base::{Base, Snapshot};
+use crate::base::{Base, BaseReader};
 
 const NAME: &str = "compression";
 
@@ -25,7 +25,7 @@ const NAME: &str = "compression";
 pub(crate) struct Compression {
     pub(crate) is_on: bool,
     /// The changes up to this revision have been visited, to store the versions that they replaced as differences.
-    pub(crate) differenced: Revision,
+    pub(crate) deltas_upto: Revision,
     /// The values from this revision up to, but without, `backlog_end` may have been written under the other setting.
     pub(crate) backlog_from: Revision,
     pub(crate) backlog_end: Revision,
@@ -85,7 +85,7 @@ impl Compression {
     /// The state of a file without the feature.
     pub(crate) const UNUSED: Compression = Compression {
         is_on: false,
-        differenced: Revision(0),
+        deltas_upto: Revision(0),
         backlog_from: Revision(0),
         backlog_end: Revision(0),
         bytes: EncodedBytes::NONE,
@@ -113,7 +113,7 @@ impl Compression {
         read_row(table, NAME, |fields| {
             Ok(Compression {
                 is_on: fields.u8()? != 0,
-                differenced: Revision(fields.i64()?),
+                deltas_upto: Revision(fields.i64()?),
                 backlog_from: Revision(fields.i64()?),
                 backlog_end: Revision(fields.i64()?),
                 bytes: EncodedBytes {
@@ -130,7 +130,7 @@ impl Compression {
         }
         write_row(table, NAME, |out| {
             out.push(self.is_on.into());
-            for revision in [self.differenced, self.backlog_from, self.backlog_end] {
+            for revision in [self.deltas_upto, self.backlog_from, self.backlog_end] {
                 out.extend(revision.0.to_be_bytes());
             }
             for bytes in [self.bytes.compressed, self.bytes.differences] {
@@ -157,7 +157,7 @@ impl Base {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     pub(crate) fn compression(&self) -> Compression {
         self.meta.compression
     }

@@ -25,7 +25,7 @@ use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::META;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
-use crate::api::history::{HistoryGap, HistoryPolicy, KeyFloors, OldVersions};
+use crate::api::history::{HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
 use crate::api::request::{Key, KeyRange, RangeEnd};
 use crate::api::types::Revision;
 use crate::base::Base;
@@ -42,7 +42,7 @@ const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 pub(crate) struct KeptHistory {
     pub(crate) policy: HistoryPolicy,
     /// Never decreases, and never exceeds a compacted revision that is in the log.
-    pub(crate) floor: Revision,
+    pub(crate) oldest_retained: Revision,
     /// The second cursor of the sweep. It runs ahead of the floor, and visits only skipped and forgotten keys.
     pub(crate) gaps_swept: Revision,
     /// Busy ranges; then forgotten ranges and prefixes that are skipped no longer, oldest first.
@@ -52,15 +52,16 @@ pub(crate) struct KeptHistory {
 impl KeptHistory {
     /// The row after a change of the policy. No history comes back: the old floors stay.
     pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
-        let KeyFloors { floor, mut gaps } = old.map_or(KeyFloors::even(compacted), |old| old.floors(compacted));
+        let OldestRetained { of_all_keys: oldest_retained, mut gaps } =
+            old.map_or(OldestRetained::even(compacted), |old| old.retained(compacted));
         let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
-        gaps.retain(|gap| gap.begins > floor && !is_skipped(&gap.range));
-        KeptHistory { policy, floor, gaps_swept: Revision(0), gaps }
+        gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
+        KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps }
     }
 
-    pub(crate) fn raise_floor(&mut self, to: Revision) {
-        self.floor = self.floor.max(to);
-        self.gaps.retain(|gap| gap.begins > self.floor);
+    pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
+        self.oldest_retained = self.oldest_retained.max(to);
+        self.gaps.retain(|gap| gap.begins > self.oldest_retained);
     }
 
     /// Adds gaps, and sends the second cursor back to sweep them.
@@ -93,14 +94,14 @@ impl KeptHistory {
     pub(crate) fn begins_of(&self, range: &KeyRange, versions: OldVersions) -> Revision {
         let covering =
             self.gaps.iter().filter(|gap| gap.is_busy && gap.lacks() >= versions && covers(&gap.range, range));
-        covering.map(|gap| gap.begins).fold(self.floor.max(Revision::FIRST), Revision::max)
+        covering.map(|gap| gap.begins).fold(self.oldest_retained.max(Revision::FIRST), Revision::max)
     }
 
     /// The floor of each key at a compacted revision.
-    pub(crate) fn floors(&self, compacted: Revision) -> KeyFloors {
+    pub(crate) fn retained(&self, compacted: Revision) -> OldestRetained {
         let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
-        KeyFloors { floor: self.floor, gaps: gaps.collect() }
+        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect() }
     }
 
     pub(crate) fn read(
@@ -120,7 +121,7 @@ impl KeptHistory {
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let HistoryPolicy { retention, bytes_max, skip } = &self.policy;
-        out.extend([self.floor.0, self.gaps_swept.0].into_iter().flat_map(i64::to_be_bytes));
+        out.extend([self.oldest_retained.0, self.gaps_swept.0].into_iter().flat_map(i64::to_be_bytes));
         out.extend(retention.as_secs().to_be_bytes());
         out.extend(retention.subsec_nanos().to_be_bytes());
         out.push(bytes_max.is_some().into());
@@ -144,7 +145,7 @@ impl KeptHistory {
     }
 
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
-        let floor = Revision(fields.i64()?);
+        let oldest_retained = Revision(fields.i64()?);
         let gaps_swept = Revision(fields.i64()?);
         let retention = Duration::from_secs(fields.u64()?).saturating_add(Duration::from_nanos(fields.u32()?.into()));
         let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
@@ -159,7 +160,7 @@ impl KeptHistory {
                 _ => gaps.push(HistoryGap::new(range, begins)),
             }
         }
-        Ok(KeptHistory { policy: HistoryPolicy { retention, bytes_max, skip }, floor, gaps_swept, gaps })
+        Ok(KeptHistory { policy: HistoryPolicy { retention, bytes_max, skip }, oldest_retained, gaps_swept, gaps })
     }
 }
 

@@ -89,7 +89,7 @@ impl Meta {
     }
 
     /// The fields that differ from `expected`, for a message: `revision 7 instead of 9`.
-    pub(crate) fn differences_from(&self, expected: &Meta) -> String {
+    pub(crate) fn deltas_from(&self, expected: &Meta) -> String {
         let pairs = self.described().into_iter().zip(expected.described());
         let differences: Vec<String> = pairs
             .filter(|(found, expected)| found != expected)

@@ -11,7 +11,7 @@ use crate::api::fields::Fields;
 use crate::api::request::AlarmKind;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
 use crate::base::file::errors::InTable;
-use crate::base::{SmallTables, Snapshot};
+use crate::base::{BaseReader, SmallTables};
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, LeaseRow, WriterRow};
 
@@ -28,13 +28,18 @@ const RENEWED: u8 = 1;
 const EXPIRING: u8 = 2;
 
 /// Writes the small tables of a part. `floor` is that of the kept history.
-pub(crate) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
+pub(crate) fn write(
+    txn: &BaseTxn<'_>,
+    sums: &mut Sums,
+    part: &PartData,
+    oldest_retained: Option<Revision>,
+) -> Result<(), Error> {
     write_leases(txn, sums, part)?;
     write_lease_keys(txn, sums, part)?;
     write_alarms(txn, sums, part)?;
     write_writers(txn, sums, part)?;
     part.access.iter().try_for_each(|access| access_rows::write(txn, sums, access))?;
-    write_marks(txn, sums, part, floor)
+    write_marks(txn, sums, part, oldest_retained)
 }
 
 fn write_leases(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
@@ -91,7 +96,12 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
 
 /// Adds marks and removes those below the floor, except the newest. `apply` writes at most one mark per
 /// second, measured from the newest; removing that mark would change its behaviour after a restart.
-fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
+fn write_marks(
+    txn: &BaseTxn<'_>,
+    sums: &mut Sums,
+    part: &PartData,
+    oldest_retained: Option<Revision>,
+) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Marks, sums)?;
     if let Some(first_ms) = part.marks.keys().next() {
         remove_marks_from(&mut table, *first_ms)?;
@@ -100,9 +110,9 @@ fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Optio
         let key = time_ms.to_be_bytes();
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
-    let mut outdated = outdated_marks(&table, floor.unwrap_or(part.applied.compacted))?;
+    let mut outdated = outdated_marks(&table, oldest_retained.unwrap_or(part.applied.compacted))?;
     // The last mark below the floor tells the time of the floor.
-    if floor.is_some() {
+    if oldest_retained.is_some() {
         outdated.pop();
     }
     // The two marks that begin an undated stretch go together, and not before the mark that ends it.
@@ -162,7 +172,7 @@ fn lease_row(key: &[u8], lease: &LeaseRow) -> Vec<u8> {
     })
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The small tables at this commit. Errors: `Io`, `Corrupt`.
     pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
         let mut small = SmallTables { applied: self.applied(), ..SmallTables::default() };
@@ -204,7 +214,7 @@ impl Snapshot {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// Up to `max` marks after the time `behind`, oldest first. Errors: `Io`, `Corrupt`.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
         let mut marks = Vec::new();

@@ -51,8 +51,8 @@ impl TableId {
     }
 
     /// True for a row that continues the value of the previous row.
-    pub(crate) fn is_piece(self, key: &[u8]) -> bool {
-        self == TableId::History && layout::is_piece(key)
+    pub(crate) fn is_chunk(self, key: &[u8]) -> bool {
+        self == TableId::History && layout::is_chunk(key)
     }
 
     pub(crate) fn definition(self) -> Definition {
@@ -87,7 +87,7 @@ impl fmt::Display for Sum {
 }
 
 fn counted(table: TableId, key: &[u8]) -> u64 {
-    u64::from(!table.is_piece(key))
+    u64::from(!table.is_chunk(key))
 }
 
 /// The sum of each table, in the order of `TableId::ALL`.

@@ -8,10 +8,10 @@ use redb::{CursorError, Database, Durability, Table, WriteTransaction};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::{InTable, fault};
+use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
-use crate::base::schema::piece_check::PieceCheck;
 use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::{Sum, Sums, TableId};
 use crate::base::schema::value_files::UsedValueFiles;
@@ -88,9 +88,9 @@ impl<'t> Rows<'t> {
     /// Removes a version from `history`, however many rows it has. Errors: `Corrupt` if one is missing.
     pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
         let place = layout::history_key(at);
-        let last = layout::piece_key(at, u32::MAX);
+        let last = layout::chunk_key(at, u32::MAX);
         let Rows { id, table, sum, txn } = self;
-        let mut chain = PieceCheck::default();
+        let mut chain = ChunkCheck::default();
         let range = place.as_slice()..=last.as_slice();
         for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
             let (key, row) = row.in_table(id.name())?;

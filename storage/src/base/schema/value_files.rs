@@ -23,10 +23,10 @@ use crate::api::types::{Position, Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::file::pacer::Pacer;
 use crate::base::schema::layout::Row;
-use crate::base::{Base, Snapshot};
+use crate::base::{Base, BaseReader};
 use crate::log::{LONG, SegmentPin, ValueFiles, ValuePointer};
 use crate::recent::PartData;
-use crate::recent::rows::ValuePlace;
+use crate::recent::rows::ValueLocation;
 
 const NAME: &str = "homes";
 /// Every commit writes the whole row. This allows 8 to 128 GiB of values; further ones are copied.
@@ -84,7 +84,7 @@ impl UsedValueFiles {
 
     /// Adds the segments that are worth keeping for the part's values.
     pub(crate) fn admit(&mut self, part: &PartData, files: &ValueFiles) {
-        for places in part.value_places.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+        for places in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (_, last))) = places.first().zip(places.last()) else { continue };
             let segment = first.segment;
             let Some(&len) = part.segment_lens.get(&segment) else { continue };
@@ -122,7 +122,7 @@ impl UsedValueFiles {
     }
 
     /// The row that points to the value of a change; `None` if its segment is no value file.
-    pub(crate) fn pointer_row(&self, change: &Change, start: ValuePlace) -> Option<Row> {
+    pub(crate) fn pointer_row(&self, change: &Change, start: ValueLocation) -> Option<Row> {
         let ChangeKind::Put { value, .. } = &change.kind else { return None };
         let len = u32::try_from(value.len()).ok().filter(|_| self.0.contains_key(&start.segment))?;
         let place = layout::history_key(change.at);
@@ -184,15 +184,15 @@ impl Base {
     /// Pins its value files in `files` from now on: a member opens its log before its base. Errors: `Io`, `Corrupt`.
     pub(crate) fn share_value_files(&mut self, files: &Arc<ValueFiles>) -> Result<(), Error> {
         self.files = Arc::clone(files);
-        let snapshot = self.snapshot()?;
-        self.used_files().clone_from(&snapshot.used_files);
+        let reader = self.reader()?;
+        self.used_files().clone_from(&reader.used_files);
         Ok(())
     }
 
     /// Has the values that a flush left in the log cached, as a copy would be. Without that an apiserver's first list
     /// takes twice as long, and each previous value of a watch waits for the disk.
     pub(crate) fn prefetch_values(&self, part: &PartData) {
-        for of_segment in part.value_places.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+        for of_segment in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (number, last))) = of_segment.first().zip(of_segment.last()) else { continue };
             if self.used_files().0.contains_key(&first.segment) {
                 let last_len = part.changes.get(*number).map_or(0, |change| change.data_bytes());
@@ -203,7 +203,7 @@ impl Base {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     pub(crate) fn used_files(&self) -> &UsedValueFiles {
         &self.used_files
     }
@@ -211,14 +211,14 @@ impl Snapshot {
     /// The offset of the last value in a segment that a readable row points to.
     pub(crate) fn last_value_in(&self, segment: Position) -> Option<u64> {
         let file = self.used_files.0.get(&segment)?;
-        let behind = layout::piece_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
+        let behind = layout::chunk_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
         let mut last = None;
 
         // A corrupt row stops no start. A read of it, or the scrub, reports it.
         drop(self.rows_behind(TableId::History, &behind, |key, row| {
             let value = layout::pointer(key, row).filter(|value| value.place.segment == segment);
             last = last.max(value.map(|value| value.place.offset));
-            Ok(layout::read_place(key)?.0.main <= file.newest)
+            Ok(layout::read_revision_key(key)?.0.main <= file.newest)
         }));
         last
     }

@@ -13,7 +13,7 @@ use redb::WriteTransaction;
 
 use self::rows::StoredRows;
 use crate::api::error::Error;
-use crate::api::history::HistoryBytes;
+use crate::api::history::KeptBytes;
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 use crate::base::read::history_count::CountedStretch;
@@ -30,7 +30,7 @@ const BESIDE_BYTES: usize = 32 << 10;
 
 /// The bytes of kept history, by key prefix.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HistoryTally {
+pub(crate) struct KeptHistoryTally {
     /// In ascending order. Uncounted revisions may lie between them.
     stretches: Vec<Arc<CountedStretch>>,
     stored: StoredRows,
@@ -49,8 +49,8 @@ impl CountBasis {
     }
 }
 
-impl HistoryTally {
-    pub(crate) fn bytes(&self) -> HistoryBytes {
+impl KeptHistoryTally {
+    pub(crate) fn bytes(&self) -> KeptBytes {
         self.stretches.iter().flat_map(|stretch| &stretch.counts).map(|count| count.bytes).sum()
     }
 
@@ -91,19 +91,20 @@ impl HistoryTally {
             return self.stretches.clear();
         }
 
-        if was.differenced != is.differenced {
-            self.stretches.retain(|stretch| stretch.upto <= was.differenced.min(is.differenced));
+        if was.deltas_upto != is.deltas_upto {
+            self.stretches.retain(|stretch| stretch.upto <= was.deltas_upto.min(is.deltas_upto));
         }
-        self.stretches.retain(|stretch| stretch.behind >= kept.floor);
+        self.stretches.retain(|stretch| stretch.behind >= kept.oldest_retained);
         for gap in kept.gaps().iter().filter(|gap| !old.gaps().contains(gap)) {
-            let from = if gap.is_busy { old.begins_of(&gap.range, gap.lacks()) } else { old.floor };
+            let from = if gap.is_busy { old.begins_of(&gap.range, gap.lacks()) } else { old.oldest_retained };
             self.stretches.retain(|stretch| stretch.upto <= from || stretch.behind >= gap.begins);
         }
     }
 
     /// The revisions of the first stretch that is missing, as `(behind, upto)`.
-    fn first_hole(&self, floor: Revision, upto: Revision) -> Option<(Revision, Revision)> {
-        let begins = [floor.max(Revision::FIRST)].into_iter().chain(self.stretches.iter().map(|stretch| stretch.upto));
+    fn first_hole(&self, oldest_retained: Revision, upto: Revision) -> Option<(Revision, Revision)> {
+        let begins =
+            [oldest_retained.max(Revision::FIRST)].into_iter().chain(self.stretches.iter().map(|stretch| stretch.upto));
         let ends = self.stretches.iter().map(|stretch| stretch.behind).chain([upto]);
         begins.zip(ends).find(|(behind, upto)| behind < upto)
     }
@@ -127,7 +128,7 @@ impl HistoryTally {
 
 impl Base {
     /// The count as far as it has come.
-    pub(crate) fn tally(&self) -> HistoryTally {
+    pub(crate) fn tally(&self) -> KeptHistoryTally {
         lock(&self.tally).clone()
     }
 
@@ -135,18 +136,18 @@ impl Base {
     /// that removes value files may call this. Errors: `Io`, `Corrupt`.
     pub(crate) fn advance_tally(&self, upto: Revision) -> Result<bool, Error> {
         let _commits = lock(&self.commits);
-        let snapshot = self.snapshot()?;
-        let Some(floors) = snapshot.kept().map(|kept| kept.floors(upto)) else { return Ok(true) };
+        let reader = self.reader()?;
+        let Some(retained) = reader.kept().map(|kept| kept.retained(upto)) else { return Ok(true) };
 
         let mut tally = self.tally();
         // After a start, a member may not have applied a compaction again that it has swept already.
         tally.stretches.retain(|stretch| stretch.upto <= upto);
         for _ in 0..STEP_STRETCHES {
-            let Some((behind, upto)) = tally.first_hole(floors.floor, upto) else { break };
-            tally.insert(snapshot.count_history(&floors, behind, upto)?);
+            let Some((behind, upto)) = tally.first_hole(retained.of_all_keys, upto) else { break };
+            tally.insert(reader.count_kept_history(&retained, behind, upto)?);
         }
 
-        let is_complete = tally.first_hole(floors.floor, upto).is_none();
+        let is_complete = tally.first_hole(retained.of_all_keys, upto).is_none();
         *lock(&self.tally) = tally;
         Ok(is_complete)
     }
@@ -175,21 +176,21 @@ impl Base {
     #[cfg(test)]
     pub(crate) fn check_tally(&self) -> u64 {
         let _commits = lock(&self.commits);
-        let snapshot = self.snapshot().expect("a snapshot");
+        let reader = self.reader().expect("a snapshot");
         let stretches = self.tally().stretches;
         for stretch in &stretches {
-            let floors = snapshot.kept().expect("only kept history is counted").floors(stretch.upto);
-            assert!(stretch.behind >= floors.floor, "{stretch:?} lies below the floor");
+            let retained = reader.kept().expect("only kept history is counted").retained(stretch.upto);
+            assert!(stretch.behind >= retained.of_all_keys, "{stretch:?} lies below the floor");
 
             let mut walked = Vec::new();
             let mut behind = stretch.behind;
             while behind < stretch.upto {
-                let piece = snapshot.count_history(&floors, behind, stretch.upto).expect("a count");
-                behind = piece.upto;
-                walked.extend(piece.counts);
+                let chunk = reader.count_kept_history(&retained, behind, stretch.upto).expect("a count");
+                behind = chunk.upto;
+                walked.extend(chunk.counts);
             }
             let [found, expected] =
-                [&stretch.counts, &walked].map(|counts| counts.iter().map(|count| count.bytes).sum::<HistoryBytes>());
+                [&stretch.counts, &walked].map(|counts| counts.iter().map(|count| count.bytes).sum::<KeptBytes>());
             assert_eq!(found, expected, "from {} to {}", stretch.behind, stretch.upto);
         }
         stretches.len() as u64

@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use redb::WriteTransaction;
 
-use super::{CountBasis, HistoryTally};
+use super::{CountBasis, KeptHistoryTally};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
-use crate::api::history::HistoryBytes;
+use crate::api::history::KeptBytes;
 use crate::api::types::{Digest, Revision};
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
 use crate::base::read::history_count::{CountedStretch, PrefixCount};
 use crate::base::schema::compression::Compression;
@@ -98,26 +98,28 @@ impl StoredRows {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The stored count; an empty one if any of its rows is outdated or corrupt. Errors: `Io`; `Corrupt` for a page.
-    pub(in crate::base) fn stored_tally(&self) -> Result<HistoryTally, Error> {
+    pub(in crate::base) fn stored_tally(&self) -> Result<KeptHistoryTally, Error> {
         let table = self.txn.open_table(META).in_table("meta")?;
         let expected = fingerprint(&CountBasis { kept: self.kept.clone(), meta: self.meta });
         let is_current = read_row(&table, FINGERPRINT, |row| row.array()).is_ok_and(|found| Digest(found) == expected);
 
-        let mut tally = HistoryTally::default();
+        let mut tally = KeptHistoryTally::default();
         for row in table.range::<&[u8]>(STRETCHES.as_bytes()..AFTER_STRETCHES.as_bytes()).in_table("meta")? {
             let (key, row) = row.in_table("meta")?;
-            let floor = tally.stretches.last().map_or(Revision::FIRST, |previous| previous.upto);
+            let oldest_retained = tally.stretches.last().map_or(Revision::FIRST, |previous| previous.upto);
             match layout::unseal("meta", key.value(), row.value()).and_then(decode) {
                 Ok(stretch)
-                    if is_current && stretch.behind >= floor && name(stretch.upto).as_bytes() == key.value() =>
+                    if is_current
+                        && stretch.behind >= oldest_retained
+                        && name(stretch.upto).as_bytes() == key.value() =>
                 {
                     tally.stretches.push(Arc::new(stretch));
                 }
                 _ => {
                     let stored = StoredRows { has_leftovers: true, ..StoredRows::default() };
-                    return Ok(HistoryTally { stretches: Vec::new(), stored });
+                    return Ok(KeptHistoryTally { stretches: Vec::new(), stored });
                 }
             }
         }
@@ -131,9 +133,9 @@ fn name(upto: Revision) -> String {
 }
 
 fn fingerprint(CountBasis { kept, meta }: &CountBasis) -> Digest {
-    let Compression { is_on, differenced, backlog_from, backlog_end, .. } = meta.compression;
+    let Compression { is_on, deltas_upto, backlog_from, backlog_end, .. } = meta.compression;
     let mut bytes = vec![FORMULA, is_on.into()];
-    bytes.extend([differenced, backlog_from, backlog_end].iter().flat_map(|revision| revision.0.to_be_bytes()));
+    bytes.extend([deltas_upto, backlog_from, backlog_end].iter().flat_map(|revision| revision.0.to_be_bytes()));
     bytes.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
     push_applied(&mut bytes, &meta.applied);
     kept.iter().for_each(|kept| kept.encode(&mut bytes));
@@ -166,7 +168,7 @@ fn decode(mut fields: Fields<'_>) -> Result<CountedStretch, Error> {
 
     let mut counts = Vec::new();
     while !fields.is_empty() {
-        let bytes = HistoryBytes { replaced: fields.u64()?, deleted: fields.u64()? };
+        let bytes = KeptBytes { replaced: fields.u64()?, deleted: fields.u64()? };
         let is_whole_key = fields.u8()? != 0;
         let name = fields.u64().and_then(|len| fields.take(len))?.to_vec();
         counts.push(PrefixCount { name, is_whole_key, bytes });
@@ -190,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_row_of_a_stretch_has_these_bytes() {
-        let bytes = HistoryBytes { replaced: 300, deleted: 42 };
+        let bytes = KeptBytes { replaced: 300, deleted: 42 };
         let counts = vec![PrefixCount { name: b"a".to_vec(), is_whole_key: true, bytes }];
         let stretch = CountedStretch { behind: Revision(5), upto: Revision(9), changes: 7, has_damage: false, counts };
 

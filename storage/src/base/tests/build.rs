@@ -10,20 +10,20 @@ fn copy_path() -> PathBuf {
 pub(super) type Row = (TableId, Vec<u8>, Vec<u8>);
 
 /// Everything in a base, and what it says about itself.
-pub(super) fn everything(snapshot: &Snapshot) -> (Meta, Vec<Row>) {
-    try_everything(snapshot).unwrap()
+pub(super) fn everything(reader: &BaseReader) -> (Meta, Vec<Row>) {
+    try_everything(reader).unwrap()
 }
 
 /// The same of a base that may be damaged.
-pub(super) fn try_everything(snapshot: &Snapshot) -> Result<(Meta, Vec<Row>), Error> {
+pub(super) fn try_everything(reader: &BaseReader) -> Result<(Meta, Vec<Row>), Error> {
     let mut rows = Vec::new();
     for table in TableId::ALL {
-        snapshot.each_row(table, |key, row| {
+        reader.each_row(table, |key, row| {
             rows.push((table, key.to_vec(), row.to_vec()));
             Ok(())
         })?;
     }
-    Ok((snapshot.meta, rows))
+    Ok((reader.meta, rows))
 }
 
 /// A base with 3,000 keys of one to three versions, some deleted, some on a lease.
@@ -61,18 +61,18 @@ fn original(disk: &MemoryDisk) -> Base {
 #[test]
 fn a_copy_row_by_row_is_the_same_base() {
     let disk = MemoryDisk::new();
-    let (meta, rows) = everything(&original(&disk).snapshot().unwrap());
+    let (meta, rows) = everything(&original(&disk).reader().unwrap());
     let mut builder = Builder::create(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
     for (table, key, row) in &rows {
         builder.append(*table, key, row).unwrap();
     }
     let copy = builder.finish(meta.applied, meta.cursor).unwrap();
-    let snapshot = copy.snapshot().unwrap();
-    snapshot.verify().unwrap();
-    assert_eq!(everything(&snapshot), (meta, rows.clone()));
-    drop((snapshot, copy));
+    let reader = copy.reader().unwrap();
+    reader.verify().unwrap();
+    assert_eq!(everything(&reader), (meta, rows.clone()));
+    drop((reader, copy));
     let copy = Base::open(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
-    assert_eq!(everything(&copy.snapshot().unwrap()), (meta, rows.clone()));
+    assert_eq!(everything(&copy.reader().unwrap()), (meta, rows.clone()));
     println!("{} rows", rows.len());
     assert!(rows.len() > 10_000);
 }
@@ -80,7 +80,7 @@ fn a_copy_row_by_row_is_the_same_base() {
 #[test]
 fn a_file_that_is_not_finished_is_no_base() {
     let disk = MemoryDisk::new();
-    let (_, rows) = everything(&original(&disk).snapshot().unwrap());
+    let (_, rows) = everything(&original(&disk).reader().unwrap());
     let mut builder = Builder::create(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
     for (table, key, row) in &rows {
         builder.append(*table, key, row).unwrap();
@@ -94,7 +94,7 @@ fn a_file_that_is_not_finished_is_no_base() {
 #[test]
 fn rows_that_are_damaged_or_out_of_order_are_refused() {
     let disk = MemoryDisk::new();
-    let (_, rows) = everything(&original(&disk).snapshot().unwrap());
+    let (_, rows) = everything(&original(&disk).reader().unwrap());
     let mut builder = Builder::create(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
     let (table, key, row) = &rows[10];
     let mut flipped = row.clone();
@@ -111,7 +111,7 @@ fn rows_that_are_damaged_or_out_of_order_are_refused() {
 fn changes_on_top_of_a_copy_give_what_flushing_them_gives() {
     let disk = MemoryDisk::new();
     let base = original(&disk);
-    let (meta, rows) = everything(&base.snapshot().unwrap());
+    let (meta, rows) = everything(&base.reader().unwrap());
     let mut builder = Builder::create(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
     for (table, key, row) in &rows {
         builder.append(*table, key, row).unwrap();
@@ -124,14 +124,13 @@ fn changes_on_top_of_a_copy_give_what_flushing_them_gives() {
     let more = PartData { applied: Applied { position: Position(4), ..meta.applied }, ..part(4, -1, more) };
     let more = PartData { applied: Applied { revision: Revision(next + 499), ..more.applied }, ..more };
     base.flush(&more, Garbage::Drop).unwrap();
-    let rows_of = everything(&base.snapshot().unwrap())
-        .1
-        .into_iter()
-        .filter(|(table, key, _)| *table == TableId::History && layout::read_place(key).unwrap().0.main.0 >= next);
+    let rows_of = everything(&base.reader().unwrap()).1.into_iter().filter(|(table, key, _)| {
+        *table == TableId::History && layout::read_revision_key(key).unwrap().0.main.0 >= next
+    });
     builder.flush(&more, &rows_of.map(|(_, key, row)| (key, row)).collect::<Vec<_>>()).unwrap();
     let copy = builder.finish(more.applied, meta.cursor).unwrap();
-    copy.snapshot().unwrap().verify().unwrap();
-    assert_eq!(everything(&copy.snapshot().unwrap()), everything(&base.snapshot().unwrap()));
+    copy.reader().unwrap().verify().unwrap();
+    assert_eq!(everything(&copy.reader().unwrap()), everything(&base.reader().unwrap()));
 }
 
 #[test]
@@ -146,7 +145,7 @@ fn rows_in_order_fill_their_pages() {
         let changes = keys.iter().zip(first..).map(|(n, main)| put(&format!("key {n:05}"), main, vec![7; 200]));
         base.flush(&part(step as u64 + 1, -1, changes.collect()), Garbage::Drop).unwrap();
     }
-    let (meta, rows) = everything(&base.snapshot().unwrap());
+    let (meta, rows) = everything(&base.reader().unwrap());
     let mut builder = Builder::create(&on(&disk), &copy_path(), CACHE_BYTES).unwrap();
     for (table, key, row) in &rows {
         builder.append(*table, key, row).unwrap();

@@ -8,9 +8,9 @@ fn left(first: Vec<Change>, second: Vec<Change>, compacted: i64) -> Vec<i64> {
     let base = new_base(&MemoryDisk::new());
     base.flush(&part(1, -1, first), Garbage::Drop).unwrap();
     base.flush(&part(2, compacted, second), Garbage::Drop).unwrap();
-    let snapshot = base.snapshot().unwrap();
-    snapshot.verify().unwrap();
-    versions(&snapshot).into_iter().filter(|(key, _)| key == "k").map(|(_, at)| at.main.0).collect()
+    let reader = base.reader().unwrap();
+    reader.verify().unwrap();
+    versions(&reader).into_iter().filter(|(key, _)| key == "k").map(|(_, at)| at.main.0).collect()
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn every_change_of_the_compacted_revision_stays() {
     let kind = put("k", 3, "b").kind;
     let changes = vec![again(0, kind.clone()), again(1, ChangeKind::Tombstone), again(2, kind), put("k", 4, "c")];
     base.flush(&part(2, 3, changes), Garbage::Drop).unwrap();
-    let found: Vec<_> = versions(&base.snapshot().unwrap()).into_iter().map(|(_, at)| at).collect();
+    let found: Vec<_> = versions(&base.reader().unwrap()).into_iter().map(|(_, at)| at).collect();
     assert_eq!(found, [at(3, 0), at(3, 1), at(3, 2), at(4, 0)]);
 }
 
@@ -62,11 +62,11 @@ fn a_deletion_stays_while_older_versions_are_too_many_for_one_flush() {
     base.flush(&part(2, next + 1, vec![tombstone("k", next), put("x", next + 1, "v")]), Garbage::Drop).unwrap();
     next += 2;
     let mut flushes = 0;
-    while versions(&base.snapshot().unwrap()).iter().any(|(key, _)| key == "k") {
-        let snapshot = base.snapshot().unwrap();
-        snapshot.verify().unwrap();
+    while versions(&base.reader().unwrap()).iter().any(|(key, _)| key == "k") {
+        let reader = base.reader().unwrap();
+        reader.verify().unwrap();
         let last = RevisionPair::MAX;
-        assert!(matches!(snapshot.get(b"k", last).unwrap(), None | Some((_, Version::Tombstone))), "it came back");
+        assert!(matches!(reader.get(b"k", last).unwrap(), None | Some((_, Version::Tombstone))), "it came back");
         base.flush(
             &part(3 + next.cast_unsigned(), next + 1, vec![tombstone("k", next), put("x", next + 1, "v")]),
             Garbage::Drop,
@@ -99,20 +99,20 @@ fn a_key_with_many_readable_versions_costs_a_flush_a_seek() {
         assert!(read < 1 << 18, "compacted to {compacted}, {garbage:?}: {read} bytes read");
     }
 
-    let (snapshot, before) = (base.snapshot().unwrap(), base.bytes_read());
+    let (reader, before) = (base.reader().unwrap(), base.bytes_read());
     for (main, newest) in [(i64::MAX, Some(next)), (many / 2, Some(many / 2)), (2, None)] {
         let mut found = Vec::new();
         let mut visit = |_, at: RevisionPair, _| {
             found.push(at.main.0);
             true
         };
-        snapshot.scan(b"", None, at(main, 0), &mut visit).unwrap();
+        reader.scan(b"", None, at(main, 0), &mut visit).unwrap();
         assert_eq!(found, Vec::from_iter(newest), "at {main}");
     }
     let read = base.bytes_read() - before;
     println!("{read} bytes read by scans");
     assert!(read < 1 << 18);
-    assert_eq!(versions(&base.snapshot().unwrap()).len() as i64, many + 2);
+    assert_eq!(versions(&base.reader().unwrap()).len() as i64, many + 2);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn small_tables_follow_the_parts() {
     first.writers.insert(MemberId(1), writer);
     first.marks.extend([(1000, Revision(2)), (2000, Revision(2))]);
     base.flush(&first, Garbage::Drop).unwrap();
-    assert_eq!(base.snapshot().unwrap().lease_keys(LeaseId(6)).unwrap(), ["a", "b"]);
+    assert_eq!(base.reader().unwrap().lease_keys(LeaseId(6)).unwrap(), ["a", "b"]);
 
     let mut second = part(2, 9, vec![put("k", 10, "v")]);
     second.leases.insert(LeaseId(6), None);
@@ -144,16 +144,16 @@ fn small_tables_follow_the_parts() {
     base.flush(&second, Garbage::Drop).unwrap();
     drop(base);
     let base = reopen(&disk);
-    let (snapshot, small) = (base.snapshot().unwrap(), base.small_tables().unwrap());
-    let wrong = snapshot.verify().unwrap_err().to_string();
+    let (reader, small) = (base.reader().unwrap(), base.small_tables().unwrap());
+    let wrong = reader.verify().unwrap_err().to_string();
     assert!(wrong.contains("is on lease 0000000000000005, which does not exist"), "{wrong}");
-    assert_eq!(snapshot.lease_keys(LeaseId(6)).unwrap(), ["b"]);
+    assert_eq!(reader.lease_keys(LeaseId(6)).unwrap(), ["b"]);
     assert_eq!(small.leases, BTreeMap::from([(LeaseId(-5), lease)]));
     assert_eq!(small.alarms, [(MemberId(1), AlarmRow::Asked(AlarmKind::NoSpace))]);
     assert_eq!(small.writers, BTreeMap::from([(MemberId(1), writer)]));
     assert_eq!((small.last_mark_ms, small.applied), (3000, second.applied));
-    assert_eq!(snapshot.mark_at(2999).unwrap(), None);
-    assert_eq!(snapshot.mark_at(9999).unwrap(), Some((3000, Revision(9))));
+    assert_eq!(reader.mark_at(2999).unwrap(), None);
+    assert_eq!(reader.mark_at(9999).unwrap(), Some((3000, Revision(9))));
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn the_newest_mark_stays_even_below_the_floor() {
     let mut only = part(1, 5, vec![put("k", 5, "v")]);
     only.marks.extend([(1000, Revision(2)), (2000, Revision(3))]);
     base.flush(&only, Garbage::Drop).unwrap();
-    let snapshot = base.snapshot().unwrap();
-    assert_eq!(snapshot.mark_at(1999).unwrap(), None);
+    let reader = base.reader().unwrap();
+    assert_eq!(reader.mark_at(1999).unwrap(), None);
     assert_eq!(base.small_tables().unwrap().last_mark_ms, 2000);
 }

@@ -5,8 +5,8 @@ use redb::ReadableTableMetadata;
 use super::build::everything;
 use super::*;
 use crate::base::file::errors::InTable;
+use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout::Row;
-use crate::base::schema::piece_check::PieceCheck;
 use crate::base::write::history_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, push_rows};
 use crate::fs::SimFs;
 
@@ -15,7 +15,7 @@ pub(super) fn value(len: usize, seed: usize) -> Vec<u8> {
 }
 
 fn history(base: &Base) -> Vec<Row> {
-    let rows = everything(&base.snapshot().unwrap()).1.into_iter();
+    let rows = everything(&base.reader().unwrap()).1.into_iter();
     rows.filter(|(table, ..)| *table == TableId::History).map(|(_, key, row)| (key, row)).collect()
 }
 
@@ -84,15 +84,15 @@ fn fits_or_fills((key, row): &Row) -> bool {
 
 /// The value that these rows have, by the rules of the layout alone.
 fn joined(rows: &[Row]) -> Result<Vec<u8>, Error> {
-    let mut chain = PieceCheck::default();
+    let mut chain = ChunkCheck::default();
     let mut value = Vec::new();
     for (key, row) in rows {
         assert!(chain.pass(key, row)?);
-        let piece = match layout::is_piece(key) {
-            true => layout::read_piece(key, row)?,
-            false => layout::read_history_row(key, row)?.value.piece(),
+        let chunk = match layout::is_chunk(key) {
+            true => layout::read_chunk(key, row)?,
+            false => layout::read_history_row(key, row)?.value.chunk(),
         };
-        value.extend_from_slice(piece);
+        value.extend_from_slice(chunk);
     }
     chain.end().map(|()| value)
 }
@@ -151,7 +151,7 @@ fn mixed(fs: &Arc<dyn FileSystem>, old: impl Fn(i64) -> bool) -> Base {
 }
 
 fn changes_of(base: &Base) -> Vec<Arc<Change>> {
-    base.snapshot().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap()
+    base.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap()
 }
 
 fn scrub(base: &Base) -> Result<u64, Error> {
@@ -166,9 +166,9 @@ fn scrub(base: &Base) -> Result<u64, Error> {
 }
 
 /// All changes, oldest first.
-fn read_backwards(snapshot: &Snapshot, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
-    let (mut reader, mut changes) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
-    while reader.step(snapshot, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.clone())))? {}
+fn read_backwards(reader: &BaseReader, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+    let (mut backward, mut changes) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
+    while backward.step(reader, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.clone())))? {}
     Ok(changes)
 }
 
@@ -179,24 +179,24 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_rewritten_among_new_ones() 
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         fs.create_dir(&PathBuf::from("/data")).unwrap();
         let base = Arc::new(mixed(&fs, old));
-        let cut = history(&base).iter().filter(|(key, _)| layout::is_piece(key)).count();
+        let cut = history(&base).iter().filter(|(key, _)| layout::is_chunk(key)).count();
         assert_eq!(changes_of(&base), expected);
-        let snapshot = base.snapshot().unwrap();
-        snapshot.verify().unwrap();
-        assert_eq!(snapshot.changes_stored(), 58);
+        let reader = base.reader().unwrap();
+        reader.verify().unwrap();
+        assert_eq!(reader.changes_stored(), 58);
         for max_bytes in [1, 30_000, usize::MAX] {
-            assert_eq!(read_backwards(&snapshot, max_bytes).unwrap(), expected);
+            assert_eq!(read_backwards(&reader, max_bytes).unwrap(), expected);
         }
         let places: Vec<_> = expected.iter().rev().map(|change| change.at).collect();
         let values = expected.iter().rev().map(|change| change.key_value().unwrap().value);
-        assert!(snapshot.values(&places).unwrap().into_iter().eq(values));
-        drop(snapshot);
+        assert!(reader.values(&places).unwrap().into_iter().eq(values));
+        drop(reader);
         assert_eq!(scrub(&base).unwrap(), 0);
-        let mut rewrite = Rewrite::begin(&base).unwrap();
-        while rewrite.step().unwrap() != RewriteStep::CaughtUp {}
+        let mut rewrite = Defragmentation::begin(&base).unwrap();
+        while rewrite.step().unwrap() != DefragmentationStep::CaughtUp {}
         let copy = rewrite.finish().unwrap();
-        copy.snapshot().unwrap().verify().unwrap();
-        assert_eq!(everything(&copy.snapshot().unwrap()), everything(&base.snapshot().unwrap()));
+        copy.reader().unwrap().verify().unwrap();
+        assert_eq!(everything(&copy.reader().unwrap()), everything(&base.reader().unwrap()));
         // Versions with one row and with several are swept, and leave nothing behind.
         let part = PartData {
             applied: Applied { position: Position(2), compacted: Revision(59), ..base.meta().applied },
@@ -204,11 +204,11 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_rewritten_among_new_ones() 
         };
         base.flush(&part, Garbage::Drop).unwrap();
         while !base.sweep(Revision(59), 7).unwrap().done {}
-        base.snapshot().unwrap().verify().unwrap();
+        base.reader().unwrap().verify().unwrap();
         assert_eq!(scrub(&base).unwrap(), 0);
         let left = changes_of(&base);
         assert_eq!(left, expected[18..]);
-        assert_eq!(base.snapshot().unwrap().changes_stored(), 40);
+        assert_eq!(base.reader().unwrap().changes_stored(), 40);
         println!("{cut} pieces");
     }
 }
@@ -239,9 +239,9 @@ fn salvage_of(disk: &MemoryDisk, fault: &str, at: RevisionPair, expected: &[Arc<
     };
     let mut salvaged = salvage(&Damaged::new(&on(disk), path(), CACHE_BYTES), &target).unwrap();
     salvaged.lost.extend(salvaged.base.take_out(&salvaged.hollow).unwrap());
-    let snapshot = salvaged.base.snapshot().unwrap();
-    snapshot.verify().unwrap();
-    let found = snapshot.changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap();
+    let reader = salvaged.base.reader().unwrap();
+    reader.verify().unwrap();
+    let found = reader.changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap();
     assert!(found.iter().all(|change| expected.contains(change)), "{fault}");
     let there = found.iter().any(|change| change.at == at);
     if fault == "left over" {
@@ -262,15 +262,15 @@ mod slow {
         let base = mixed(&on(&sound), |n| n % 5 == 0);
         let (expected, rows) = (changes_of(&base), history(&base));
         drop(base);
-        let pieces: Vec<&Row> = rows.iter().filter(|(key, _)| layout::is_piece(key)).collect();
+        let pieces: Vec<&Row> = rows.iter().filter(|(key, _)| layout::is_chunk(key)).collect();
         assert!(pieces.len() > 50);
         let (mut noticed, mut harmless) = (0, 0);
         for (number, (key, row)) in pieces.iter().enumerate() {
-            let (at, n) = layout::read_place(key).unwrap();
+            let (at, n) = layout::read_revision_key(key).unwrap();
             let (other, other_row) = pieces[(number + 1) % pieces.len()];
-            let next = layout::piece_key(at, n + 1);
-            let shorter = layout::piece_row(key, &row[4..row.len() - 1]);
-            let left_over = layout::piece_row(&layout::piece_key(at, 99), b"x");
+            let next = layout::chunk_key(at, n + 1);
+            let shorter = layout::chunk_row(key, &row[4..row.len() - 1]);
+            let left_over = layout::chunk_row(&layout::chunk_key(at, 99), b"x");
             let flipped = {
                 let mut row = row.clone();
                 *row.last_mut().unwrap() ^= 1;
@@ -291,7 +291,7 @@ mod slow {
                     "moved",
                     Box::new(|table| {
                         table.remove(key.as_slice()).unwrap();
-                        table.insert(next.as_slice(), layout::piece_row(&next, &row[4..]).as_slice()).unwrap();
+                        table.insert(next.as_slice(), layout::chunk_row(&next, &row[4..]).as_slice()).unwrap();
                     }),
                 ),
                 (
@@ -300,39 +300,39 @@ mod slow {
                 ),
                 (
                     "left over",
-                    Box::new(|table| drop(table.insert(&layout::piece_key(at, 99)[..], left_over.as_slice()).unwrap())),
+                    Box::new(|table| drop(table.insert(&layout::chunk_key(at, 99)[..], left_over.as_slice()).unwrap())),
                 ),
             ];
             for (fault, alter) in faults {
                 let disk = sound.copy();
                 let base = with(&disk, alter);
-                let snapshot = base.snapshot().unwrap();
-                assert!(snapshot.verify().is_err(), "{fault}: verify");
+                let reader = base.reader().unwrap();
+                assert!(reader.verify().is_err(), "{fault}: verify");
                 let scrubbed = scrub(&base);
                 assert!(scrubbed.as_ref().map_or(true, |damage| *damage > 0), "{fault}: scrub says {scrubbed:?}");
-                let read = snapshot.value(at);
-                let all = snapshot.changes(Revision(0), Revision(i64::MAX), usize::MAX);
-                let back = read_backwards(&snapshot, usize::MAX);
+                let read = reader.value(at);
+                let all = reader.changes(Revision(0), Revision(i64::MAX), usize::MAX);
+                let back = read_backwards(&reader, usize::MAX);
                 if fault == "left over" {
                     let whole = expected.iter().find(|change| change.at == at).unwrap().key_value().unwrap().value;
                     assert_eq!(read.unwrap(), whole);
                 } else {
                     assert!(matches!(read, Err(Error::Corrupt { .. })), "{fault}: {read:?}");
-                    assert!(snapshot.on_pages(&[at]).is_err());
+                    assert!(reader.on_pages(&[at]).is_err());
                 }
                 assert!(all.is_err() && back.is_err(), "{fault}");
                 noticed += 1;
                 harmless += u64::from(scrubbed.is_ok());
-                drop(snapshot);
+                drop(reader);
                 // Whatever is left of the others is right.
-                let snapshot = base.snapshot().unwrap();
+                let reader = base.reader().unwrap();
                 for change in expected
                     .iter()
-                    .filter(|change| change.at != at && change.at != layout::read_place(other).unwrap().0)
+                    .filter(|change| change.at != at && change.at != layout::read_revision_key(other).unwrap().0)
                 {
-                    assert_eq!(snapshot.value(change.at).unwrap(), change.key_value().unwrap().value, "{fault}");
+                    assert_eq!(reader.value(change.at).unwrap(), change.key_value().unwrap().value, "{fault}");
                 }
-                drop((snapshot, base));
+                drop((reader, base));
                 salvage_of(&disk, fault, at, &expected);
             }
         }

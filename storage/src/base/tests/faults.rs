@@ -28,14 +28,14 @@ fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
         drop(base);
         disk.fail_after(u64::MAX);
         let base = reopen(&disk);
-        let snapshot = base.snapshot().unwrap();
-        snapshot.verify().unwrap();
-        match snapshot.applied().position {
+        let reader = base.reader().unwrap();
+        reader.verify().unwrap();
+        match reader.applied().position {
             Position(1) => old += 1,
             Position(2) => new += 1,
             other => panic!("{other}"),
         }
-        assert!(result.is_err() || snapshot.applied().position == Position(2));
+        assert!(result.is_err() || reader.applied().position == Position(2));
         if result.is_ok() {
             break;
         }
@@ -96,7 +96,7 @@ fn a_halted_base_writes_nothing_when_it_is_dropped() {
     assert!(base.flush(&part(2, -1, changes(102, 100)), Garbage::Drop).unwrap_err().is_final());
     drop(base);
     assert!(disk.read(&path()) == before, "the file changed");
-    reopen(&disk).snapshot().unwrap().verify().unwrap();
+    reopen(&disk).reader().unwrap().verify().unwrap();
 }
 
 #[test]
@@ -107,10 +107,10 @@ fn a_snapshot_outlives_base_and_flushes() {
     let disk = MemoryDisk::new();
     let base = new_base(&disk);
     base.flush(&part(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
-    let snapshot = shared(base.snapshot().unwrap());
+    let reader = shared(base.reader().unwrap());
     base.flush(&part(2, 150, changes(102, 100)), Garbage::Drop).unwrap();
     drop(base);
-    snapshot.verify().unwrap();
-    assert_eq!(snapshot.applied().position, Position(1));
-    assert_eq!(versions(&snapshot).len(), 100);
+    reader.verify().unwrap();
+    assert_eq!(reader.applied().position, Position(1));
+    assert_eq!(versions(&reader).len(), 100);
 }

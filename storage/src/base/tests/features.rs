@@ -102,7 +102,7 @@ impl TrialDirectory {
     }
 
     fn pieces(&self) -> Vec<Vec<u8>> {
-        StatePieces::new(self.base("/data/base.redb").snapshot().unwrap()).map(Result::unwrap).collect()
+        StatePieces::new(self.base("/data/base.redb").reader().unwrap()).map(Result::unwrap).collect()
     }
 
     fn receive(&self, file: &str, pieces: &[Vec<u8>]) -> Result<Position, Error> {
@@ -124,9 +124,9 @@ impl TrialDirectory {
         let base = self.base(file);
         assert_eq!(announcement(&base)["format"], [0, 0, 0, 7]);
         assert_eq!(base.meta().features, set(features));
-        let snapshot = base.snapshot().unwrap();
-        assert_eq!(versions(&snapshot), [("key".into(), at(2, 0))]);
-        snapshot.verify().unwrap();
+        let reader = base.reader().unwrap();
+        assert_eq!(versions(&reader), [("key".into(), at(2, 0))]);
+        reader.verify().unwrap();
     }
 }
 
@@ -214,5 +214,5 @@ fn two_states_differ_in_words() {
     found.applied.revision = Revision(7);
     found.sums.set(TableId::Leases, tables::Sum { rows: 2, checksums: 255 });
     let said = "revision 7 instead of 1; in leases 2 rows with the checksum ff instead of 0 rows with the checksum 0";
-    assert_eq!(found.differences_from(&Meta::NEW), said);
+    assert_eq!(found.deltas_from(&Meta::NEW), said);
 }

@@ -78,9 +78,9 @@ fn part(position: u64, compacted: i64, changes: Vec<Change>) -> PartData {
 }
 
 /// Every (key, revision) in the index, in order of key, oldest first.
-fn versions(snapshot: &Snapshot) -> Vec<(Bytes, RevisionPair)> {
+fn versions(reader: &BaseReader) -> Vec<(Bytes, RevisionPair)> {
     let mut found = Vec::new();
-    snapshot
+    reader
         .each_row(TableId::Index, |key, row| {
             let key_bytes = layout::unescape(layout::split_index_key(key)?.0)?;
             found.extend(layout::versions_of(key, row)?.into_iter().map(|(at, _)| (key_bytes.clone(), at)));

@@ -132,7 +132,7 @@ impl Model {
             let rows_max = 1 + self.rng.below(20);
             assert_eq!(base.reserve_sweep(rows_max).unwrap(), rows_max);
             let report = base.sweep(compacted, rows_max).unwrap();
-            base.snapshot().unwrap().verify().unwrap();
+            base.reader().unwrap().verify().unwrap();
             dropped += report.versions_dropped;
             if report.done {
                 break;
@@ -152,23 +152,23 @@ impl Model {
     }
 
     pub(super) fn check(&mut self, base: &Base) -> u64 {
-        let snapshot = base.snapshot().unwrap();
-        snapshot.verify().unwrap();
-        assert_eq!(snapshot.count_rows(), Ok(*base.row_count()));
-        assert_eq!(snapshot.applied(), self.applied);
-        assert_eq!(snapshot.meta, *base.meta.lock().unwrap());
+        let reader = base.reader().unwrap();
+        reader.verify().unwrap();
+        assert_eq!(reader.count_rows(), Ok(*base.row_count()));
+        assert_eq!(reader.applied(), self.applied);
+        assert_eq!(reader.meta, *base.meta.lock().unwrap());
         let stored: BTreeSet<_> =
             self.stored.values().flatten().map(|change| (change.key.clone(), change.at)).collect();
-        assert!(stored.into_iter().eq(versions(&snapshot)), "stored versions");
+        assert!(stored.into_iter().eq(versions(&reader)), "stored versions");
         let mut answers = 0;
         for main in self.applied.compacted.0.max(1)..=self.applied.revision.0 {
-            answers += self.check_revision(&snapshot, Revision(main));
+            answers += self.check_revision(&reader, Revision(main));
         }
-        self.check_changes(&snapshot);
+        self.check_changes(&reader);
         answers
     }
 
-    fn check_revision(&mut self, snapshot: &Snapshot, main: Revision) -> u64 {
+    fn check_revision(&mut self, reader: &BaseReader, main: Revision) -> u64 {
         let sub = if self.rng.below(2) == 0 { i64::MAX } else { self.rng.between(0, 3) };
         // Within the compacted revision only the whole of it is promised.
         let sub = if main <= self.applied.compacted { i64::MAX } else { sub };
@@ -182,12 +182,12 @@ impl Model {
             found.push((key, at, version));
             found.len() < limit
         };
-        snapshot.scan(start, end, at, &mut visit).unwrap();
+        reader.scan(start, end, at, &mut visit).unwrap();
         let mut expected = Vec::new();
         for key in self.all.keys() {
             let wanted = self.newest(key, at);
-            let got = snapshot.get(key, at).unwrap();
-            same(snapshot, wanted, got.as_ref().map(|(at, version)| (*at, version)), self.applied.compacted);
+            let got = reader.get(key, at).unwrap();
+            same(reader, wanted, got.as_ref().map(|(at, version)| (*at, version)), self.applied.compacted);
             if **key >= *start && end.is_none_or(|end| **key < *end) {
                 expected.extend(got.map(|(at, version)| (key.clone(), at, version)));
             }
@@ -197,7 +197,7 @@ impl Model {
         self.all.len() as u64
     }
 
-    fn check_changes(&mut self, snapshot: &Snapshot) {
+    fn check_changes(&mut self, reader: &BaseReader) {
         let lowest = self.applied.compacted.0.max(2);
         let span = (self.applied.revision.0 - lowest + 2).max(1);
         let from = Revision(lowest + self.rng.between(0, span - 1));
@@ -208,7 +208,7 @@ impl Model {
         let max_bytes = self.rng.below(3000);
         let (mut got, mut next) = (Vec::new(), from);
         loop {
-            let chunk = snapshot.changes(next, upto, max_bytes).unwrap();
+            let chunk = reader.changes(next, upto, max_bytes).unwrap();
             let Some(last) = chunk.last() else { break };
             next = last.at.main.next();
             got.extend(chunk);
@@ -216,7 +216,7 @@ impl Model {
         assert_eq!(got, expected, "changes from {from} to {upto}");
         let puts: Vec<_> = expected.iter().rev().filter(|change| !change.is_tombstone()).collect();
         let places: Vec<_> = puts.iter().map(|change| change.at).collect();
-        let values = snapshot.values(&places).unwrap();
+        let values = reader.values(&places).unwrap();
         assert!(values.into_iter().eq(puts.iter().map(|change| change.key_value().unwrap().value)));
     }
 }
@@ -231,7 +231,7 @@ fn compact(versions: &mut Vec<Arc<Change>>, compacted: Revision) {
     });
 }
 
-fn same(snapshot: &Snapshot, wanted: Option<&Arc<Change>>, got: Option<(RevisionPair, &Version)>, compacted: Revision) {
+fn same(reader: &BaseReader, wanted: Option<&Arc<Change>>, got: Option<(RevisionPair, &Version)>, compacted: Revision) {
     let (wanted, (at, version)) = match (wanted, got) {
         // A deletion below the compacted revision may be gone.
         (Some(wanted), None) => {
@@ -253,8 +253,8 @@ fn same(snapshot: &Snapshot, wanted: Option<&Arc<Change>>, got: Option<(Revision
             let found = match kept {
                 IndexValue::Inline(value) => value.clone(),
                 IndexValue::History(len) => {
-                    let found = snapshot.value(at).unwrap();
-                    assert_eq!(snapshot.on_pages(&[at]).unwrap()[0].value(), found);
+                    let found = reader.value(at).unwrap();
+                    assert_eq!(reader.on_pages(&[at]).unwrap()[0].value(), found);
                     assert_eq!(*len, found.len() as u64);
                     found
                 }
@@ -267,7 +267,7 @@ fn same(snapshot: &Snapshot, wanted: Option<&Arc<Change>>, got: Option<(Revision
 
 /// The same base as an older release would have written it: a row for each version.
 fn in_format_2(base: Base, disk: &MemoryDisk) -> Base {
-    let (meta, rows) = super::build::everything(&base.snapshot().unwrap());
+    let (meta, rows) = super::build::everything(&base.reader().unwrap());
     let older = PathBuf::from("/data/older.redb");
     let mut builder = Builder::create(&on(disk), &older, CACHE_BYTES).unwrap();
     for (table, key, row) in rows {
@@ -297,7 +297,7 @@ fn a_base_with_a_row_for_each_version_goes_on() {
             base.flush(&model.part(), Garbage::Drop).unwrap();
             if round == 5 {
                 base = in_format_2(base, &disk);
-                let meta = base.snapshot().unwrap().meta;
+                let meta = base.reader().unwrap().meta;
                 assert_eq!(meta.sums.of(TableId::Index).rows, meta.sums.of(TableId::History).rows);
             }
             if round > 5 {
@@ -306,7 +306,7 @@ fn a_base_with_a_row_for_each_version_goes_on() {
                 answers += model.check(&base);
             }
         }
-        let meta = base.snapshot().unwrap().meta;
+        let meta = base.reader().unwrap().meta;
         runs += meta.sums.of(TableId::History).rows - meta.sums.of(TableId::Index).rows;
     }
     println!("{answers} answers, {swept} versions swept, {runs} versions share a row with a newer one");
@@ -326,23 +326,23 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
         let changes = (first..first + 25).map(change).collect();
         base.flush(&part(position, -1, changes), Garbage::Drop).unwrap();
     }
-    let rows = |base: &Base| base.snapshot().unwrap().meta.sums.of(TableId::Index).rows;
+    let rows = |base: &Base| base.reader().unwrap().meta.sums.of(TableId::Index).rows;
     // 1 to 63, 64 to 127, and so on.
     assert_eq!(rows(&base), 1000 / 64 + 1);
-    let snapshot = base.snapshot().unwrap();
-    snapshot.verify().unwrap();
+    let reader = base.reader().unwrap();
+    reader.verify().unwrap();
     for version in 1..=1000 {
-        let (place, found) = snapshot.get(&name, at(1 + version, 5)).unwrap().unwrap();
+        let (place, found) = reader.get(&name, at(1 + version, 5)).unwrap().unwrap();
         assert_eq!((place, found), layout::placed(&change(version)));
     }
-    drop(snapshot);
+    drop(reader);
     // The row in which the compacted revision lies begins with the version that is left, the rows behind it are gone.
     base.flush(&part(41, 1 + 500, vec![change(1001)]), Garbage::Drop).unwrap();
     assert_eq!(rows(&base), (1001 / 64 + 1) - 500 / 64);
-    assert_eq!(base.snapshot().unwrap().changes_stored(), 1001 - 499);
+    assert_eq!(base.reader().unwrap().changes_stored(), 1001 - 499);
     while !base.sweep(Revision(1 + 900), 100).unwrap().done {}
-    assert_eq!((rows(&base), base.snapshot().unwrap().changes_stored()), (1001 / 64 + 1 - 900 / 64, 1001 - 899));
-    base.snapshot().unwrap().verify().unwrap();
+    assert_eq!((rows(&base), base.reader().unwrap().changes_stored()), (1001 / 64 + 1 - 900 / 64, 1001 - 899));
+    base.reader().unwrap().verify().unwrap();
 }
 
 /// `.ci/run quick` does without them.

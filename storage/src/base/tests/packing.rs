@@ -12,7 +12,7 @@ const ROW_BYTES: usize = 8 + 16 + 4 + 2;
 
 /// The leaves of `history`, in bytes.
 fn leaf_bytes(base: &Base) -> usize {
-    let stats = base.snapshot().unwrap().open_table(TableId::History).unwrap().stats().unwrap();
+    let stats = base.reader().unwrap().open_table(TableId::History).unwrap().stats().unwrap();
     let leaves = stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
     (leaves - stats.branch_pages() * PAGE_BYTES as u64) as usize
 }
@@ -45,12 +45,12 @@ fn a_copy_of_what_a_sweep_left_is_packed_again() {
         base.flush(&part(1000, -1, changes.collect()), Garbage::Keep).unwrap();
         base.flush(&part(1001, last, vec![tombstone("another", last)]), Garbage::Drop).unwrap();
         while !base.sweep(Revision(last), 100).unwrap().done {}
-        let (meta, rows) = everything(&base.snapshot().unwrap());
+        let (meta, rows) = everything(&base.reader().unwrap());
         let mut builder = Builder::create(&on(&disk), &PathBuf::from("/data/base.new"), CACHE_BYTES).unwrap();
         rows.iter().for_each(|(table, key, row)| builder.append(*table, key, row).unwrap());
         let [before, after] = [leaf_bytes(&base), leaf_bytes(&builder.finish(meta.applied, meta.cursor).unwrap())];
         println!("{len}: {net} bytes left, {before} swept, {after} in a copy");
-        base.snapshot().unwrap().verify().unwrap();
+        base.reader().unwrap().verify().unwrap();
         assert!(after <= before && after <= net * (100 + percent_max) / 100 + 4 * PAGE_BYTES);
     }
 }
@@ -76,9 +76,9 @@ mod slow {
             for of_part in [count, count / 3, (count / 50).max(1)] {
                 let disk = MemoryDisk::new();
                 let (base, net) = filled(&disk, sizes, count, of_part);
-                base.snapshot().unwrap().verify().unwrap();
+                base.reader().unwrap().verify().unwrap();
                 let before = leaf_bytes(&base);
-                let (meta, rows) = everything(&base.snapshot().unwrap());
+                let (meta, rows) = everything(&base.reader().unwrap());
                 let mut builder = Builder::create(&on(&disk), &PathBuf::from("/data/base.new"), CACHE_BYTES).unwrap();
                 rows.iter().for_each(|(table, key, row)| builder.append(*table, key, row).unwrap());
                 let after = leaf_bytes(&builder.finish(meta.applied, meta.cursor).unwrap());

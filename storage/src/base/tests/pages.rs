@@ -18,7 +18,7 @@ fn pages_of_every_length_match_their_checksums() {
     };
     transaction::durably(&new_base(&disk).database, write).unwrap();
 
-    let txn = reopen(&disk).snapshot().unwrap();
+    let txn = reopen(&disk).reader().unwrap();
     for (name, value) in &names {
         assert_eq!(txn.txn.open_table(table(name)).unwrap().get(&[][..]).unwrap().unwrap().value(), value);
     }
@@ -48,7 +48,7 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
     base.flush(&part(2, -1, vec![put("key 2", 152, "again")]), Garbage::Drop).unwrap();
     let image = disk.read(&path());
     write(&base).unwrap();
-    let right = everything(&base.snapshot().unwrap()).1;
+    let right = everything(&base.reader().unwrap()).1;
 
     let mut refused_starts = 0;
     for at in (0..image.len()).step_by(512).filter(|at| image[*at..*at + 512] != [0; 512]) {
@@ -62,10 +62,10 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
             continue;
         };
 
-        let was_whole = try_everything(&base.snapshot().unwrap()).is_ok();
+        let was_whole = try_everything(&base.reader().unwrap()).is_ok();
         if write(&base).is_ok() {
             assert!(was_whole, "a flush after damage at {at} was seen");
-            assert!(everything(&reopen(&disk).snapshot().unwrap()).1 == right, "zeros at {at}");
+            assert!(everything(&reopen(&disk).reader().unwrap()).1 == right, "zeros at {at}");
         } else {
             let base = reopen(&copy);
             while base.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
@@ -85,7 +85,7 @@ fn a_torn_length_in_the_header_is_told_from_a_lost_end() {
     let base = new_base(&disk);
     let changes = (2..3000).map(|main| put(&format!("key {main}"), main, vec![1; 500])).collect();
     base.flush(&part(1, -1, changes), Garbage::Drop).unwrap();
-    let right = everything(&base.snapshot().unwrap()).1;
+    let right = everything(&base.reader().unwrap()).1;
 
     // The lowest byte of the number of pages is from another length.
     let mut image = disk.read(&path());
@@ -93,7 +93,7 @@ fn a_torn_length_in_the_header_is_told_from_a_lost_end() {
     image[28] = 0xff;
     let torn = MemoryDisk::new();
     torn.write(&path(), image.clone());
-    assert!(everything(&reopen(&torn).snapshot().unwrap()).1 == right);
+    assert!(everything(&reopen(&torn).reader().unwrap()).1 == right);
 
     // The same header on a file that lacks pages.
     image[29] = 1;

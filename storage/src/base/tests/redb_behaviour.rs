@@ -21,11 +21,11 @@ fn filled(disk: &MemoryDisk, cache_bytes: usize) -> Base {
 #[test]
 fn redb_reads_only_whole_pages_that_a_parent_names() {
     let disk = MemoryDisk::new();
-    let right = everything(&filled(&disk, CACHE_BYTES).snapshot().unwrap()).1;
+    let right = everything(&filled(&disk, CACHE_BYTES).reader().unwrap()).1;
 
     for cache_bytes in [TINY_CACHE_BYTES, CACHE_BYTES] {
         let base = Base::open(&on(&disk), &path(), cache_bytes).unwrap();
-        assert!(everything(&base.snapshot().unwrap()).1 == right);
+        assert!(everything(&base.reader().unwrap()).1 == right);
         assert!(base.verdict().worst().is_none());
     }
 }
@@ -36,7 +36,7 @@ fn redb_reads_a_page_back_as_it_wrote_it() {
     let base = filled(&disk, TINY_CACHE_BYTES);
 
     let read_before = base.backend.bytes_read();
-    everything(&base.snapshot().unwrap());
+    everything(&base.reader().unwrap());
     assert!(base.backend.bytes_read() - read_before > 10 * TINY_CACHE_BYTES as u64);
 
     base.guard.check_name(&disk).unwrap();
@@ -56,7 +56,7 @@ fn the_header_names_the_length_of_the_file() {
 #[test]
 fn a_dead_end_fails_only_its_own_reads() {
     let disk = MemoryDisk::new();
-    let right = versions(&filled(&disk, CACHE_BYTES).snapshot().unwrap());
+    let right = versions(&filled(&disk, CACHE_BYTES).reader().unwrap());
 
     let mut image = disk.read(&path());
     let has_the_value = |page: &&mut [u8]| page.windows(10).any(|bytes| bytes == b"value 0250");
@@ -66,10 +66,10 @@ fn a_dead_end_fails_only_its_own_reads() {
     let base = Base::open(&on(&disk), &path(), TINY_CACHE_BYTES).unwrap();
     assert!(base.verdict().worst().is_none());
 
-    let snapshot = base.snapshot().unwrap();
-    let error = try_everything(&snapshot).map(drop).unwrap_err().to_string();
+    let reader = base.reader().unwrap();
+    let error = try_everything(&reader).map(drop).unwrap_err().to_string();
     assert!(error.contains("a page of the database file does not match its checksum"), "{error}");
-    assert!(versions(&snapshot) == right);
+    assert!(versions(&reader) == right);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn an_open_file_is_read_beside_its_writer() {
     let disk = MemoryDisk::new();
     let base = filled(&disk, CACHE_BYTES);
 
-    let (snapshot, backend) = open::beside(&on(&disk), &path(), CACHE_BYTES, Arc::default()).unwrap();
+    let (reader, backend) = open::beside(&on(&disk), &path(), CACHE_BYTES, Arc::default()).unwrap();
     assert!(backend.bytes_read() < disk.read(&path()).len() as u64 / 4, "a repair reads the whole file");
-    assert!(everything(&snapshot).1 == everything(&base.snapshot().unwrap()).1);
+    assert!(everything(&reader).1 == everything(&base.reader().unwrap()).1);
 }

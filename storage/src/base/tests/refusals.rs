@@ -84,14 +84,14 @@ fn the_format_before_is_read_and_becomes_this_one() {
     assert_eq!(format(&base), 1);
     base.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
     assert_eq!(format(&base), 3);
-    base.snapshot().unwrap().verify().unwrap();
+    base.reader().unwrap().verify().unwrap();
 }
 
 #[test]
 fn a_lost_row_is_found_by_verify_and_by_the_scrub() {
     for table in [TableId::Index, TableId::History] {
         let disk = altered(|txn| drop(txn.open_table(table.definition()).unwrap().pop_last().unwrap()));
-        let error = reopen(&disk).snapshot().unwrap().verify().unwrap_err();
+        let error = reopen(&disk).reader().unwrap().verify().unwrap_err();
         assert!(is_corrupt(&error) && error.to_string().contains(table.name()), "{error}");
 
         let base = reopen(&disk);
@@ -112,7 +112,7 @@ fn a_flipped_bit_in_a_value_is_found_by_the_read() {
         bytes[place + 250] ^= 8;
         disk.write(&path(), bytes);
         let base = reopen(&disk);
-        let changes = base.snapshot().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX);
+        let changes = base.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX);
         base.halt();
         // Some of the places are pages that are not in use any more.
         found += usize::from(changes.is_err_and(|error| is_corrupt(&error)));

@@ -14,9 +14,9 @@ fn new_base_on(fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Base {
 }
 
 /// Steps until it has caught up; answers the rows visited.
-fn catch_up(rewrite: &mut Rewrite) -> u64 {
+fn catch_up(rewrite: &mut Defragmentation) -> u64 {
     let mut visited = 0;
-    while let RewriteStep::Went(rows) = rewrite.step().unwrap() {
+    while let DefragmentationStep::Went(rows) = rewrite.step().unwrap() {
         visited += rows;
     }
     visited
@@ -43,15 +43,15 @@ fn a_large_base_is_copied_in_steps_and_takes_less() {
     )
     .unwrap();
     while !base.sweep(Revision(12_001), 1000).unwrap().done {}
-    let (before, expected, room) = (base.size_bytes(), base.bytes_if_rewritten(), base.room_to_rewrite());
-    let mut rewrite = Rewrite::begin(&base).unwrap();
+    let (before, expected, room) = (base.size_bytes(), base.bytes_if_rewritten(), base.space_to_defragment());
+    let mut rewrite = Defragmentation::begin(&base).unwrap();
     let visited = catch_up(&mut rewrite);
     let copy = rewrite.finish().unwrap();
     let after = copy.size_bytes();
     println!("{visited} rows, {before} bytes before, {after} after, {expected} expected, {room} reserved");
     assert_eq!(visited, 12_000);
     assert!(after * 3 / 2 < before && after < room && expected < before);
-    copy.snapshot().unwrap().verify().unwrap();
+    copy.reader().unwrap().verify().unwrap();
 }
 
 #[test]
@@ -65,8 +65,8 @@ fn no_failed_sync_of_the_copy_goes_unnoticed() {
         base.flush(&part(1, -1, vec![put("key", 2, vec![1])]), Garbage::Drop).unwrap();
 
         disk.inject(Fault::new(FaultKind::Io, nth).on(Op::Sync));
-        let copy = Rewrite::begin(&base).and_then(|mut rewrite| {
-            while rewrite.step()? != RewriteStep::CaughtUp {}
+        let copy = Defragmentation::begin(&base).and_then(|mut rewrite| {
+            while rewrite.step()? != DefragmentationStep::CaughtUp {}
             rewrite.finish()
         });
 
@@ -83,7 +83,7 @@ mod slow {
 
     #[test]
     fn a_rewrite_between_random_flushes_copies_every_row() {
-        let (mut rewrites, mut flushes_meanwhile, mut visited, mut answers) = (0, 0, 0, 0);
+        let (mut defragmentations, mut flushes_meanwhile, mut visited, mut answers) = (0, 0, 0, 0);
         for seed in 0..40 {
             let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
             let mut base = Arc::new(new_base_on(&fs, SMALL_CACHE_BYTES));
@@ -97,7 +97,7 @@ mod slow {
                 if model.rng.below(2) == 0 {
                     model.sweep(&base);
                 }
-                let mut rewrite = Rewrite::begin(&base).unwrap();
+                let mut rewrite = Defragmentation::begin(&base).unwrap();
                 let mut flushes = model.rng.below(6);
                 loop {
                     let step = rewrite.step().unwrap();
@@ -109,14 +109,14 @@ mod slow {
                         continue;
                     }
                     match step {
-                        RewriteStep::Went(rows) => visited += rows,
-                        RewriteStep::CaughtUp => break,
+                        DefragmentationStep::Went(rows) => visited += rows,
+                        DefragmentationStep::CaughtUp => break,
                     }
                 }
                 let mut copy = rewrite.finish().unwrap();
-                let before = base.snapshot().unwrap();
+                let before = base.reader().unwrap();
                 copy.take_name_of(&base).unwrap();
-                assert_eq!(everything(&copy.snapshot().unwrap()), everything(&before));
+                assert_eq!(everything(&copy.reader().unwrap()), everything(&before));
                 // Who reads from the old one goes on reading.
                 before.verify().unwrap();
                 assert!(!base.is_unused());
@@ -124,7 +124,7 @@ mod slow {
                 assert!(base.is_unused());
                 base.refuse_changes();
                 base = Arc::new(copy);
-                rewrites += 1;
+                defragmentations += 1;
                 if model.rng.below(3) == 0 {
                     base.halt();
                     base = Arc::new(Base::open(&fs, &path(), SMALL_CACHE_BYTES).unwrap());
@@ -133,8 +133,8 @@ mod slow {
             }
         }
         println!(
-            "{rewrites} rewrites, {flushes_meanwhile} flushes meanwhile, {visited} rows visited, {answers} answers"
+            "{defragmentations} rewrites, {flushes_meanwhile} flushes meanwhile, {visited} rows visited, {answers} answers"
         );
-        assert!(rewrites == 240 && flushes_meanwhile >= 200 && visited >= 10_000 && answers >= 3000);
+        assert!(defragmentations == 240 && flushes_meanwhile >= 200 && visited >= 10_000 && answers >= 3000);
     }
 }

@@ -26,8 +26,8 @@ fn the_count_is_close_to_the_pages_of_a_defragmented_file() {
     for (key_bytes, value_bytes) in [(12, 1), (40, 64), (40, 300), (60, 3000), (20, 1 << 20), (500, 1), (2100, 10)] {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         let base = Arc::new(filled(&fs, key_bytes, value_bytes));
-        let mut rewrite = Rewrite::begin(&base).unwrap();
-        while rewrite.step().unwrap() != RewriteStep::CaughtUp {}
+        let mut rewrite = Defragmentation::begin(&base).unwrap();
+        while rewrite.step().unwrap() != DefragmentationStep::CaughtUp {}
         let copy = rewrite.finish().unwrap();
 
         let pages = copy.allocated_page_bytes();
@@ -54,7 +54,7 @@ fn a_key_with_many_versions_needs_the_reserve_of_one() {
     let of_one = base.deletion_bytes();
 
     base.flush(&part(2, -1, (3..200).map(|revision| put("a", revision, "1")).collect()), Garbage::Drop).unwrap();
-    assert!(base.snapshot().unwrap().meta.sums.of(tables::TableId::Index).rows > 1);
+    assert!(base.reader().unwrap().meta.sums.of(tables::TableId::Index).rows > 1);
     assert_eq!(base.deletion_bytes(), of_one);
 }
 
@@ -62,7 +62,7 @@ fn a_key_with_many_versions_needs_the_reserve_of_one() {
 fn only_a_file_that_an_earlier_release_has_changed_is_walked() {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
     let base = filled(&fs, 40, 300);
-    let outdated = base.snapshot().unwrap().txn.open_table(tables::META).unwrap().get(&b"space"[..]).unwrap();
+    let outdated = base.reader().unwrap().txn.open_table(tables::META).unwrap().get(&b"space"[..]).unwrap();
     let outdated = outdated.map(|row| row.value().to_vec()).unwrap();
     base.flush(&part(2, -1, vec![put("more", 1 << 20, vec![1; 9000])]), Garbage::Drop).unwrap();
     let count = *base.row_count();

@@ -18,7 +18,7 @@ fn new_base_on(disk: &SimFs) -> Base {
 
 #[test]
 fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
-    let (mut scrubs, mut rows, mut between, mut across, mut swept, mut rewrites) = (0, 0, 0, 0, 0, 0);
+    let (mut scrubs, mut rows, mut between, mut across, mut swept, mut defragmentations) = (0, 0, 0, 0, 0, 0);
     for seed in 0..6 {
         let disk = SimFs::new();
         let mut base = Arc::new(new_base_on(&disk));
@@ -37,13 +37,13 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                     changed = true;
                 }
                 3 if model.rng.below(4) == 0 => {
-                    base.set_compression(!base.snapshot().unwrap().compression().is_on).unwrap();
+                    base.set_compression(!base.reader().unwrap().compression().is_on).unwrap();
                     if base.meta().compression.has_backlog() {
                         base.recode(&base.plan_recode().unwrap()).unwrap();
                     }
                 }
                 2 if model.rng.below(4) == 0 => {
-                    let mut rewrite = Rewrite::begin(&base).unwrap();
+                    let mut rewrite = Defragmentation::begin(&base).unwrap();
                     loop {
                         let step = rewrite.step().unwrap();
                         if model.rng.below(3) == 0 {
@@ -51,7 +51,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                         }
                         if model.rng.below(8) == 0 {
                             base.flush(&model.part_kept(), Garbage::Keep).unwrap();
-                        } else if step == RewriteStep::CaughtUp {
+                        } else if step == DefragmentationStep::CaughtUp {
                             break;
                         }
                     }
@@ -59,7 +59,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                     copy.take_name_of(&base).unwrap();
                     base.refuse_changes();
                     base = Arc::new(copy);
-                    rewrites += 1;
+                    defragmentations += 1;
                 }
                 _ => {
                     let did = base.scrub_step(*model.rng.pick(&[1, 300, 20_000])).unwrap();
@@ -73,11 +73,11 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                 }
             }
         }
-        base.snapshot().unwrap().verify().unwrap();
+        base.reader().unwrap().verify().unwrap();
     }
     println!("{scrubs} scrubs, {across} of them across changes, {rows} rows");
-    println!("{between} flushes, {swept} versions swept, {rewrites} rewrites");
-    assert!(swept >= 500 && scrubs >= 30 && across >= 20 && rows >= 3000 && between >= 150 && rewrites >= 25);
+    println!("{between} flushes, {swept} versions swept, {defragmentations} rewrites");
+    assert!(swept >= 500 && scrubs >= 30 && across >= 20 && rows >= 3000 && between >= 150 && defragmentations >= 25);
 }
 
 /// What a scrub says of a file.
@@ -125,10 +125,10 @@ impl Writes {
 fn readable(disk: &MemoryDisk, rows: &Arc<Vec<Row>>) -> Option<Vec<Option<Vec<u8>>>> {
     let (fs, rows): (Arc<dyn FileSystem>, _) = (on(&disk.copy()), Arc::clone(rows));
     let read = move || {
-        let snapshot = Snapshot::of_file(&fs, &path(), SMALL_CACHE_BYTES)?;
-        let mut found: Vec<_> = try_everything(&snapshot)?.1.into_iter().map(|(_, _, row)| Some(row)).collect();
+        let reader = BaseReader::of_file(&fs, &path(), SMALL_CACHE_BYTES)?;
+        let mut found: Vec<_> = try_everything(&reader)?.1.into_iter().map(|(_, _, row)| Some(row)).collect();
         for (table, key, _) in rows.iter() {
-            let row = snapshot.open_table(*table)?.get(key.as_slice()).in_table(table.name())?;
+            let row = reader.open_table(*table)?.get(key.as_slice()).in_table(table.name())?;
             found.push(row.map(|row| row.value().to_vec()));
         }
         Ok::<_, Error>(found)
@@ -161,7 +161,7 @@ mod slow {
         let (mut rng, mut kinds) = (Prng::new(11), BTreeMap::<&str, u64>::new());
         let sound = MemoryDisk::new();
         let base = large_base(&sound);
-        let rows = Arc::new(everything(&base.snapshot().unwrap()).1);
+        let rows = Arc::new(everything(&base.reader().unwrap()).1);
         base.halt();
         drop(base);
         let answers = readable(&sound, &rows).unwrap();

@@ -67,7 +67,7 @@ fn a_sweep_that_has_got_there_left_nothing_behind() {
         while base.swept() < Revision(7) {
             base.sweep(Revision(7), rows_max).unwrap();
         }
-        let left: Vec<i64> = versions(&base.snapshot().unwrap()).into_iter().map(|(_, at)| at.main.0).collect();
+        let left: Vec<i64> = versions(&base.reader().unwrap()).into_iter().map(|(_, at)| at.main.0).collect();
         assert_eq!(left, [7], "{rows_max} rows a step");
     }
 }

@@ -37,7 +37,7 @@ fn swept(fs: &Arc<dyn FileSystem>, compresses: bool, last: i64, value_len: usize
     base.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(0)))).unwrap();
     base.set_compression(compresses).unwrap();
     base.flush(&part(1, last, changes(last, value_len)), Garbage::Drop).unwrap();
-    while base.snapshot().unwrap().kept().unwrap().gaps_swept < Revision(last) {
+    while base.reader().unwrap().kept().unwrap().gaps_swept < Revision(last) {
         base.sweep(Revision(last), rows).unwrap();
     }
     base
@@ -54,11 +54,11 @@ fn restarted(fs: &Arc<dyn FileSystem>, base: Base) -> Base {
 
 /// The bytes that a walk over all history finds.
 fn walked(base: &Base, upto: i64) -> u64 {
-    let snapshot = base.snapshot().unwrap();
-    let floors = snapshot.kept().unwrap().floors(Revision(upto));
-    let (mut behind, mut bytes) = (floors.floor.max(Revision::FIRST), 0);
+    let reader = base.reader().unwrap();
+    let retained = reader.kept().unwrap().retained(Revision(upto));
+    let (mut behind, mut bytes) = (retained.of_all_keys.max(Revision::FIRST), 0);
     while behind.0 < upto {
-        let stretch = snapshot.count_history(&floors, behind, Revision(upto)).unwrap();
+        let stretch = reader.count_kept_history(&retained, behind, Revision(upto)).unwrap();
         bytes += stretch.counts.iter().map(|count| count.bytes.total()).sum::<u64>();
         behind = stretch.upto;
     }
@@ -71,8 +71,8 @@ fn counted(base: &Base, upto: i64) -> u64 {
 }
 
 fn rows_of_count(base: &Base) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let snapshot = base.snapshot().unwrap();
-    let table = snapshot.txn.open_table(tables::META).unwrap();
+    let reader = base.reader().unwrap();
+    let table = reader.txn.open_table(tables::META).unwrap();
     let rows = table.iter().unwrap().map(Result::unwrap);
     let rows = rows.map(|(name, row)| (name.value().to_vec(), row.value().to_vec()));
     rows.filter(|(name, _)| name.starts_with(b"counted") || name.starts_with(b"~counted")).collect()
@@ -117,8 +117,8 @@ fn a_long_count_is_stored_at_once_and_survives_a_rewrite() {
     let bytes = counted(&base, 4100);
     assert_eq!((bytes, base.store_tally(), base.store_tally()), (walked(&base, 4100), Ok(true), Ok(false)));
 
-    let mut rewrite = Rewrite::begin(&base).unwrap();
-    while rewrite.step().unwrap() != RewriteStep::CaughtUp {}
+    let mut rewrite = Defragmentation::begin(&base).unwrap();
+    while rewrite.step().unwrap() != DefragmentationStep::CaughtUp {}
     let mut copy = rewrite.finish().unwrap();
     copy.take_name_of(&base).unwrap();
     assert_eq!(restarted(&fs, copy).tally().bytes().total(), bytes);
@@ -148,8 +148,8 @@ fn rows_that_a_release_without_a_count_has_outdated_are_not_believed() {
         |base| forget(base, 2, "key 1"),
         |base| base.set_compression(false).unwrap(),
         |base| {
-            let mut kept = base.snapshot().unwrap().kept().unwrap().clone();
-            kept.raise_floor(Revision(150));
+            let mut kept = base.reader().unwrap().kept().unwrap().clone();
+            kept.raise_oldest_retained(Revision(150));
             base.set_kept(Some(&kept)).unwrap();
         },
         |base| {

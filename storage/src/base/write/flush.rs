@@ -11,7 +11,7 @@ use redb::ReadableTable;
 
 use crate::api::change::Change;
 use crate::api::error::Error;
-use crate::api::history::KeyFloors;
+use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::read::old_versions::VersionSummary;
@@ -86,16 +86,16 @@ pub(crate) fn write(
         kept.forget(&part.forgotten);
         kept.write(txn.redb)?;
     }
-    let floors = match (garbage, &kept) {
-        (Garbage::Keep, _) => KeyFloors::even(NOTHING),
-        (Garbage::Drop, None) => KeyFloors::even(part.applied.compacted),
-        (Garbage::Drop, Some(kept)) => kept.floors(part.applied.compacted),
+    let retained = match (garbage, &kept) {
+        (Garbage::Keep, _) => OldestRetained::even(NOTHING),
+        (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),
+        (Garbage::Drop, Some(kept)) => kept.retained(part.applied.compacted),
     };
-    let FlushedRows { removed, skipped, report } = write_index(txn, &mut meta, part, &floors)?;
+    let FlushedRows { removed, skipped, report } = write_index(txn, &mut meta, part, &retained)?;
     failpoint!(FlushHistory, Err);
     write_history(txn, &mut meta, part, values, ahead, removed, skipped)?;
     failpoint!(FlushSmall, Err);
-    small_tables::write(txn, &mut meta.sums, part, kept.map(|kept| kept.floor))?;
+    small_tables::write(txn, &mut meta.sums, part, kept.map(|kept| kept.oldest_retained))?;
     failpoint!(FlushMeta, Err);
     meta.write(txn.redb)?;
     Ok((meta, report))
@@ -105,7 +105,7 @@ pub(crate) fn write(
 pub(crate) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
-    write_index(txn, &mut meta, part, &KeyFloors::even(NOTHING))?;
+    write_index(txn, &mut meta, part, &OldestRetained::even(NOTHING))?;
     let mut table = Rows::open(txn, TableId::History, &meta.sums)?;
     table.append(history)?;
     table.close(&mut meta.sums);
@@ -134,7 +134,12 @@ struct FlushedRows {
     report: FlushReport,
 }
 
-fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, floors: &KeyFloors) -> Result<FlushedRows, Error> {
+fn write_index(
+    txn: &BaseTxn<'_>,
+    meta: &mut Meta,
+    part: &PartData,
+    retained: &OldestRetained,
+) -> Result<FlushedRows, Error> {
     let mut work = FlushWork {
         index: Rows::open(txn, TableId::Index, &meta.sums)?,
         totals: meta.totals,
@@ -145,7 +150,7 @@ fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, floors: &Key
         report: FlushReport::default(),
     };
     for (key, changes) in &part.keys {
-        work.write_key(key, changes, floors.of(key).min(part.applied.compacted))?;
+        work.write_key(key, changes, retained.of(key).min(part.applied.compacted))?;
     }
     let FlushWork { index, totals, living, removed, skipped, report, .. } = work;
     txn.count.borrow_mut().add(living);
@@ -177,7 +182,7 @@ fn write_history(
     let mut page = Page::last_of(&history.table)?;
     let mut rows = Vec::new();
     let mut bytes = 0;
-    let mut starts = part.value_places.iter().take_while(|_| values == LargeValues::Leave).peekable();
+    let mut starts = part.value_locations.iter().take_while(|_| values == LargeValues::Leave).peekable();
     let mut ahead = ahead.map(|ahead| ahead.into_values(part));
     for (number, change) in part.changes.iter().enumerate() {
         let start = starts.next_if(|(of, _)| *of == number);
@@ -219,11 +224,11 @@ struct FlushWork<'t> {
 }
 
 impl FlushWork<'_> {
-    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], floor: Revision) -> Result<(), Error> {
+    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], oldest_retained: Revision) -> Result<(), Error> {
         let prefix = layout::key_prefix(key);
-        let base = KeyVersions::find(&self.index.table, &prefix, floor, self.drops_left)?;
+        let base = KeyVersions::find(&self.index.table, &prefix, oldest_retained, self.drops_left)?;
         let briefs: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
-        let plan = DropPlan::new(&briefs, &base, floor);
+        let plan = DropPlan::new(&briefs, &base, oldest_retained);
         self.count(key, base.newest, briefs.last().copied(), &plan);
         match [base.newest, briefs.last().copied()].map(|newest| newest.is_some_and(|version| !version.tombstone)) {
             [false, true] => self.living.add(RowCount::of_living_key(&prefix)),
@@ -268,7 +273,7 @@ pub(crate) struct KeyVersions {
     /// The newest version.
     pub(crate) newest: Option<VersionSummary>,
     /// The newest at or below the compacted revision.
-    pub(crate) floor: Option<VersionSummary>,
+    pub(crate) oldest_retained: Option<VersionSummary>,
     /// Those before `floor`, newest first, up to a limit.
     pub(crate) older: Vec<VersionSummary>,
     /// True if neither the limit nor a damaged row has truncated `older`.
@@ -300,8 +305,8 @@ impl KeyVersions {
                 }
                 above += 1;
                 if above == SEEK_AFTER_ROWS {
-                    let floor = layout::index_key(prefix, RevisionPair::last_of(compacted));
-                    rows = table.range::<&[u8]>(floor.as_slice()..end.as_slice()).in_table("index")?;
+                    let oldest_retained = layout::index_key(prefix, RevisionPair::last_of(compacted));
+                    rows = table.range::<&[u8]>(oldest_retained.as_slice()..end.as_slice()).in_table("index")?;
                 }
                 continue;
             }
@@ -331,8 +336,8 @@ impl KeyVersions {
         if version.at.main > compacted {
             return;
         }
-        if self.floor.is_none() {
-            self.floor = Some(version);
+        if self.oldest_retained.is_none() {
+            self.oldest_retained = Some(version);
         } else if self.older.len() < older_max {
             self.older.push(version);
         } else {
@@ -359,20 +364,20 @@ impl DropPlan {
     /// put would reappear.
     pub(crate) fn new(part: &[VersionSummary], base: &KeyVersions, compacted: Revision) -> DropPlan {
         let in_part = part.iter().rev().find(|version| version.at.main <= compacted);
-        let Some(floor) = in_part.or(base.floor.as_ref()).copied() else {
+        let Some(oldest_retained) = in_part.or(base.oldest_retained.as_ref()).copied() else {
             return DropPlan { write: part.to_vec(), ..DropPlan::default() };
         };
-        let floor_goes = floor.tombstone && floor.at.main < compacted && base.complete;
+        let floor_goes = oldest_retained.tombstone && oldest_retained.at.main < compacted && base.complete;
         let goes = |version: &VersionSummary| {
-            let together = floor.at.main == compacted && version.at.main == compacted;
-            (version.at < floor.at && !together) || (version.at == floor.at && floor_goes)
+            let together = oldest_retained.at.main == compacted && version.at.main == compacted;
+            (version.at < oldest_retained.at && !together) || (version.at == oldest_retained.at && floor_goes)
         };
         let mut plan = DropPlan::default();
         for version in part {
             let list = if goes(version) { &mut plan.skip } else { &mut plan.write };
             list.push(*version);
         }
-        plan.remove.extend(base.floor.iter().chain(&base.older).filter(|version| goes(version)));
+        plan.remove.extend(base.oldest_retained.iter().chain(&base.older).filter(|version| goes(version)));
         plan
     }
 }

@@ -11,7 +11,7 @@ use crate::base::schema::layout;
 use crate::base::schema::tables::TableId;
 use crate::base::usage::PAGE_BYTES;
 use crate::base::write::flush::{self, Garbage};
-use crate::base::{Base, Snapshot};
+use crate::base::{Base, BaseReader};
 use crate::recent::PartData;
 
 /// The least bytes of rows in a leaf. redb merges a leaf that is less than a third full.
@@ -27,14 +27,14 @@ impl Base {
 
     /// The same, after looking up each key of the part. Errors: `Io`, `Corrupt`.
     pub(crate) fn measured_flush_bytes(&self, part: &PartData) -> Result<u64, Error> {
-        let snapshot = self.snapshot()?;
+        let reader = self.reader()?;
         let keys = part.keys.keys().map(|key| layout::key_prefix(key));
         let leases = part.leases.keys().map(|id| id.0.to_be_bytes().to_vec());
         let lease_keys = part.lease_keys.keys().map(|(id, key)| [id.0.to_be_bytes().as_slice(), key].concat());
 
-        let leaves = snapshot.leaves_max(TableId::Index, keys)?
-            + snapshot.leaves_max(TableId::Leases, leases)?
-            + snapshot.leaves_max(TableId::LeaseKeys, lease_keys)?;
+        let leaves = reader.leaves_max(TableId::Index, keys)?
+            + reader.leaves_max(TableId::Leases, leases)?
+            + reader.leaves_max(TableId::LeaseKeys, lease_keys)?;
         Ok(flush::bytes_with_leaves(part, leaves + flush::MARK_PAGES_MAX, self.size_bytes()))
     }
 
@@ -58,7 +58,7 @@ impl KeyRun {
     }
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The most leaves of a table in which these keys lie, or would lie. They come mostly in ascending order.
     fn leaves_max(&self, id: TableId, keys: impl Iterator<Item = Vec<u8>>) -> Result<usize, Error> {
         let table = self.open_table(id)?;

@@ -115,11 +115,11 @@ pub(crate) fn push_value(
 ) -> usize {
     let place = layout::history_key(at);
     let heads = Heads { whole: layout::head_len(user_key, None), cut: layout::head_len(user_key, Some(value.len())) };
-    let Some(first) = first_piece(heads, value, page, place.len()) else {
+    let Some(first) = first_chunk(heads, value, page, place.len()) else {
         return page.push((place.to_vec(), layout::value_row(&place, user_key, value)), rows);
     };
-    let (piece, rest) = value.split_at(first);
-    let row = layout::cut_row(&place, user_key, value.len(), piece);
+    let (chunk, rest) = value.split_at(first);
+    let row = layout::cut_row(&place, user_key, value.len(), chunk);
     page.push((place.to_vec(), row), rows) + push_pieces(at, rest, page, rows)
 }
 
@@ -133,9 +133,9 @@ pub(crate) fn push_encoded(
 ) -> usize {
     let place = layout::history_key(at);
     let head = encoding.head_len(user_key);
-    let first = first_piece(Heads { whole: head, cut: head }, steps, page, place.len()).unwrap_or(steps.len());
-    let (piece, rest) = steps.split_at(first);
-    page.push((place.to_vec(), encoding.row(&place, user_key, piece)), rows) + push_pieces(at, rest, page, rows)
+    let first = first_chunk(Heads { whole: head, cut: head }, steps, page, place.len()).unwrap_or(steps.len());
+    let (chunk, rest) = steps.split_at(first);
+    page.push((place.to_vec(), encoding.row(&place, user_key, chunk)), rows) + push_pieces(at, rest, page, rows)
 }
 
 fn push_pieces(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
@@ -143,9 +143,9 @@ fn push_pieces(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Ve
     let mut number = 0;
     while !rest.is_empty() {
         number += 1;
-        let key = layout::piece_key(at, number);
-        let (piece, behind) = rest.split_at(piece_len(rest.len(), key.len()));
-        bytes += page.push((key.to_vec(), layout::piece_row(&key, piece)), rows);
+        let key = layout::chunk_key(at, number);
+        let (chunk, behind) = rest.split_at(piece_len(rest.len(), key.len()));
+        bytes += page.push((key.to_vec(), layout::chunk_row(&key, chunk)), rows);
         rest = behind;
     }
     bytes
@@ -167,19 +167,19 @@ struct Heads {
 }
 
 /// The length of the value's first piece; `None` if the value is not cut.
-fn first_piece(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
+fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
     if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
         return None;
     }
     let least = small!(PIECE_MIN_BYTES, 16);
     let whole = heads.whole + value.len();
     for page in [*page, Page::EMPTY] {
-        let piece = page.room(key_len).saturating_sub(heads.cut);
+        let chunk = page.room(key_len).saturating_sub(heads.cut);
         if page.fits(key_len, whole) {
             return None;
         }
-        if piece >= least {
-            return Some(piece);
+        if chunk >= least {
+            return Some(chunk);
         }
     }
     // The key is too long to leave room even in an empty page.

@@ -2,7 +2,7 @@
 
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::schema::layout::{self, Placed};
+use crate::base::schema::layout::{self, VersionAt};
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::Rows;
 
@@ -12,7 +12,7 @@ pub(crate) struct KeyRow {
     /// The revision in the row's key; `None` for a new row.
     place: Option<RevisionPair>,
     /// Oldest first.
-    pub(crate) versions: Vec<Placed>,
+    pub(crate) versions: Vec<VersionAt>,
     changed: bool,
 }
 
@@ -23,7 +23,7 @@ impl KeyRow {
         Ok(KeyRow { place: Some(place), versions: layout::versions_of(key, row)?, changed: false })
     }
 
-    fn new(version: Placed) -> KeyRow {
+    fn new(version: VersionAt) -> KeyRow {
         KeyRow { place: None, versions: vec![version], changed: true }
     }
 
@@ -55,7 +55,7 @@ pub(crate) fn change(
     prefix: &[u8],
     mut rows: Vec<KeyRow>,
     gone: &[RevisionPair],
-    added: impl Iterator<Item = Placed>,
+    added: impl Iterator<Item = VersionAt>,
 ) -> Result<(), Error> {
     if !gone.is_empty() {
         let versions = |rows: &[KeyRow]| rows.iter().map(|row| row.versions.len()).sum::<usize>();

@@ -1,13 +1,13 @@
 //! Changes of base: flush, sweep, carry and recode, and how they fill the rows of `index` and `history`.
 
 mod busy_gap;
-pub(super) mod carry;
 pub(super) mod commit_size;
-pub(super) mod differences;
+pub(super) mod deltas;
 pub(super) mod encoded_value;
 pub(super) mod flush;
 mod flush_size;
 pub(super) mod history_rows;
 pub(super) mod index_rows;
 pub(super) mod recode;
+pub(super) mod relocation;
 pub(super) mod sweep;

@@ -10,13 +10,13 @@ use super::history_rows::{self, Page};
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
-use crate::base::read::value_pieces::PinnedValue;
+use crate::base::read::value_chunks::PinnedValue;
 use crate::base::schema::compression::Compression;
 use crate::base::schema::layout::{self, HistoryRow, HistoryValue, Row};
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::Rows;
 use crate::base::usage::COMMIT_BYTES;
-use crate::base::{Base, Snapshot, open};
+use crate::base::{Base, BaseReader, open};
 
 /// Adjacent versions of `history` in new rows. Those that need no change are among them, which keeps the pages full.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(crate) struct Recoded {
     pub(crate) next: Option<Revision>,
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The versions from `from` on, with values that are all compressed if they shrink, or all plain. Stops before the
     /// revision `end`, or at the end of the revision in which it reaches `bytes_max`. Errors: `Corrupt`, `Io`.
     pub(crate) fn recoded(
@@ -62,7 +62,7 @@ impl Recoded {
     /// Returns the bytes of the new rows, or of the value in the log that they stand for.
     fn add(
         &mut self,
-        base: &Snapshot,
+        base: &BaseReader,
         version: &PinnedValue<'_>,
         compresses: bool,
         page: &mut Page,
@@ -73,7 +73,7 @@ impl Recoded {
         let unchanged = || (layout::history_key(at).to_vec(), version.first_row().to_vec());
         Ok(match value {
             HistoryValue::Encoded { encoding, .. } if compresses => {
-                let encoded = EncodedValue { encoding, steps: version.joined_pieces().into_owned() };
+                let encoded = EncodedValue { encoding, steps: version.joined_chunks().into_owned() };
                 history_rows::push_encoded(at, key, &encoded, page, rows)
             }
             HistoryValue::Encoded { .. } => {
@@ -81,7 +81,7 @@ impl Recoded {
                 history_rows::push_value(at, key, &base.value(at)?, page, rows)
             }
             HistoryValue::Here(_) | HistoryValue::Cut { .. } => {
-                let value = version.joined_pieces();
+                let value = version.joined_chunks();
                 match compresses.then(|| EncodedValue::compressed(&value)).flatten() {
                     Some(encoded) => {
                         self.is_changed = true;
@@ -109,9 +109,9 @@ impl Recoded {
 impl Base {
     /// Reads the next values of the backlog, and changes nothing. Errors: `NoSpace`, `Corrupt`, `Io`.
     pub(crate) fn plan_recode(&self) -> Result<Recoded, Error> {
-        let snapshot = self.snapshot()?;
-        let Compression { is_on, backlog_from, backlog_end, .. } = snapshot.compression();
-        let step = snapshot.recoded(backlog_from, backlog_end, is_on, commit_bytes(self.cache_bytes))?;
+        let reader = self.reader()?;
+        let Compression { is_on, backlog_from, backlog_end, .. } = reader.compression();
+        let step = reader.recoded(backlog_from, backlog_end, is_on, commit_bytes(self.cache_bytes))?;
         open::reserve(&self.fs, &self.file, &self.backend, 2 * step.bytes as u64 + COMMIT_BYTES)?;
         Ok(step)
     }

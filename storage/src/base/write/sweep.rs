@@ -13,7 +13,7 @@ use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
 use crate::api::error::Error;
-use crate::api::history::{KeyFloors, OldVersions};
+use crate::api::history::{OldVersions, OldestRetained};
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::read::old_versions::VersionSummary;
@@ -42,18 +42,25 @@ pub(crate) fn step(
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
     let (meta, report) = match KeptHistory::read_in(txn.redb, before)? {
-        Some(mut kept) if before.cursor.main >= kept.floor.min(compacted).min(before.applied.revision) => {
+        Some(mut kept) if before.cursor.main >= kept.oldest_retained.min(compacted).min(before.applied.revision) => {
             let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
-            let floors = kept.floors(compacted);
+            let retained = kept.retained(compacted);
             let (meta, report) =
-                advance(txn, &Meta { cursor, ..*before }, &floors, OldVersions::Deleted, compacted, rows_max)?;
+                advance(txn, &Meta { cursor, ..*before }, &retained, OldVersions::Deleted, compacted, rows_max)?;
             kept.gaps_swept = meta.cursor.main;
             kept.write(txn.redb)?;
             (Meta { cursor: before.cursor, ..meta }, report)
         }
         kept => {
-            let floor = kept.map_or(compacted, |kept| kept.floor.min(compacted));
-            advance(txn, before, &KeyFloors::even(floor), OldVersions::Deleted, floor, rows_max)?
+            let oldest_retained = kept.map_or(compacted, |kept| kept.oldest_retained.min(compacted));
+            advance(
+                txn,
+                before,
+                &OldestRetained::even(oldest_retained),
+                OldVersions::Deleted,
+                oldest_retained,
+                rows_max,
+            )?
         }
     };
     failpoint!(SweepCursor, Err);
@@ -67,7 +74,7 @@ pub(crate) fn step(
 pub(super) fn advance(
     txn: &BaseTxn<'_>,
     before: &Meta,
-    floors: &KeyFloors,
+    retained: &OldestRetained,
     versions: OldVersions,
     compacted: Revision,
     rows_max: usize,
@@ -79,13 +86,13 @@ pub(super) fn advance(
     let visits = to_visit(&index, &history, meta.cursor, upto, rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
-    let due = visits.iter().filter(|visit| visit.at.main <= floors.of(&visit.key));
+    let due = visits.iter().filter(|visit| visit.at.main <= retained.of(&visit.key));
     // The last visit of a key counts.
     let keys: BTreeMap<&[u8], &Visit> = due.map(|visit| (visit.key.as_slice(), visit)).collect();
     let mut removed = Vec::new();
     for visit in keys.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let (rows, outdated) = outdated(&index, &prefix, visit, versions, floors.of(&visit.key).min(compacted))?;
+        let (rows, outdated) = outdated(&index, &prefix, visit, versions, retained.of(&visit.key).min(compacted))?;
         let Totals { dead_bytes, .. } = &mut meta.totals;
         for version in &outdated {
             *dead_bytes = dead_bytes.saturating_sub(visit.key.len() as u64 + version.value_bytes);
@@ -126,7 +133,7 @@ fn to_visit(
     let end = layout::history_key(RevisionPair::last_of(upto));
     for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
         let (place, row) = row.in_table("history")?;
-        if layout::is_piece(place.value()) {
+        if layout::is_chunk(place.value()) {
             continue;
         }
         let at = layout::read_history_key(place.value())?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::api::types::Revision;
 use crate::apply::command::Command;
-use crate::apply::unread::Settled;
+use crate::apply::deferred_reads::Settled;
 use crate::apply::{Effects, Incoming};
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::OwnFrame;
@@ -105,7 +105,7 @@ impl Committer {
             frame.times.logged = logged;
             self.reply(frame, effects);
         }
-        self.note_places(place, &values);
+        self.record_locations(place, &values);
         Ok(())
     }
 
@@ -173,7 +173,7 @@ impl Committer {
 /// Answers a command that `apply` has not seen.
 pub(super) fn refuse(shared: &Shared, queued: Queued, error: Error) {
     shared.meters.failed.add(1);
-    if error == Error::NoSpace && queued.command.needs_room() {
+    if error == Error::NoSpace && queued.command.needs_space() {
         shared.refusals.fetch_add(1, Ordering::SeqCst);
     }
     queued.answer(Err(error));

@@ -117,7 +117,7 @@ impl Committer {
 
     /// Tends the log, sleeps until something happens, and gives the planner what has arrived.
     fn wait(&mut self, wait: Wait) -> Result<(), Error> {
-        self.report_room();
+        self.report_space();
         self.drop_late();
         self.erase_log();
         self.log.retry_refused(self.state.applied.digest)?;

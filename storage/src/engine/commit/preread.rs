@@ -14,8 +14,8 @@ use crate::api::request::{CompareTarget, KeyRange, Op, Put, PutValue, RangeEnd, 
 use crate::api::types::{LeaseId, RevisionPair};
 use crate::apply::branches::Taken;
 use crate::apply::command::Command;
-use crate::apply::{State, judge};
-use crate::base::Snapshot;
+use crate::apply::{State, permissions};
+use crate::base::BaseReader;
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
 use crate::engine::commit::planner::OwnFrame;
@@ -31,7 +31,7 @@ const RANGE_STEP: usize = 64;
 /// The versions in base of the keys of one frame.
 #[derive(Debug, Default)]
 pub(super) struct Preread {
-    base: Weak<Snapshot>,
+    base: Weak<BaseReader>,
     known: Option<Arc<Known>>,
 }
 
@@ -103,9 +103,9 @@ impl RowReader<'_> {
         if let Command::OnBehalf(caller, action) = &queued.command
             && self.state.access.is_enabled()
         {
-            for lease in judge::leases(action) {
+            for lease in permissions::leases(action) {
                 // `apply` gives the verdict.
-                let _ = judge::lease_writable(&self.state.access, self.sources, caller, lease)?;
+                let _ = permissions::lease_writable(&self.state.access, self.sources, caller, lease)?;
             }
         }
 

@@ -39,7 +39,7 @@ impl Committer {
     pub(super) fn follow(&mut self) -> Result<(), Error> {
         let stored = self.committed.pop_front().expect("the planner has seen a committed frame");
         self.apply_stored(&stored)?;
-        self.report_room();
+        self.report_space();
         Ok(())
     }
 
@@ -59,9 +59,9 @@ impl Committer {
     }
 
     /// Tells the server whether committed frames wait for room. It answers no renewal meanwhile, so no lease may age.
-    pub(super) fn report_room(&self) {
+    pub(super) fn report_space(&self) {
         let Some(agreement) = self.shared.sequencer.agreement() else { return };
-        let lacked_room = agreement.lacks_room.swap(self.planner.lacks_room(), Ordering::Relaxed);
+        let lacked_room = agreement.lacks_space.swap(self.planner.lacks_space(), Ordering::Relaxed);
 
         if lacked_room && self.planner.window.frames().all(|frame| frame.expiries.is_empty()) {
             self.shared.lease_clock.renew_all(self.shared.clock.monotonic());

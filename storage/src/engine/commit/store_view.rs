@@ -16,7 +16,7 @@ use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
 use crate::apply::txn::{Effort, choose};
 use crate::engine::commit::kept_values::kept_bytes;
 use crate::engine::commit::planner::{
-    DeletionBudget, FrameOrigin, PeerState, RoomRequest, Stage, Store, StoreState, WayToLeader,
+    DeletionBudget, FrameOrigin, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
 };
 use crate::engine::commit::{backpressure, decode, deletions, frames};
 use crate::engine::lease_clock::LeaseClock;
@@ -117,7 +117,7 @@ impl Store for StoreView<'_> {
         shortage.map_or(Ok(()), |shortage| space::stop_puts(self.shared, shortage))
     }
 
-    fn ask_for_room(&self, request: RoomRequest) {
+    fn ask_for_space(&self, request: SpaceRequest) {
         let is_news = self.shared.published().disk.note_parked(request);
         if is_news {
             self.shared.wake_maintenance();

@@ -96,13 +96,13 @@ impl StoredValue {
 
 impl Committer {
     /// Tells the active part the places of values in the frame that was applied last, if the log knows its place.
-    pub(super) fn note_places(&self, frame: Option<FramePlace>, values: &[StoredValue]) {
+    pub(super) fn record_locations(&self, frame: Option<FramePlace>, values: &[StoredValue]) {
         let Some(frame) = frame.filter(|_| !values.is_empty()) else { return };
         let active = self.shared.published().sources.active.clone();
         let mut part = active.write();
         for value in values {
             let Some(number) = value.change_number(&part) else { continue };
-            part.value_places.push((number, frame.inner(value.span.bytes.start).start));
+            part.value_locations.push((number, frame.inner(value.span.bytes.start).start));
         }
         part.segment_lens.insert(frame.start.segment, frame.segment_len);
     }

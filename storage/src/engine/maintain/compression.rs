@@ -7,11 +7,11 @@ use crate::engine::shared::{Published, Shared};
 pub(super) fn store_setting(shared: &Shared) -> Result<(), Error> {
     let Some(is_on) = shared.published().compression_asked else { return Ok(()) };
     let base = shared.base();
-    if base.snapshot()?.compression().is_on != is_on {
+    if base.reader()?.compression().is_on != is_on {
         base.reserve_sweep(1)?;
         base.set_compression(is_on)?;
     }
-    let snapshot = base.snapshot()?;
+    let snapshot = base.reader()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, &base);
         // The other setting may have been asked for meanwhile.

@@ -2,11 +2,11 @@
 
 mod commit_space;
 mod compression;
-mod floor;
+pub(crate) mod defragmentation;
 mod next_task;
+mod oldest_retained;
 mod partial_flush;
 pub(crate) mod requests;
-pub(crate) mod rewrite;
 pub(crate) mod scrub;
 pub(crate) mod test_turns;
 mod value_files;
@@ -23,10 +23,10 @@ use crate::api::types::Revision;
 use crate::base::file::pacer::Pacer;
 use crate::base::{Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
+use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
-use crate::engine::maintain::rewrite::RewriteRun;
 use crate::engine::maintain::scrub::ScrubRun;
-use crate::engine::maintain::value_files::CarryFailures;
+use crate::engine::maintain::value_files::RelocationFailures;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::engine::{corruption, space};
@@ -40,7 +40,7 @@ const RETRY_SOON: Duration = Duration::from_millis(50);
 /// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
 pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
     Pacer::enter_background();
-    let rewrite = RewriteRun::default();
+    let rewrite = DefragmentationRun::default();
     let rows = *sweep_rows.start();
     let mut thread = Maintenance {
         shared,
@@ -49,7 +49,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         sweep_rows,
         rows,
         stuck: false,
-        carry: CarryFailures::default(),
+        relocate: RelocationFailures::default(),
         backlog: Backlog::default(),
         flushed_parts: Vec::new(),
     };
@@ -61,8 +61,8 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
 
 struct Maintenance<'a> {
     shared: &'a Shared,
-    rewrite: RewriteRun,
-    carry: CarryFailures,
+    rewrite: DefragmentationRun,
+    relocate: RelocationFailures,
     backlog: Backlog,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
@@ -80,12 +80,12 @@ impl Maintenance<'_> {
         loop {
             let has_turn = self.await_turn(ended);
             let next = self.choose(ended)?;
-            let piece = next.as_ref().and_then(Next::piece);
-            let ends_turn = has_turn && (next.is_none() || piece.is_some());
+            let chunk = next.as_ref().and_then(Next::chunk);
+            let ends_turn = has_turn && (next.is_none() || chunk.is_some());
 
             let done = match next {
                 Some(Next::End) => return Ok(()),
-                Some(_) if piece.is_some() && !has_turn => continue,
+                Some(_) if chunk.is_some() && !has_turn => continue,
                 Some(next) => self.work(next),
                 None => self.look_around(),
             };
@@ -97,7 +97,7 @@ impl Maintenance<'_> {
 
             self.free_parts();
             if ends_turn {
-                self.shared.test_turns.done(piece);
+                self.shared.test_turns.done(chunk);
             }
         }
     }
@@ -117,7 +117,7 @@ impl Maintenance<'_> {
         if self.shared.queue.is_ending() {
             self.rewrite.abandon(self.shared, Error::Stopped);
         }
-        self.end_holds();
+        self.end_pins();
         self.rewrite.note_space(self.shared);
         let let_go = self.rewrite.let_go(self.shared);
         if let_go && self.shared.published().disk.sizes().beside_bytes > self.rewrite.bytes() {
@@ -129,7 +129,9 @@ impl Maintenance<'_> {
         let timeout = self.shared.test_turns.sleep_time(self.patience());
         let next = self.shared.wait_for_base_at_most(timeout, |head| self.next(head, let_go, ended));
         Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
-        Pacer::set_brisk(!self.shared.rewrites.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0);
+        Pacer::set_brisk(
+            !self.shared.defragmentations.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0,
+        );
         Ok(next)
     }
 
@@ -144,15 +146,15 @@ impl Maintenance<'_> {
             compression: head.compression_asked.is_some(),
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: head.retention.sweep_is_due().then(|| head.retention.droppable()),
-            floor: head.floor_is_due(self.shared.clock.monotonic()),
+            oldest_retained: head.retention_is_due(self.shared.clock.monotonic()),
             is_commit_blocked: head.disk.is_commit_blocked(),
         };
 
         next_task::choose(due, || {
             let is_asked = let_go && self.rewrite.is_due(self.shared, head);
-            let begins = is_asked || (let_go && self.rewrite.saves_room(head, self.stuck));
+            let begins = is_asked || (let_go && self.rewrite.saves_space(head, self.stuck));
             IdleWork {
-                carry: self.carry.next(self.shared, head, begins),
+                relocate: self.relocate.next(self.shared, head, begins),
                 recode: is_asked && self.backlog.is_due(head),
                 new_rewrite: begins,
                 has_replaced_base: !let_go,
@@ -165,10 +167,10 @@ impl Maintenance<'_> {
         match next {
             Next::Flush => {
                 let part = self.shared.published().sources.frozen.clone().expect("only this thread takes it away");
-                let held = self.shared.published().retention.is_held_back();
+                let held = self.shared.published().retention.is_pinned();
                 let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
-                let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
-                let leaves = !rewrites && value_files::may_leave_values(self.shared, &self.shared.published());
+                let defragmentations = self.rewrite.is_running() || !self.shared.defragmentations.is_empty();
+                let leaves = !defragmentations && value_files::may_leave_values(self.shared, &self.shared.published());
                 let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
                 let flushed = if self.flushes_in_pieces(&part)? {
                     partial_flush::flush_oldest(self.shared, &part)
@@ -184,17 +186,17 @@ impl Maintenance<'_> {
                 sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
                 self.stuck = false;
             }
-            Next::Floor => floor::follow(self.shared)?,
+            Next::Retention => oldest_retained::follow(self.shared)?,
             // The update below does that.
             Next::Measure => {}
             Next::Compression => compression::store_setting(self.shared)?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
-            Next::Carry(segment) => self.step_in_place(|thread| thread.carry.step(thread.shared, segment))?,
+            Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
             Next::Begin => {
                 let obstacle = self.backlog.take_obstacle(&self.shared.published());
                 self.rewrite.begin(self.shared, obstacle);
             }
-            Next::Rewrite => {
+            Next::Defragmentation => {
                 self.rewrite.step(self.shared)?;
                 self.stuck &= self.rewrite.is_running();
             }
@@ -211,7 +213,7 @@ impl Maintenance<'_> {
         }
 
         self.update_space()?;
-        Ok(!self.rewrite.saves_room(&self.shared.published(), true))
+        Ok(!self.rewrite.saves_space(&self.shared.published(), true))
     }
 
     /// Carries or recodes one step, then rests. `step` tells whether base has changed.
@@ -226,17 +228,17 @@ impl Maintenance<'_> {
         Ok(())
     }
 
-    fn end_holds(&self) {
+    fn end_pins(&self) {
         let now = self.shared.clock.monotonic();
         let mut head = self.shared.published();
         let space_is_scarce = head.disk.is_commit_blocked() || head.remedy() == Some(Remedy::Sweep);
-        head.retention.end_holds(space_is_scarce, now);
+        head.retention.end_pins(space_is_scarce, now);
     }
 
     /// How long to wait for a task before the next look at the free space.
     fn patience(&self) -> Duration {
         let head = self.shared.published();
-        if head.disk.awaits_useful_room() || head.disk.waits().parked_bytes > 0 { RETRY_SOON } else { RETRY }
+        if head.disk.awaits_useful_space() || head.disk.waits().parked_bytes > 0 { RETRY_SOON } else { RETRY }
     }
 
     fn remove_value_files(&self) -> Result<(), Error> {
@@ -264,12 +266,12 @@ impl Maintenance<'_> {
     fn wait_for_room(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.update_space()?;
-        if self.stuck && self.rewrite.saves_room(&shared.published(), true) {
+        if self.stuck && self.rewrite.saves_space(&shared.published(), true) {
             // Writes wait for that rewrite as for a slow flush.
             return Ok(());
         }
 
-        self.rewrite.abandon_for_room(shared);
+        self.rewrite.abandon_for_space(shared);
         shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
         shared.queue.poke();
         self.update_space()?;
@@ -330,7 +332,7 @@ fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) ->
 
 fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Error> {
     let base = shared.base();
-    let snapshot = base.snapshot()?;
+    let snapshot = base.reader()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, &base);
         head.disk.note(DiskEvent::Committed);

@@ -9,7 +9,7 @@ pub(super) enum Next {
     /// Up to this compacted revision.
     Sweep(Revision),
     /// Store the policy of the history, count the history, or drop some of it.
-    Floor,
+    Retention,
     /// Store the setting for compression.
     Compression,
     /// Bring the next values in line with that setting.
@@ -17,11 +17,11 @@ pub(super) enum Next {
     /// Measure the volume, for a parked put.
     Measure,
     /// Carry values out of this segment.
-    Carry(Position),
+    Relocate(Position),
     /// Begin to rewrite base.
     Begin,
     /// A step of the running rewrite.
-    Rewrite,
+    Defragmentation,
     /// A step of a scrub.
     Scrub,
     /// Check whether the replaced base still has readers.
@@ -43,7 +43,7 @@ pub(super) struct DueWork {
     pub(super) compression: bool,
     pub(super) measurement: bool,
     pub(super) sweep: Option<Revision>,
-    pub(super) floor: bool,
+    pub(super) oldest_retained: bool,
     /// Settings then wait for the tasks that free space.
     pub(super) is_commit_blocked: bool,
 }
@@ -51,7 +51,7 @@ pub(super) struct DueWork {
 /// The work that begins only if nothing is due.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct IdleWork {
-    pub(super) carry: Option<Position>,
+    pub(super) relocate: Option<Position>,
     pub(super) recode: bool,
     pub(super) new_rewrite: bool,
     pub(super) has_replaced_base: bool,
@@ -61,18 +61,18 @@ pub(super) struct IdleWork {
 pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Next> {
     Some(match due {
         DueWork { has_ended: true, .. } => Next::End,
-        DueWork { urgent_rewrite: true, .. } => Next::Rewrite,
+        DueWork { urgent_rewrite: true, .. } => Next::Defragmentation,
         DueWork { flush: true, .. } => Next::Flush,
         DueWork { scrub: true, .. } => Next::Scrub,
-        DueWork { policy: true, is_commit_blocked: false, .. } => Next::Floor,
+        DueWork { policy: true, is_commit_blocked: false, .. } => Next::Retention,
         DueWork { compression: true, is_commit_blocked: false, .. } => Next::Compression,
         DueWork { measurement: true, .. } => Next::Measure,
-        DueWork { rewrite: true, .. } => Next::Rewrite,
+        DueWork { rewrite: true, .. } => Next::Defragmentation,
         DueWork { sweep: Some(compacted), .. } => Next::Sweep(compacted),
-        DueWork { policy: true, .. } | DueWork { floor: true, .. } => Next::Floor,
+        DueWork { policy: true, .. } | DueWork { oldest_retained: true, .. } => Next::Retention,
         DueWork { compression: true, .. } => Next::Compression,
         _ => match idle() {
-            IdleWork { carry: Some(segment), .. } => Next::Carry(segment),
+            IdleWork { relocate: Some(segment), .. } => Next::Relocate(segment),
             IdleWork { recode: true, .. } => Next::Recode,
             IdleWork { new_rewrite: true, .. } => Next::Begin,
             IdleWork { has_replaced_base: true, .. } => Next::LookAgain,
@@ -83,16 +83,16 @@ pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Ne
 
 impl Next {
     /// The task's name for `TestTurns`; `None` if the task needs no turn.
-    pub(super) fn piece(&self) -> Option<&'static str> {
+    pub(super) fn chunk(&self) -> Option<&'static str> {
         match self {
             Next::Flush => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
-            Next::Floor => Some("floor"),
+            Next::Retention => Some("floor"),
             Next::Compression => Some("compression"),
             Next::Recode => Some("recode"),
             Next::Measure => Some("measure"),
-            Next::Carry(_) => Some("carry"),
-            Next::Begin | Next::Rewrite => Some("rewrite"),
+            Next::Relocate(_) => Some("carry"),
+            Next::Begin | Next::Defragmentation => Some("rewrite"),
             Next::Scrub | Next::LookAgain | Next::End => None,
         }
     }
@@ -107,18 +107,18 @@ mod tests {
         for (facts, expected) in [
             ("", None),
             ("end urgent flush", Some(Next::End)),
-            ("urgent flush", Some(Next::Rewrite)),
+            ("urgent flush", Some(Next::Defragmentation)),
             ("flush rewrite scrub policy", Some(Next::Flush)),
             ("scrub policy", Some(Next::Scrub)),
-            ("policy compression sweep", Some(Next::Floor)),
+            ("policy compression sweep", Some(Next::Retention)),
             ("compression measure floor", Some(Next::Compression)),
             ("measure rewrite", Some(Next::Measure)),
-            ("rewrite sweep", Some(Next::Rewrite)),
+            ("rewrite sweep", Some(Next::Defragmentation)),
             ("blocked policy compression sweep floor", Some(Next::Sweep(Revision(7)))),
-            ("blocked policy compression", Some(Next::Floor)),
+            ("blocked policy compression", Some(Next::Retention)),
             ("blocked compression carry", Some(Next::Compression)),
-            ("floor carry", Some(Next::Floor)),
-            ("carry recode begin", Some(Next::Carry(Position(3)))),
+            ("floor carry", Some(Next::Retention)),
+            ("carry recode begin", Some(Next::Relocate(Position(3)))),
             ("recode begin", Some(Next::Recode)),
             ("begin", Some(Next::Begin)),
             ("replaced", Some(Next::LookAgain)),
@@ -134,11 +134,11 @@ mod tests {
                 compression: has("compression"),
                 measurement: has("measure"),
                 sweep: has("sweep").then_some(Revision(7)),
-                floor: has("floor"),
+                oldest_retained: has("floor"),
                 is_commit_blocked: has("blocked"),
             };
             let idle = || IdleWork {
-                carry: has("carry").then_some(Position(3)),
+                relocate: has("carry").then_some(Position(3)),
                 recode: has("recode"),
                 new_rewrite: has("begin"),
                 has_replaced_base: has("replaced"),

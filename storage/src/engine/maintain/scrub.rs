@@ -16,7 +16,7 @@ use crate::api::error::Error;
 use crate::api::reply::ScrubStep;
 use crate::api::types::Position;
 use crate::engine::shared::Shared;
-use crate::log::{LogDamage, LogScrub};
+use crate::log::{LogCorruption, LogScrub};
 
 /// The pause between two checks that the database file is in its place.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -93,8 +93,8 @@ impl ScrubRun {
 }
 
 /// Adds the damaged positions to the error, and whether base already holds them.
-fn explained(damage: LogDamage, flushed: Position, has_value_files: bool) -> Error {
-    let LogDamage { from, upto, error } = damage;
+fn explained(damage: LogCorruption, flushed: Position, has_value_files: bool) -> Error {
+    let LogCorruption { from, upto, error } = damage;
     let held = if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
     let means = if upto <= flushed { held } else { "it is brought to base from memory" };
     match error {

@@ -21,13 +21,13 @@ const RETRY: Duration = Duration::from_secs(60);
 
 /// The segments that could not be carried, with the time of the attempt. Their values stay where they are.
 #[derive(Debug, Default)]
-pub(super) struct CarryFailures {
+pub(super) struct RelocationFailures {
     attempts: BTreeMap<Position, Duration>,
     /// The newest segment that was ever a value file. Its predecessor does not inherit its stricter rule.
     last_of_load: Cell<Position>,
 }
 
-impl CarryFailures {
+impl RelocationFailures {
     /// The segment to carry next.
     pub(super) fn next(&self, shared: &Shared, head: &Published, rewrite_begins: bool) -> Option<Position> {
         let all = match spare_copies(head) {
@@ -52,8 +52,8 @@ impl CarryFailures {
     pub(super) fn step(&mut self, shared: &Shared, segment: Position) -> Result<bool, Error> {
         let base = shared.base();
         self.attempts.remove(&segment);
-        match base.plan_carry(segment) {
-            Ok(step) => base.carry(&step).map(|()| true),
+        match base.plan_relocation(segment) {
+            Ok(step) => base.relocate(&step).map(|()| true),
             // The scrub reports a damaged value, and so does a rewrite.
             Err(_) => {
                 self.attempts.insert(segment, shared.clock.monotonic());

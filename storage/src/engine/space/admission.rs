@@ -117,7 +117,7 @@ impl Published {
         }
 
         let to_resume =
-            if disk.awaits_useful_room() { disk.resume_margin() } else { disk.has(DiskCondition::Overrun).into() };
+            if disk.awaits_useful_space() { disk.resume_margin() } else { disk.has(DiskCondition::Overrun).into() };
         Some(to_resume.max(disk.waits().parked_bytes))
             .filter(|wanted| *wanted > 0)
             .and_then(|wanted| self.deficit(wanted, 0))
@@ -135,7 +135,7 @@ impl Published {
         // No step, and no refusal, may rest on a reserve that the next flush releases.
         let gain = self.limit_gain_by_flush();
         let after_flush = Deficit { lacking: deficit.lacking.saturating_sub(gain).max(1), ..deficit };
-        let drops_versions = matches!(deficit.remedy(), Some(Remedy::DropHistory | Remedy::Compact));
+        let drops_versions = matches!(deficit.remedy(), Some(Remedy::DropKeptHistory | Remedy::Compact));
         if after_flush.remedy() != deficit.remedy() || (drops_versions && gain > deficit.slack / GAIN_SHARE_OF_SLACK) {
             return Some(Deficit { pending: Some(Remedy::Flush), ..deficit });
         }
@@ -162,7 +162,7 @@ impl Published {
     }
 
     /// The kept history that must go next, for its limit, or for puts or deletions that wait.
-    pub(crate) fn history_demand(&self) -> Option<Demand> {
+    pub(crate) fn kept_history_demand(&self) -> Option<Demand> {
         if self.disk.waits().is_deletion_parked
             && self.disk.deletions_fill_volume()
             && let Some(demand) = self.demand_of_deletions()

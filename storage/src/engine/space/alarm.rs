@@ -17,7 +17,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::api::error::Error;
 use crate::api::request::AlarmKind;
 use crate::apply::command::Command;
-use crate::apply::unread::Settled;
+use crate::apply::deferred_reads::Settled;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space::{Admission, DiskCondition, DiskEvent, Shortage};
@@ -46,7 +46,7 @@ fn raise(shared: &Shared) -> Result<(), Error> {
     if shared.published().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
         return Ok(());
     }
-    let command = Command::OutOfRoom(shared.volume.member, true);
+    let command = Command::OutOfSpace(shared.volume.member, true);
     let bytes = command.bytes()?;
     let (reply, outcome) = oneshot::channel();
     let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply), called: None });
@@ -103,7 +103,7 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
 
     if has_room && !quorum_lacks_room(shared) {
         // If the queue is full, a later review retries.
-        drop(shared.queue.push(Queued::unanswered(Command::OutOfRoom(shared.volume.member, false))?));
+        drop(shared.queue.push(Queued::unanswered(Command::OutOfSpace(shared.volume.member, false))?));
     }
     Ok(())
 }

@@ -65,8 +65,8 @@ pub(crate) fn lift_alarms(state: &State, commands: Vec<Queued>) -> Result<Vec<Qu
     let mut frame = Vec::new();
     for queued in commands {
         match queued.command.action() {
-            Command::OutOfRoom(member, true) => drop(raised.insert(*member)),
-            Command::OutOfRoom(member, false) | Command::SetAlarm(member, AlarmKind::NoSpace, false) => {
+            Command::OutOfSpace(member, true) => drop(raised.insert(*member)),
+            Command::OutOfSpace(member, false) | Command::SetAlarm(member, AlarmKind::NoSpace, false) => {
                 raised.remove(member);
             }
             _ => {}
@@ -89,5 +89,5 @@ enum Alarms {
 }
 
 fn alarm_commands(members: &BTreeSet<MemberId>, alarms: Alarms) -> Result<Vec<Queued>, Error> {
-    members.iter().map(|member| Queued::unanswered(Command::OutOfRoom(*member, alarms == Alarms::Raise))).collect()
+    members.iter().map(|member| Queued::unanswered(Command::OutOfSpace(*member, alarms == Alarms::Raise))).collect()
 }

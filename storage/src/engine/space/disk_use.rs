@@ -8,7 +8,7 @@ use crate::api::reply::DataLimit;
 use crate::api::types::{MemberId, Revision};
 use crate::apply::State;
 use crate::base::{Base, copy_bytes};
-use crate::engine::commit::planner::RoomRequest;
+use crate::engine::commit::planner::SpaceRequest;
 use crate::engine::space::disk_state::{DiskCondition, DiskEvent, DiskState};
 use crate::engine::space::limits::{Limits, LogKind};
 use crate::fs::Volume;
@@ -134,7 +134,7 @@ impl DiskUse {
     }
 
     /// True if the maintenance thread has new work.
-    pub(crate) fn note_parked(&mut self, request: RoomRequest) -> bool {
+    pub(crate) fn note_parked(&mut self, request: SpaceRequest) -> bool {
         let waits = &mut self.waits;
         let is_news = waits.parked_bytes != request.bytes || waits.measurements_asked < request.measurement;
         waits.is_deletion_parked = request.has_deletion;
@@ -249,14 +249,14 @@ impl DiskUse {
     }
 
     /// True if the store has stopped taking puts, and takes them again by itself once there is useful room.
-    pub(crate) fn awaits_useful_room(&self) -> bool {
+    pub(crate) fn awaits_useful_space(&self) -> bool {
         self.has(DiskCondition::Alarm) || self.has(DiskCondition::VolumeShort)
     }
 
     /// True if puts are refused or wait until there is more space.
     pub(crate) fn puts_lack_space(&self) -> bool {
         self.is_commit_blocked()
-            || self.awaits_useful_room()
+            || self.awaits_useful_space()
             || self.waits.parked_bytes > 0
             || self.has(DiskCondition::Overrun)
     }
@@ -274,7 +274,7 @@ impl DiskUse {
     /// True if the log should give up the files that it keeps for speed.
     pub(crate) fn needs_log_space(&self) -> bool {
         self.is_commit_blocked()
-            || self.awaits_useful_room()
+            || self.awaits_useful_space()
             || self.sizes.log_bytes > self.limits.log_share(self.sizes.available)
     }
 

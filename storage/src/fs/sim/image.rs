@@ -34,7 +34,7 @@ impl Image {
         let mut at = offset;
         let mut rest = buffer;
         while !rest.is_empty() {
-            let (page, from, take) = piece(at, rest.len());
+            let (page, from, take) = chunk(at, rest.len());
             let (now, later) = rest.split_at_mut(take);
             match self.pages.get(&page).and_then(|bytes| bytes.get(from..from + take)) {
                 Some(bytes) => now.copy_from_slice(bytes),
@@ -49,7 +49,7 @@ impl Image {
         let mut at = offset;
         let mut rest = data;
         while !rest.is_empty() {
-            let (page, from, take) = piece(at, rest.len());
+            let (page, from, take) = chunk(at, rest.len());
             let (now, later) = rest.split_at(take);
             if take == PAGE_LEN {
                 self.unreadable.remove(&page);
@@ -68,7 +68,7 @@ impl Image {
         if len < self.len {
             drop(self.pages.split_off(&len.div_ceil(PAGE)));
             drop(self.unreadable.split_off(&len.div_ceil(PAGE)));
-            let (page, from, _) = piece(len, 1);
+            let (page, from, _) = chunk(len, 1);
             if let Some(bytes) = self.pages.get_mut(&page) {
                 Arc::make_mut(bytes).iter_mut().skip(from).for_each(|byte| *byte = 0);
             }
@@ -132,7 +132,7 @@ fn pages_of(offset: u64, len: u64) -> std::ops::Range<u64> {
 }
 
 /// The page of `at`, the place in it, and how much of `want` fits there.
-fn piece(at: u64, want: usize) -> (u64, usize, usize) {
+fn chunk(at: u64, want: usize) -> (u64, usize, usize) {
     let from = usize::try_from(at % PAGE).unwrap_or(0);
     (at / PAGE, from, want.min(PAGE_LEN - from))
 }

@@ -7,7 +7,7 @@ use std::ops::{Bound, RangeBounds};
 use bytes::Bytes;
 
 use crate::api::error::Error;
-use crate::api::history::{HistoryGap, KeyFloors};
+use crate::api::history::{HistoryGap, OldestRetained};
 use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::request::{At, KeyRange, RangeEnd};
@@ -28,7 +28,7 @@ const STEP_KEYS: usize = 1024;
 pub struct HistoryView {
     keyspace: Keyspace,
     sources: Sources,
-    floors: KeyFloors,
+    retained: OldestRetained,
     quiet_floor: Revision,
     current: Revision,
     bytes_max: u64,
@@ -47,7 +47,7 @@ impl PastVersion {
 
     /// The revision, and the number of the change within it.
     pub fn place(&self) -> RevisionPair {
-        self.0.place()
+        self.0.revision_pair()
     }
 
     /// True for a deletion.
@@ -71,8 +71,8 @@ impl Keyspace {
     /// keys lack versions above the floor.
     pub fn history(&self) -> HistoryView {
         let mut view = self.uneven_history();
-        view.floors.floor = view.even_floor();
-        view.floors.gaps.retain(|gap| gap.begins > view.floors.floor);
+        view.retained.of_all_keys = view.even_floor();
+        view.retained.gaps.retain(|gap| gap.begins > view.retained.of_all_keys);
         view
     }
 
@@ -82,16 +82,16 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
-        let mut floors =
-            head.retention.kept().map_or(KeyFloors::even(head.compacted), |kept| kept.floors(head.compacted));
-        floors.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
-        floors.floor = floors.floor.max(Revision::FIRST);
-        floors.gaps.retain(|gap| gap.begins > floors.floor);
+        let mut retained =
+            head.retention.kept().map_or(OldestRetained::even(head.compacted), |kept| kept.retained(head.compacted));
+        retained.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
+        retained.of_all_keys = retained.of_all_keys.max(Revision::FIRST);
+        retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
         HistoryView {
             keyspace: self.unowned(),
             sources: head.sources.clone(),
-            quiet_floor: floors.floor,
-            floors,
+            quiet_floor: retained.of_all_keys,
+            retained,
             current: head.revision,
             time: head.time,
             bytes_max: head.retention.bytes_max(head.disk.steady_limit()),
@@ -102,12 +102,12 @@ impl Keyspace {
 impl HistoryView {
     /// The lowest revision that can be read.
     pub fn floor(&self) -> Revision {
-        self.floors.floor
+        self.retained.of_all_keys
     }
 
     /// The lowest revision at which no key has lost its history for being busy.
     pub fn even_floor(&self) -> Revision {
-        self.floors.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
+        self.retained.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
     }
 
     /// The floor of `Keyspace::uneven_history`.
@@ -123,7 +123,7 @@ impl HistoryView {
 
     /// The lowest revision at which this key can be read.
     pub fn floor_of(&self, key: &[u8]) -> Revision {
-        self.floors.complete_from(key)
+        self.retained.complete_from(key)
     }
 
     /// The revision of the store.
@@ -139,7 +139,7 @@ impl HistoryView {
     /// The gaps that meet a range.
     pub fn gaps(&self, range: &KeyRange) -> impl Iterator<Item = &HistoryGap> {
         let meets = |other: &KeyRange| range.contains(other.start.bytes()) || other.contains(range.start.bytes());
-        self.floors.gaps.iter().filter(move |gap| meets(&gap.range))
+        self.retained.gaps.iter().filter(move |gap| meets(&gap.range))
     }
 
     /// Checks that a revision can be read. Errors: `Compacted`, with the floor; `Future`; `Stopped`.
@@ -205,17 +205,18 @@ impl HistoryView {
     /// Hides what may not be true at `at`, where `found` is the newest stored version.
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
         // In a gap, the key may have lived again after a deletion that is still stored.
-        let may_be_outdated = found.is_tombstone() && found.place().main < at && at < self.floor_of(found.key());
+        let may_be_outdated =
+            found.is_tombstone() && found.revision_pair().main < at && at < self.floor_of(found.key());
         if may_be_outdated { Ok(None) } else { self.retained(found, at) }
     }
 
     /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
     fn retained(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
-        let floor = self.floors.of(found.key());
-        let place = found.place();
+        let floor = self.retained.of(found.key());
+        let place = found.revision_pair();
         let at_floor = || self.sources.get(found.key(), RevisionPair::last_of(floor));
         let stays = place.main >= floor
-            || !found.is_tombstone() && (at > floor || at_floor()?.is_some_and(|seen| seen.place() == place));
+            || !found.is_tombstone() && (at > floor || at_floor()?.is_some_and(|seen| seen.revision_pair() == place));
         Ok(stays.then_some(PastVersion(found)))
     }
 
@@ -334,7 +335,7 @@ impl HistoryView {
                 let chunk =
                     self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
                 for found in chunk.found {
-                    let main = found.place().main;
+                    let main = found.revision_pair().main;
                     let before = Revision(main.0 - 1);
                     if Some(main) > last
                         && let Some(older) = self.sources.get(found.key(), RevisionPair::last_of(before))?

@@ -15,7 +15,7 @@ use crate::api::reply::KeyValue;
 use crate::api::request::{At, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{check_at, place};
-use crate::engine::holds::RevisionHold;
+use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::library::scan_pages::{ScanSide, UnreadKeys};
 use crate::read::Sources;
@@ -31,7 +31,7 @@ pub struct Scan {
     keyspace: Keyspace,
     revision: Revision,
     /// Keeps the revision stored. The error is that of the next page.
-    hold: Result<Arc<RevisionHold>, Error>,
+    hold: Result<Arc<RevisionPin>, Error>,
     unread: UnreadKeys,
     /// The rest of the page at each side, outermost key first.
     front: VecDeque<KeyValue>,
@@ -105,7 +105,7 @@ impl Scan {
         let mut head = shared.published();
         self.revision = place(at, RevisionPair::last_of(head.revision)).main;
         let readable = check_at(at, head.compacted, head.revision);
-        self.hold = readable.map(|()| head.hold_at(self.revision, now));
+        self.hold = readable.map(|()| head.pin_at(self.revision, now));
         drop(head);
         self
     }

@@ -181,7 +181,7 @@ impl Watch {
             }
 
             if let Some((large, reader)) = self.large.take() {
-                self.read_piece(large, reader);
+                self.read_chunk(large, reader);
                 continue;
             }
 
@@ -203,7 +203,7 @@ impl Watch {
         }
     }
 
-    fn read_piece(&mut self, large: LargeRevision, mut reader: RevisionReader) {
+    fn read_chunk(&mut self, large: LargeRevision, mut reader: RevisionReader) {
         // The stream tells why the watch has ended.
         if !large.is_awaited() {
             return;

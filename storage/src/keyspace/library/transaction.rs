@@ -115,7 +115,7 @@ impl Keyspace {
 
         let mut contended = Vec::new();
         for conflicts in 0..=retries_max {
-            self.room_in_queue().await?;
+            self.wait_for_capacity().await?;
             let mut turn = self.inner.turns.take(&contended).await;
 
             let mut attempt = Transaction::begin(self);
@@ -138,7 +138,7 @@ impl Keyspace {
                 continue;
             }
 
-            let reply = turn.end_with(self.txn_with_room(attempt.into_txn()?)).await?;
+            let reply = turn.end_with(self.txn_with_capacity(attempt.into_txn()?)).await?;
             if reply.succeeded {
                 return Ok(TransactionReply { value, revision: reply.revision, conflicts });
             }

@@ -121,7 +121,7 @@ impl Keyspace {
         self.caught_up().await?;
 
         for conflicts in 0..=retries_max {
-            self.room_in_queue().await?;
+            self.wait_for_capacity().await?;
             let turn = self.inner.turns.take(std::slice::from_ref(&key)).await;
 
             let mut read = self.range(&RangeRequest::key(&key)?)?;
@@ -133,7 +133,7 @@ impl Keyspace {
             }
 
             let swap = swap(&key, prev_kv.as_ref(), value.clone(), lease)?;
-            let reply = turn.end_with(self.txn_with_room(swap)).await?;
+            let reply = turn.end_with(self.txn_with_capacity(swap)).await?;
             if reply.succeeded {
                 let kv = value.map(|value| written(&key, prev_kv.as_ref(), value, lease, reply.revision));
                 return Ok(UpdateReply { revision: reply.revision, kv, prev_kv, conflicts });

@@ -6,7 +6,7 @@ use crate::api::error::Error;
 use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
 use crate::apply::command::Command;
-use crate::engine::queue::QueuePlace;
+use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::{check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::pending::Pending;
@@ -48,15 +48,15 @@ impl Keyspace {
         })
     }
 
-    /// Waits as [`reserve`](Keyspace::reserve) does, for one `txn_with_room`.
-    pub(crate) async fn room_in_queue(&self) -> Result<(), Error> {
+    /// Waits as [`reserve`](Keyspace::reserve) does, for one `txn_with_capacity`.
+    pub(crate) async fn wait_for_capacity(&self) -> Result<(), Error> {
         self.room_with(|| true).await
     }
 
     /// Queues a transaction, also in a queue that has filled up meanwhile.
-    pub(crate) fn txn_with_room(&self, txn: Txn) -> Pending<TxnReply> {
+    pub(crate) fn txn_with_capacity(&self, txn: Txn) -> Pending<TxnReply> {
         match check(&txn) {
-            Ok(()) => self.send_to(QueuePlace::Reserved, Command::Txn(txn, None), pick_txn),
+            Ok(()) => self.send_to(QueueSlot::Reserved, Command::Txn(txn, None), pick_txn),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }
@@ -91,16 +91,16 @@ impl Drop for WritePermit {
 impl WritePermit {
     /// Queues a put, as [`Keyspace::put`] does.
     pub fn put(self, put: Put) -> Pending<PutReply> {
-        self.keyspace.send_to(QueuePlace::Reserved, Command::Put(put), pick_put)
+        self.keyspace.send_to(QueueSlot::Reserved, Command::Put(put), pick_put)
     }
 
     /// Queues a deletion, as [`Keyspace::delete_range`] does.
     pub fn delete_range(self, delete: DeleteRange) -> Pending<DeleteRangeReply> {
-        self.keyspace.send_to(QueuePlace::Reserved, Command::DeleteRange(delete), pick_deleted)
+        self.keyspace.send_to(QueueSlot::Reserved, Command::DeleteRange(delete), pick_deleted)
     }
 
     /// Queues a transaction, as [`Keyspace::txn`] does.
     pub fn txn(self, txn: Txn) -> Pending<TxnReply> {
-        self.keyspace.txn_with_room(txn)
+        self.keyspace.txn_with_capacity(txn)
     }
 }

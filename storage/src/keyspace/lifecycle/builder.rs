@@ -22,7 +22,7 @@ pub struct KeyspaceBuilder {
     environment: Environment,
     /// `None` fits them to the volume.
     options: Option<Options>,
-    history: HistoryChoice,
+    history: KeptHistoryChoice,
     command_bytes: usize,
     deletion_bytes: usize,
     /// The retention of automatic compaction, if it is on.
@@ -30,7 +30,7 @@ pub struct KeyspaceBuilder {
 }
 
 #[derive(Clone, Debug)]
-enum HistoryChoice {
+enum KeptHistoryChoice {
     AsStored,
     Replace(Option<HistoryPolicy>),
 }
@@ -63,7 +63,7 @@ impl Keyspace {
             dir: dir.as_ref().to_owned(),
             environment: Environment::system(),
             options: None,
-            history: HistoryChoice::AsStored,
+            history: KeptHistoryChoice::AsStored,
             command_bytes: 0,
             deletion_bytes: DELETION_BYTES_DEFAULT,
             retention: None,
@@ -110,12 +110,12 @@ impl KeyspaceBuilder {
     ///
     /// By default the stored policy stays, and drops history from the first write on. A new directory has none.
     pub fn history(self, policy: HistoryPolicy) -> KeyspaceBuilder {
-        KeyspaceBuilder { history: HistoryChoice::Replace(Some(policy)), ..self }
+        KeyspaceBuilder { history: KeptHistoryChoice::Replace(Some(policy)), ..self }
     }
 
     /// Removes the stored policy, and with it all compacted versions that the directory has kept.
     pub fn without_history(self) -> KeyspaceBuilder {
-        KeyspaceBuilder { history: HistoryChoice::Replace(None), ..self }
+        KeyspaceBuilder { history: KeptHistoryChoice::Replace(None), ..self }
     }
 
     /// Raises the size limit of one write from [`COMMAND_BYTES_MAX`](crate::COMMAND_BYTES_MAX), at most to
@@ -161,7 +161,7 @@ impl KeyspaceBuilder {
         let opened = open::open(&self.dir, &options, self.deletion_bytes, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
         keyspace.allow_commands_up_to(self.command_bytes);
-        if let HistoryChoice::Replace(policy) = self.history {
+        if let KeptHistoryChoice::Replace(policy) = self.history {
             match keyspace.keep_history(policy) {
                 // A full disk must not stop the open: the policy follows when there is room.
                 Ok(()) | Err(Error::NoSpace) => {}

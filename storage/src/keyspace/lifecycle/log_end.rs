@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::types::Revision;
 use crate::apply::State;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::base::file::panics::catch_redb_panic;
 use crate::data_dir::Directory;
 use crate::fs::FileSystem;
@@ -84,7 +84,8 @@ fn missing_revisions(last: Option<Revision>, recorded: LogEnd) -> String {
 fn last_revision(fs: &Arc<dyn FileSystem>, directory: &Directory, log: Option<&mut LocalLog>) -> Option<Revision> {
     let fs = Arc::clone(fs);
     let path = directory.base();
-    let read = move || Snapshot::of_file(&fs, &path, CACHE_BYTES).and_then(|base| Ok((base.tables_at_start()?, base)));
+    let read =
+        move || BaseReader::of_file(&fs, &path, CACHE_BYTES).and_then(|base| Ok((base.tables_at_start()?, base)));
     let (tables, base) = catch_redb_panic(read).ok()?.ok()?;
 
     let mut state = State::new(tables);

@@ -9,5 +9,5 @@ pub(crate) mod open_error;
 pub(crate) mod replay;
 mod simulated;
 pub(crate) mod stalls;
+mod test_hooks;
 pub(crate) mod timers;
-mod turns;

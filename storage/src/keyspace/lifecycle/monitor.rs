@@ -82,7 +82,7 @@ impl Monitor {
         let log = directory.identity.log;
         let end_file = directory.end_file().map(|path| EndFile::open(&**fs, &path, log)).transpose()?;
         values.open_files().bind(fs, &directory.base(), end_file)?;
-        values.hold_retired();
+        values.open_retired();
 
         Ok(Monitor {
             fs: Arc::clone(fs),

@@ -15,7 +15,7 @@ use crate::api::options::{Environment, Options};
 use crate::api::reply::OpenReport;
 use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
-use crate::base::{self, Base, Snapshot};
+use crate::base::{self, Base, BaseReader};
 use crate::data_dir::{Directory, Identity, Refusal};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::commit::planner::{Planner, Writer};
@@ -109,7 +109,7 @@ fn open_locked(
     let log_bytes_read = log.bytes_read();
     let damage = log.recovery().damage.clone();
     if !damage.is_empty() {
-        let reach = base.snapshot().and_then(|snapshot| log.check_reach(|segment| snapshot.last_value_in(segment)));
+        let reach = base.reader().and_then(|snapshot| log.check_reach(|segment| snapshot.last_value_in(segment)));
         reach.inspect_err(|_| base.halt())?;
     }
 
@@ -192,7 +192,7 @@ pub(crate) fn open_with_log(
     };
     if !base.used_files().is_empty() {
         // This log may be made of the same files, and would reuse them.
-        check(&base, log.as_mut()).map(drop).and_then(|()| base.carry_all()).inspect_err(|_| base.halt())?;
+        check(&base, log.as_mut()).map(drop).and_then(|()| base.relocate_all()).inspect_err(|_| base.halt())?;
     }
     let limits = (options, DELETION_BYTES_DEFAULT);
     start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), limits, environment)
@@ -287,11 +287,11 @@ pub(crate) fn start(
 }
 
 /// Loads the state of base and checks that the log continues it.
-fn check(base: &Base, log: &mut dyn Log) -> Result<(State, Arc<Snapshot>), Error> {
+fn check(base: &Base, log: &mut dyn Log) -> Result<(State, Arc<BaseReader>), Error> {
     let state = State::new(base.small_tables()?);
     check_log(log, state.applied.position, state.applied.digest)?;
     base.value_files().find_retired()?;
-    Ok((state, base.snapshot()?))
+    Ok((state, base.reader()?))
 }
 
 /// Checks that the log continues from the position of base, without a gap and with the same digest.
@@ -387,7 +387,7 @@ impl Threads {
                 shared.test_turns.end();
                 let error = shared.over().unwrap_or(Error::Stopped);
                 shared.scrubs.answer_all(&Err(error.clone()));
-                shared.rewrites.answer_all(&Err(error));
+                shared.defragmentations.answer_all(&Err(error));
             },
         )?);
         let monitor = self.monitor.clone();

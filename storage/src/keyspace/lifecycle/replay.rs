@@ -15,7 +15,7 @@ use crate::api::types::{Position, RevisionPair};
 use crate::apply::command::Command;
 use crate::apply::deletion_cost::DeletionCounter;
 use crate::apply::{Incoming, State};
-use crate::base::{Garbage, LargeValues, Snapshot};
+use crate::base::{BaseReader, Garbage, LargeValues};
 use crate::engine::commit::decode;
 use crate::engine::maintain;
 use crate::engine::shared::{Published, Shared};
@@ -98,7 +98,7 @@ struct ReplayStep {
     /// The versions in base of the keys that the frames put.
     known: Arc<Known>,
     /// The snapshot that `known` was read from.
-    base: Arc<Snapshot>,
+    base: Arc<BaseReader>,
     /// The position after the last frame.
     end: Position,
     bytes: usize,
@@ -212,7 +212,7 @@ fn apply(state: &mut State, sources: &Sources, decoded: &Decoded) -> Result<(), 
 }
 
 /// Looks up in base the keys that the frames put.
-fn look_up(base: &Snapshot, frames: &[Decoded]) -> Result<Known, Error> {
+fn look_up(base: &BaseReader, frames: &[Decoded]) -> Result<Known, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {
         match command.action() {
@@ -229,9 +229,9 @@ fn look_up(base: &Snapshot, frames: &[Decoded]) -> Result<Known, Error> {
     let mut pieces = keys.chunks(keys.len().div_ceil(LOOKERS).max(LOOK_UPS_MIN));
     let first = pieces.next().unwrap_or_default();
     std::thread::scope(|scope| {
-        let start = |piece| {
+        let start = |chunk| {
             let thread = std::thread::Builder::new().name("look-up".to_owned());
-            let thread = thread.spawn_scoped(scope, inherit!(move || known_of(piece)));
+            let thread = thread.spawn_scoped(scope, inherit!(move || known_of(chunk)));
             thread.map_err(|error| Error::io("start a thread that looks keys up", &error))
         };
         let others = pieces.map(start).collect::<Result<Vec<_>, _>>()?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Revision};
-use crate::engine::holds::RevisionHold;
+use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
 
 /// The estimated bytes that a stored change takes beside its key and value.
@@ -21,7 +21,7 @@ const STEP_MARKS: usize = 1024;
 #[derive(Debug)]
 pub struct ChangeHold {
     keyspace: Keyspace,
-    hold: Arc<RevisionHold>,
+    hold: Arc<RevisionPin>,
 }
 
 impl Keyspace {
@@ -32,7 +32,7 @@ impl Keyspace {
         let now = shared.clock.monotonic();
         let mut head = shared.published();
         let lowest = head.compacted.max(Revision::FIRST);
-        ChangeHold { keyspace: self.clone(), hold: head.hold_at(lowest, now) }
+        ChangeHold { keyspace: self.clone(), hold: head.pin_at(lowest, now) }
     }
 
     /// The TTL of every lease, in seconds.
@@ -78,7 +78,7 @@ impl ChangeHold {
         if !head.renew(&self.hold, now) {
             return Err(self.ended(head.compacted));
         }
-        self.hold = head.hold_at(to.max(self.hold.revision()), now);
+        self.hold = head.pin_at(to.max(self.hold.revision()), now);
         Ok(())
     }
 

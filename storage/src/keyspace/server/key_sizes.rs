@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::request::{KeyRange, RangeEnd};
 use crate::api::types::RevisionPair;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::keyspace::Keyspace;
 
 /// A step ends with the key at which it has passed this many versions of the database file.
@@ -91,7 +91,7 @@ impl Keyspace {
 }
 
 /// The sizes of the first keys of [start, end) in the database file.
-fn stored_sizes(base: &Snapshot, start: &[u8], end: Option<&[u8]>) -> Result<KeySizes, Error> {
+fn stored_sizes(base: &BaseReader, start: &[u8], end: Option<&[u8]>) -> Result<KeySizes, Error> {
     let mut sizes = KeySizes::default();
     let mut effort = 0;
     let walked = base.each_version(start, end, &mut |key, version| {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::request::At;
 use crate::api::types::Revision;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::keyspace::Keyspace;
 use crate::read::FoundVersion;
 use crate::read::range::Selected;
@@ -28,7 +28,7 @@ pub struct Listing {
     /// The revision that it was read at.
     at: Revision,
     /// The snapshot of base at that time, until `release`.
-    base: Option<Arc<Snapshot>>,
+    base: Option<Arc<BaseReader>>,
 }
 
 /// A key of a listing, with its numbers.
@@ -83,7 +83,8 @@ impl Listing {
         let pages = base.on_pages(&places)?;
         for (found, page) in next.iter().filter(|found| found.value_in_history().is_some()).zip(&pages) {
             if page.value_len() != found.numbers().value_len {
-                let reason = format!("index and history disagree about a length at revision {}", found.place().main.0);
+                let reason =
+                    format!("index and history disagree about a length at revision {}", found.revision_pair().main.0);
                 return Err(Error::corrupt("history", reason));
             }
         }
@@ -124,7 +125,7 @@ impl<'a> Entry<'a> {
         Entry {
             key: found.key(),
             create_revision: numbers.create.0,
-            mod_revision: found.place().main.0,
+            mod_revision: found.revision_pair().main.0,
             version: numbers.version,
             value_len: if with_value { numbers.value_len } else { 0 },
             lease: numbers.lease,

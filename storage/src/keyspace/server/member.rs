@@ -60,7 +60,7 @@ impl Keyspace {
     /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was one.
     #[doc(hidden)]
     pub fn clear_shortage_of(&self, member: MemberId) -> Pending<bool> {
-        self.send(Command::OutOfRoom(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
+        self.send(Command::OutOfSpace(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
     }
 
     /// The whole state at `position` or later, for [`MemberDirectory::receive`]. Blocks until the position is applied
@@ -136,7 +136,7 @@ impl MemberDirectory {
         if !directory.fresh && !directory.identity.replicated {
             // The log is about to be deleted.
             let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
-            let carried = base.carry_all();
+            let carried = base.relocate_all();
             base.halt();
             carried?;
         }
@@ -327,8 +327,8 @@ impl MemberDirectory {
         let mut directory = Directory::open_any(&fs, &path, entropy.as_ref())?;
         let base = Base::open(&fs, &directory.base(), options.cache_bytes)?;
         // The member's log is about to be deleted.
-        base.carry_all().and_then(|()| end_terms(&base)).inspect_err(|_| base.halt())?;
-        let applied = base.snapshot()?.applied();
+        base.relocate_all().and_then(|()| end_terms(&base)).inspect_err(|_| base.halt())?;
+        let applied = base.reader()?.applied();
         base.halt();
         directory.identity.replicated = false;
         let dir = directory.log();
@@ -349,7 +349,7 @@ impl Keyspace {
 }
 
 fn clear_alarms(base: &Base) -> Result<(), Error> {
-    let mut part = PartData { applied: base.snapshot()?.applied(), ..PartData::default() };
+    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
     part.alarms.extend(base.small_tables()?.alarms.into_iter().map(|alarm| (alarm, false)));
     if part.alarms.is_empty() {
         return Ok(());
@@ -366,7 +366,7 @@ fn digest_of_state(base: &Base) -> Result<Digest, Error> {
 
 /// Marks the state of a former member as one without terms, so that each start restarts the leases again.
 pub(crate) fn end_terms(base: &Base) -> Result<(), Error> {
-    let mut part = PartData { applied: base.snapshot()?.applied(), ..PartData::default() };
+    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
     part.writers.insert(TERM_WRITER, WriterRow { generation: 0, writer: WriterId(0), number: 0 });
     base.reserve(&part, Garbage::Keep)?;
     base.flush(&part, Garbage::Keep).map(drop)

@@ -103,6 +103,6 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn lacks_room_to_follow(&self) -> bool {
         let agreement = self.inner.shared.sequencer.agreement();
-        agreement.is_some_and(|agreement| agreement.lacks_room.load(Ordering::Relaxed))
+        agreement.is_some_and(|agreement| agreement.lacks_space.load(Ordering::Relaxed))
     }
 }

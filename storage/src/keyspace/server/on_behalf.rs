@@ -9,8 +9,8 @@ use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnR
 use crate::api::request::{DeleteRange, KeyRange, Put, Txn};
 use crate::api::types::{LeaseId, Revision};
 use crate::apply::command::Command;
-use crate::apply::unread::Settled;
-use crate::apply::{Reply, judge};
+use crate::apply::deferred_reads::Settled;
+use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::leases::{done, granted};
@@ -111,7 +111,7 @@ impl OnBehalf<'_> {
         let sources = self.keyspace.inner.shared.view().sources;
         let access = self.keyspace.access();
         match access.check_named(&self.caller) {
-            Ok(()) => judge::lease_writable(&access, &sources, &self.caller, id),
+            Ok(()) => permissions::lease_writable(&access, &sources, &self.caller, id),
             refused => Ok(refused),
         }
     }
@@ -133,7 +133,7 @@ impl OnBehalf<'_> {
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<Judged<Committed<T>>> {
         // A caller without the permission must not fill the queue and the log, or raise an alarm.
-        let early = judge::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
+        let early = permissions::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
         if early.is_ok() {
             return self.queue(command, effort_max, pick);
         }
@@ -142,7 +142,7 @@ impl OnBehalf<'_> {
         Pending::new(async move {
             // Another member may just have granted the permission.
             keyspace.caught_up().await?;
-            match judge::without_leases(&keyspace.access(), &caller, &command) {
+            match permissions::without_leases(&keyspace.access(), &caller, &command) {
                 Ok(()) => keyspace.on_behalf_of(caller).queue(command, effort_max, pick).await,
                 Err(refusal) => Ok(Err(refusal)),
             }

@@ -38,7 +38,7 @@ impl Keyspace {
     pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
         let mut head = self.inner.shared.published();
         let to_resume =
-            (head.disk.awaits_useful_room() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
+            (head.disk.awaits_useful_space() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
         let wanted = head.disk.note_refusal_logged().max(to_resume)?;
 
         let disk = &head.disk;

@@ -16,7 +16,7 @@ use crate::log::local::growth::SegmentGrowth;
 use crate::log::local::open_files::OpenFiles;
 use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{Recovery, place};
-use crate::log::local::refusal::{RefusedStep, WalRefusal, is_refusal};
+use crate::log::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
 use crate::log::local::sectors::{Layout, Use, data_offset};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
 use crate::log::local::skip_damage::{Begin, Behind, Held};
@@ -25,7 +25,7 @@ use crate::log::local::value_files::ValueFiles;
 use crate::log::local::{recover, segment, skip_damage, spares};
 use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
-use crate::recent::rows::ValuePlace;
+use crate::recent::rows::ValueLocation;
 
 /// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
 const LARGE: u64 = 12 * 1024;
@@ -270,7 +270,7 @@ impl LocalLog {
         if let Some(error) = written.as_ref().err().filter(|error| is_refusal(error))
             && ReadBuffer::of(segment).and_then(|mut buffer| buffer.first_written(offset)) == Ok(None)
         {
-            self.files.note_refusal(WalRefusal::new(RefusedStep::Append, &segment.path, error));
+            self.files.note_refusal(WalRefusal::new(RefusedOperation::Append, &segment.path, error));
             return Err(AppendError::Full);
         }
         failpoint!(Sync, |error| self.fail(error).map_err(AppendError::Final));
@@ -285,7 +285,7 @@ impl LocalLog {
             meters.sync.observe_duration(now().saturating_sub(synced_from));
             meters.bytes.add(self.sectors.len() as u64);
         }
-        let start = ValuePlace { segment: segment.header.first, offset: data_offset(offset) };
+        let start = ValueLocation { segment: segment.header.first, offset: data_offset(offset) };
         let keeps_values = self.values.is_some() && layout != Layout::Tagged;
         let place = FramePlace { start, segment_len: segment.header.len, write_len: frame.len() };
         self.last_appended = keeps_values.then_some(place);
@@ -294,7 +294,7 @@ impl LocalLog {
             self.refuse_if_cut()?;
         }
         self.files.appended(position, offset);
-        self.files.note_success(RefusedStep::Append);
+        self.files.note_success(RefusedOperation::Append);
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
@@ -565,7 +565,7 @@ impl LocalLog {
         }
         made?;
 
-        self.files.note_success(RefusedStep::NewSegment);
+        self.files.note_success(RefusedOperation::NewSegment);
         self.publish();
         self.files.record_end(Revision::default()).map_err(NoSegment::Failed)
     }

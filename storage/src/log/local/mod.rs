@@ -29,7 +29,7 @@ pub use open_files::DirectoryLoss;
 pub(crate) use open_files::{FrameMark, OpenFiles, SETTLE_INTERVAL};
 pub use recover::Recovery;
 pub use refusal::WalRefusal;
-pub(crate) use scrub::{LogDamage, LogScrub};
+pub(crate) use scrub::{LogCorruption, LogScrub};
 pub(crate) use segment::Naming;
 pub use skip_damage::Held;
 pub(crate) use twins::MIXED_COPIES;

@@ -20,7 +20,7 @@ use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
 use crate::log::frame;
 use crate::log::local::end_file::{EndFile, LogEnd};
-use crate::log::local::refusal::{RefusedStep, WalRefusal};
+use crate::log::local::refusal::{RefusedOperation, WalRefusal};
 use crate::log::local::sectors::SECTOR;
 use crate::log::local::segment::{Segment, error_at};
 
@@ -276,7 +276,7 @@ impl OpenFiles {
         *lock(&self.refusal) = Some(refusal);
     }
 
-    pub(super) fn note_success(&self, step: RefusedStep) {
+    pub(super) fn note_success(&self, step: RefusedOperation) {
         lock(&self.refusal).take_if(|refusal| refusal.step == step);
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// Why the WAL takes no frames. It prints with the file, the system's error and the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalRefusal {
-    pub(super) step: RefusedStep,
+    pub(super) step: RefusedOperation,
     path: PathBuf,
     kind: ErrorKind,
     error: String,
@@ -15,7 +15,7 @@ pub struct WalRefusal {
 
 /// The step that must succeed for a refusal to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RefusedStep {
+pub(super) enum RefusedOperation {
     NewSegment,
     Append,
 }
@@ -26,13 +26,13 @@ pub(super) fn is_refusal(error: &io::Error) -> bool {
 }
 
 impl WalRefusal {
-    pub(super) fn new(step: RefusedStep, path: &Path, error: &io::Error) -> WalRefusal {
+    pub(super) fn new(step: RefusedOperation, path: &Path, error: &io::Error) -> WalRefusal {
         debug_assert!(is_refusal(error), "any other error ends the log");
         WalRefusal { step, path: path.to_owned(), kind: error.kind(), error: error.to_string() }
     }
 
     pub(crate) fn is_of_new_segment(&self) -> bool {
-        self.step == RefusedStep::NewSegment
+        self.step == RefusedOperation::NewSegment
     }
 
     /// True if a flush may help, because it lets the log reuse or remove segments.

@@ -40,13 +40,13 @@ struct ScrubPlace {
 pub(crate) struct LogScrubbed {
     pub(crate) frames: u64,
     pub(crate) bytes_read: u64,
-    pub(crate) damage: Vec<LogDamage>,
+    pub(crate) damage: Vec<LogCorruption>,
     pub(crate) done: bool,
 }
 
 /// A damaged range of the log.
 #[derive(Debug)]
-pub(crate) struct LogDamage {
+pub(crate) struct LogCorruption {
     /// The first affected frame.
     pub(crate) from: Position,
     /// The last frame that may be affected. After a bad frame, the start of the next one is unknown.
@@ -71,7 +71,7 @@ impl LogScrub {
         match self.walk(at.clone(), upto, bytes_max, &mut did) {
             Ok(on) => self.at = on,
             // This ends the walk; the next walk checks the rest.
-            Err(error) => did.damage.push(LogDamage { from: at.map_or(Position(0), |at| at.next), upto, error }),
+            Err(error) => did.damage.push(LogCorruption { from: at.map_or(Position(0), |at| at.next), upto, error }),
         }
         did.done = self.at.is_none();
         did
@@ -124,7 +124,7 @@ impl LogScrub {
                 |reason| {
                     // Without the header, the layout of the frames is unknown.
                     let upto = if layout.is_some() { name } else { Position(end.0.saturating_sub(1)) };
-                    did.damage.push(LogDamage { from: name, upto, error: Error::corrupt(place(&path, 0), reason) });
+                    did.damage.push(LogCorruption { from: name, upto, error: Error::corrupt(place(&path, 0), reason) });
                     None
                 },
                 Some,
@@ -172,7 +172,7 @@ impl LogScrub {
                 Err(reason) => {
                     let error = Error::corrupt(place(path, at.offset), reason);
                     let upto = Position(end.0.saturating_sub(1));
-                    did.damage.push(LogDamage { from: at.next, upto, error });
+                    did.damage.push(LogCorruption { from: at.next, upto, error });
                     at.digest = None;
                     break;
                 }

@@ -175,7 +175,7 @@ impl Layout {
     pub(super) fn spread(self, frame: &[u8], out: &mut Vec<u8>) {
         let begin = out.len();
         let mut tag = TAG_FIRST;
-        for piece in frame.chunks(self.room()) {
+        for chunk in frame.chunks(self.room()) {
             let start = out.len();
             match self {
                 Layout::Tagged => out.push(tag),
@@ -184,7 +184,7 @@ impl Layout {
                     out.extend_from_slice(&(number << 8 | u32::from(tag)).to_le_bytes());
                 }
             }
-            out.extend_from_slice(piece);
+            out.extend_from_slice(chunk);
             out.resize(start + SECTOR, 0);
             if let (Layout::Sealed(_) | Layout::Spaced(..), Some(sector)) = (self, out.get_mut(start..)) {
                 seal(sector);
@@ -238,8 +238,8 @@ pub(super) fn data_in(sectors: &[u8], offset: u64, len: usize) -> Vec<u8> {
     let mut data = Vec::with_capacity(len);
     let mut skip = within_sector(offset);
     for sector in sectors.chunks(SECTOR) {
-        let piece = sector.get(LEAD + std::mem::take(&mut skip)..).unwrap_or_default();
-        data.extend_from_slice(piece.get(..len - data.len()).unwrap_or(piece));
+        let chunk = sector.get(LEAD + std::mem::take(&mut skip)..).unwrap_or_default();
+        data.extend_from_slice(chunk.get(..len - data.len()).unwrap_or(chunk));
     }
     data
 }

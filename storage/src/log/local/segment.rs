@@ -27,7 +27,7 @@ use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, File, FileSystem, OpenMode};
-use crate::log::local::refusal::{RefusedStep, WalRefusal, is_refusal};
+use crate::log::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
 use crate::log::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTES, TAG_HEADER, Unit, Use, is_zero};
 
 /// A write that reaches allocated but unwritten blocks is extended with zeros to the next multiple of this.
@@ -359,7 +359,7 @@ pub(super) fn error_at(doing: &str, path: &Path, error: &io::Error) -> Error {
 }
 
 pub(super) fn refused(path: &Path, error: &io::Error) -> NoSegment {
-    NoSegment::Refused(WalRefusal::new(RefusedStep::NewSegment, path, error))
+    NoSegment::Refused(WalRefusal::new(RefusedOperation::NewSegment, path, error))
 }
 
 fn failed(doing: &str, path: &Path, error: &io::Error) -> NoSegment {

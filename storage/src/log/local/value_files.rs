@@ -28,7 +28,7 @@ use crate::log::local::sectors;
 use crate::log::local::segment::{Naming, Segment, error_at, unless_missing};
 use crate::log::local::spare_descriptors::SpareDescriptor;
 use crate::log::local::twins;
-use crate::recent::rows::ValuePlace;
+use crate::recent::rows::ValueLocation;
 
 pub(super) const RETIRED: &str = "val";
 
@@ -182,7 +182,7 @@ impl ValueFiles {
     }
 
     /// Opens the retired files, until no descriptor is left. A read of a value reports an error.
-    pub(crate) fn hold_retired(&self) {
+    pub(crate) fn open_retired(&self) {
         for (segment, pin) in self.retired_pins() {
             if self.open_and_keep(segment).is_ok() && pin.kept().is_none() {
                 return;
@@ -263,7 +263,7 @@ impl ValueFiles {
 
     /// Reads `len` bytes of frames into the page cache, which the log's writes bypass. Each step ends before the next
     /// begins, so that an fsync of the log waits for one step at most. `step_bytes` gives `None` for all the rest.
-    pub(crate) fn prefetch(&self, from: ValuePlace, len: usize, step_bytes: impl Fn() -> Option<u64>) {
+    pub(crate) fn prefetch(&self, from: ValueLocation, len: usize, step_bytes: impl Fn() -> Option<u64>) {
         let (mut offset, stretch) = sectors::stretch_of_data(from.offset, len);
         let end = offset + stretch as u64;
         // A read of a value reports any error.
@@ -333,7 +333,7 @@ impl ValueFiles {
 /// A value in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValuePointer {
-    pub(crate) place: ValuePlace,
+    pub(crate) place: ValueLocation,
     pub(crate) len: u32,
     /// The CRC-32 of the value. Unlike those of the sectors, it also notices a sector in the wrong place.
     pub(crate) checksum: u32,

@@ -132,10 +132,10 @@ fn another_history_in_an_older_segment_breaks_the_chain() {
 /// The sectors of a frame, as they lie on the disk in the `number`th use of a file.
 fn sectors_of(number: u8, position: u64, len: usize) -> Vec<[u8; 512]> {
     let bytes = frame(position, 0, len).stamp(ID, Position(position)).to_vec();
-    let lay = |(at, piece): (usize, &[u8])| {
+    let lay = |(at, chunk): (usize, &[u8])| {
         let mut sector = [0; 512];
         sector[4..6].copy_from_slice(&[if at == 0 { 0xa5 } else { 0x5a }, number]);
-        sector[8..8 + piece.len()].copy_from_slice(piece);
+        sector[8..8 + chunk.len()].copy_from_slice(chunk);
         sealed(sector)
     };
     bytes.chunks(DATA).enumerate().map(lay).collect()

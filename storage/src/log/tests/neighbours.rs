@@ -36,10 +36,10 @@ fn no_write_touches_a_physical_sector_that_holds_something_acknowledged() {
     for step in tape.steps() {
         match &step.deed {
             Deed::Write(offset, data) => {
-                for (at, piece) in (*offset..).step_by(512).zip(data.chunks(512)) {
+                for (at, chunk) in (*offset..).step_by(512).zip(data.chunks(512)) {
                     let sector = (step.path.clone(), at / PHYSICAL);
                     assert!(!kept.contains(&sector), "{} at offset {at}", sector.0.display());
-                    if piece.iter().any(|byte| *byte != 0) {
+                    if chunk.iter().any(|byte| *byte != 0) {
                         written.insert(sector);
                     }
                 }

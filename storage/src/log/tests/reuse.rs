@@ -198,8 +198,8 @@ fn of_format_1(frames: &[Vec<u8>]) -> SimFs {
     disk.damage(file(1), 0, &header).unwrap();
     let mut at = 4096;
     for frame in frames {
-        for (number, piece) in frame.chunks(511).enumerate() {
-            let sector = [&[if number == 0 { 0xa5 } else { 0x5a }], piece].concat();
+        for (number, chunk) in frame.chunks(511).enumerate() {
+            let sector = [&[if number == 0 { 0xa5 } else { 0x5a }], chunk].concat();
             disk.damage(file(1), at, &sector).unwrap();
             at += 512;
         }

@@ -125,8 +125,8 @@ impl EtcdFile {
         self.each("meta", |key, value| {
             match key {
                 b"storageVersion" => check_version(value)?,
-                b"finishedCompactRev" => finished = Some(rows::read_place(value).map_err(wrong)?.main.0),
-                b"scheduledCompactRev" => scheduled = Some(rows::read_place(value).map_err(wrong)?.main.0),
+                b"finishedCompactRev" => finished = Some(rows::read_revision_key(value).map_err(wrong)?.main.0),
+                b"scheduledCompactRev" => scheduled = Some(rows::read_revision_key(value).map_err(wrong)?.main.0),
                 _ => {}
             }
             Ok(())

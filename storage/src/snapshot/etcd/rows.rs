@@ -46,7 +46,7 @@ pub(super) fn place(at: RevisionPair, deletes: bool) -> Vec<u8> {
     [&at.main.0.to_be_bytes()[..], &[BETWEEN], &at.sub.to_be_bytes(), suffix].concat()
 }
 
-pub(super) fn read_place(bytes: &[u8]) -> Result<RevisionPair, String> {
+pub(super) fn read_revision_key(bytes: &[u8]) -> Result<RevisionPair, String> {
     let number = |at: usize| bytes.get(at..at + 8).and_then(|part| part.try_into().ok()).map(i64::from_be_bytes);
     match (number(0), bytes.get(8), number(9)) {
         (Some(main), Some(&BETWEEN), Some(sub)) if bytes.len() == PLACE_LEN && main >= 0 && sub >= 0 => {
@@ -104,7 +104,7 @@ pub(super) fn read_record(key: &[u8], value: &[u8]) -> Result<KeyRecord, String>
         Some((&TOMBSTONE, place)) if place.len() == PLACE_LEN => (place, true),
         _ => (key, false),
     };
-    let at = read_place(place)?;
+    let at = read_revision_key(place)?;
     if value.is_empty() {
         return Ok(KeyRecord::Reached(at.main));
     }

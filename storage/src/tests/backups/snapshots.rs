@@ -101,9 +101,9 @@ impl Picture {
 pub(super) fn pieces(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) -> Result<Vec<Bytes>, Error> {
     let mut pieces = Vec::new();
     let mut remaining = stream.remaining_bytes();
-    while let Some(piece) = stream.next_piece()? {
-        assert_eq!(stream.remaining_bytes(), remaining.saturating_sub(piece.len() as u64));
-        pieces.push(piece);
+    while let Some(chunk) = stream.next_piece()? {
+        assert_eq!(stream.remaining_bytes(), remaining.saturating_sub(chunk.len() as u64));
+        pieces.push(chunk);
         remaining = stream.remaining_bytes();
         meanwhile();
     }

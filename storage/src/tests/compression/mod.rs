@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit::Rng;
 
 use super::*;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 
 mod damage;
 mod sizes;
@@ -55,7 +55,7 @@ impl Store {
         self.keyspace.wait_swept(compacted).unwrap();
     }
 
-    fn base(&self) -> Arc<Snapshot> {
+    fn base(&self) -> Arc<BaseReader> {
         self.keyspace.inner.shared.view().sources.base
     }
 

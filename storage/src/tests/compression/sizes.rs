@@ -121,7 +121,7 @@ fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded()
     for (pieces, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
         transfer::receive(&fs, file.as_ref(), 1 << 20, pieces).unwrap();
         assert_eq!(base::stored_format(&fs, file.as_ref()), Ok(format));
-        let received = Snapshot::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
+        let received = BaseReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
         received.verify().unwrap();
         assert_eq!(received.compression().bytes.saved(), saved);
         for (revision, (_, value)) in &store.written {

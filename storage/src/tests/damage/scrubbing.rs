@@ -24,7 +24,7 @@ fn base_file() -> PathBuf {
 
 #[test]
 fn no_false_alarm_while_everything_goes_on() {
-    let (mut scrubs, mut rows, mut frames, mut rewrites) = (0, 0, 0, 0);
+    let (mut scrubs, mut rows, mut frames, mut defragmentations) = (0, 0, 0, 0);
     for seed in 0..8 {
         let machine = Machine::new(seed);
         let keyspace = machine.open().unwrap();
@@ -52,7 +52,7 @@ fn no_false_alarm_while_everything_goes_on() {
                 }
                 if round % 3 == 1 {
                     keyspace.defragment().wait().unwrap();
-                    rewrites += 1;
+                    defragmentations += 1;
                 }
             }
             keyspace.wait_swept(keyspace.status().compacted).unwrap();
@@ -64,8 +64,8 @@ fn no_false_alarm_while_everything_goes_on() {
         keyspace.verify().unwrap();
         keyspace.close().unwrap();
     }
-    println!("{scrubs} scrubs, {rows} rows, {frames} frames, {rewrites} rewrites meanwhile");
-    assert!(scrubs >= 32 && rows >= 1000 && frames >= 300 && rewrites >= 16);
+    println!("{scrubs} scrubs, {rows} rows, {frames} frames, {defragmentations} rewrites meanwhile");
+    assert!(scrubs >= 32 && rows >= 1000 && frames >= 300 && defragmentations >= 16);
 }
 
 #[test]

@@ -227,7 +227,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         check(&keyspace, 0..40, LARGE);
         let mut snapshot = keyspace.snapshot();
         assert!(
-            std::iter::from_fn(|| snapshot.next_piece().unwrap()).map(|piece| piece.len()).sum::<usize>() > 40 * LARGE
+            std::iter::from_fn(|| snapshot.next_piece().unwrap()).map(|chunk| chunk.len()).sum::<usize>() > 40 * LARGE
         );
         assert_eq!(machine.disk.files(), [] as [PathBuf; 0]);
     }

@@ -12,7 +12,7 @@ mod real_disk;
 mod refused_starts;
 mod stalls;
 mod value_files;
-mod value_places;
+mod value_locations;
 
 /// Ends the disk's recording, and checks the machine as power cuts after each step leave it.
 fn each_power_cut(machine: &Machine, check: impl Fn(&Machine)) {

@@ -265,12 +265,12 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let member = machine.after_power_cut(CrashStyle::KeepAll);
     MemberDirectory::lock(&dir(), small(), &member.environment()).unwrap().become_member(1, MemberId(1)).unwrap();
     let fs = member.environment().fs;
-    base::Snapshot::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
+    base::BaseReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
     base::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
         .unwrap();
-    base::Snapshot::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
+    base::BaseReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
     let id = crate::data_dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
@@ -307,10 +307,10 @@ fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
     while keyspace.give_turn().unwrap() != "carry" {}
     let base = keyspace.inner.shared.base();
     let segment = base.used_files().segments().next().unwrap().0;
-    let step = base.plan_carry(segment).unwrap();
+    let step = base.plan_relocation(segment).unwrap();
     let volume = machine.disk.volume(&dir()).unwrap();
     machine.disk.set_capacity(volume.total - volume.free);
-    base.carry(&step).unwrap();
+    base.relocate(&step).unwrap();
     assert!(settle(&keyspace) > 10 && value_files(&machine).len() < 2);
     check(&keyspace, (0..KEYS).step_by(3));
 }
@@ -320,7 +320,7 @@ fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
     let (_machine, keyspace) = filled();
     let base = keyspace.inner.shared.base();
     (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
-    base.carry_all().unwrap();
+    base.relocate_all().unwrap();
     while !base.scrub_step(1 << 20).unwrap().done {}
 }
 
@@ -354,9 +354,9 @@ fn a_step_of_carrying_needs_no_more_space_than_it_asks_for() {
         let volume = machine.disk.volume(&dir()).unwrap();
         let step = (8..64).find_map(|eighths| {
             machine.disk.set_capacity(volume.total - volume.free + (eighths << 17));
-            base.plan_carry(segment).ok()
+            base.plan_relocation(segment).ok()
         });
-        base.carry(&step.unwrap()).unwrap();
+        base.relocate(&step.unwrap()).unwrap();
     }
 }
 

@@ -15,7 +15,7 @@ struct PastModel {
     /// Revision and key to value and time.
     changes: BTreeMap<(i64, &'static str), (Option<Bytes>, u64)>,
     /// The floor that was seen last, and the highest that a policy allowed.
-    floors: (i64, i64),
+    retained: (i64, i64),
     /// The floors of forgotten and skipped keys.
     gaps: BTreeMap<&'static str, i64>,
 }
@@ -53,7 +53,11 @@ impl PastModel {
         let (view, compacted) = (keyspace.uneven_history(), keyspace.status().compacted.0);
         assert!(view.even_floor().0 <= compacted.max(1) && keyspace.history().floor() == view.even_floor());
         let floor = view.floor().0;
-        assert!((self.floors.0..=self.floors.1.max(1)).contains(&floor), "{floor} is not within {:?}", self.floors);
+        assert!(
+            (self.retained.0..=self.retained.1.max(1)).contains(&floor),
+            "{floor} is not within {:?}",
+            self.retained
+        );
         assert_eq!(view.check(Revision(floor - 1)), Err(Error::Compacted { asked: floor - 1, floor }));
         for at in floor..=view.current().0 {
             let kept = |name: &&str| self.get(name, at).filter(|(revision, _)| self.is_kept(&view, name, *revision));
@@ -221,22 +225,23 @@ impl KeptLife<'_> {
             self.model.gaps.extend(["skip/1", "skip/2"].map(|name| (name, self.keyspace.status().compacted.0)));
         }
         let allowed = if self.policy.bytes_max.is_some() { self.keyspace.status().compacted.0 } else { self.aged(0) };
-        self.model.floors.1 = self.model.floors.1.max(allowed);
+        self.model.retained.1 = self.model.retained.1.max(allowed);
         let base = self.keyspace.inner.shared.view().sources.base;
         self.seen.differences += u64::from(base.compression().bytes.differences.decoded > 0);
         self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
         let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
         self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
         check_stretches(&self.keyspace);
-        self.model.floors.0 = self.model.check(&self.keyspace);
+        self.model.retained.0 = self.model.check(&self.keyspace);
     }
 
     /// The count that was kept up to date equals a fresh one.
     fn check_count(&self) {
         let view = self.keyspace.inner.shared.view();
-        let Some(floors) = view.sources.base.kept().map(|kept| kept.floors(view.compacted)) else { return };
-        let behind = floors.floor.max(Revision::FIRST);
-        let fresh = (behind < view.compacted).then(|| view.sources.base.count_history(&floors, behind, view.compacted));
+        let Some(retained) = view.sources.base.kept().map(|kept| kept.retained(view.compacted)) else { return };
+        let behind = retained.of_all_keys.max(Revision::FIRST);
+        let fresh =
+            (behind < view.compacted).then(|| view.sources.base.count_kept_history(&retained, behind, view.compacted));
         let counts = fresh.transpose().unwrap().into_iter().flat_map(|stretch| stretch.counts);
         assert_eq!(self.keyspace.space_use().history_bytes, counts.map(|count| count.bytes.total()).sum::<u64>());
     }
@@ -249,7 +254,7 @@ impl KeptLife<'_> {
             while self.keyspace.give_turn().is_some() {}
         }
         self.look();
-        assert!(self.model.floors.0 >= self.aged(2000));
+        assert!(self.model.retained.0 >= self.aged(2000));
         let view = self.keyspace.uneven_history();
         let mut stored = Vec::new();
         let mut visit = |at: RevisionPair, key: &[u8]| stored.push((at.main.0, Bytes::copy_from_slice(key)));
@@ -271,7 +276,7 @@ mod slow {
         life.change_policy();
         (0..300).for_each(|_| life.step());
         life.settle();
-        life.seen.kept_revisions += life.keyspace.status().compacted.0 - life.model.floors.0;
+        life.seen.kept_revisions += life.keyspace.status().compacted.0 - life.model.retained.0;
     }
 
     /// The seeds are fixed, because others may keep too few revisions.

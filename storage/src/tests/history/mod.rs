@@ -6,5 +6,5 @@ mod busy_keys;
 mod change_holds;
 mod clock_steps;
 mod compaction;
-mod floors;
 mod kept_model;
+mod oldest_retained;

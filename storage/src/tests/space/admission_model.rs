@@ -126,14 +126,14 @@ impl Life {
 
     /// Deletes a range. If other programs have taken the reserves, each refusal names the size of the next piece.
     fn delete(&self, range: KeyRange) {
-        let mut piece = range.clone();
+        let mut chunk = range.clone();
         loop {
-            match self.keyspace.delete_range(DeleteRange { range: piece.clone(), prev_kv: false }).wait() {
-                Ok(_) if piece == range => return,
-                Ok(_) => piece = range.clone(),
+            match self.keyspace.delete_range(DeleteRange { range: chunk.clone(), prev_kv: false }).wait() {
+                Ok(_) if chunk == range => return,
+                Ok(_) => chunk = range.clone(),
                 Err(error) => {
                     let fitting = error.deletable_keys().filter(|keys| *keys > 0 && self.was_squeezed);
-                    piece = self.first_keys(&piece, fitting.unwrap_or_else(|| panic!("{error} at {:?}", self.site)));
+                    chunk = self.first_keys(&chunk, fitting.unwrap_or_else(|| panic!("{error} at {:?}", self.site)));
                 }
             }
         }

@@ -103,7 +103,7 @@ fn leftover() -> PathBuf {
 
 #[test]
 fn a_rewrite_at_random_moments_changes_nothing_that_can_be_seen() {
-    let (mut rewrites, mut versions) = (0, 0);
+    let (mut defragmentations, mut versions) = (0, 0);
     for seed in 0..25 {
         let machine = Machine::new(seed);
         let mut keyspace = machine.open().unwrap();
@@ -116,7 +116,7 @@ fn a_rewrite_at_random_moments_changes_nothing_that_can_be_seen() {
             assert_eq!(see(&keyspace), before, "seed {seed}, round {round}");
             keyspace.verify().unwrap();
             assert_eq!(machine.disk.contents(leftover()), None);
-            rewrites += 1;
+            defragmentations += 1;
             versions += before.changes.len();
             if busy.random.chance(50) {
                 drop(keyspace);
@@ -129,8 +129,8 @@ fn a_rewrite_at_random_moments_changes_nothing_that_can_be_seen() {
             }
         }
     }
-    println!("{rewrites} rewrites, {versions} changes compared");
-    assert!(rewrites == 100 && versions >= 2000);
+    println!("{defragmentations} rewrites, {versions} changes compared");
+    assert!(defragmentations == 100 && versions >= 2000);
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_rewrite_that_nobody_asked_for_is_reported() {
     keyspace.start_upkeep(settings, move |event| drop(sender.send(event))).unwrap();
 
     // The copy fits now, and may not fit after another flush.
-    let copy = keyspace.inner.shared.base().room_to_rewrite();
+    let copy = keyspace.inner.shared.base().space_to_defragment();
     machine.disk.set_capacity(u64::MAX - keyspace.free_bytes().unwrap() + copy + (64 << 10));
 
     let event = within("the report", move || events.recv().unwrap());
@@ -261,7 +261,7 @@ mod slow {
 
     #[test]
     fn writes_reads_and_watches_go_on_while_base_is_rewritten() {
-        let (mut puts, mut reads, mut rewrites, mut events) = (0, 0, 0, 0);
+        let (mut puts, mut reads, mut defragmentations, mut events) = (0, 0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);
             let keyspace = with_garbage(&machine);
@@ -294,7 +294,7 @@ mod slow {
                 let results: Vec<_> = (0..5).map(|_| keyspace.defragment().wait()).collect();
                 done.store(true, Ordering::Release);
                 // Looked at only now: the clients must be stopped first.
-                rewrites += results.into_iter().map(Result::unwrap).count();
+                defragmentations += results.into_iter().map(Result::unwrap).count();
                 let written = writer.join().unwrap();
                 assert_eq!(get(&keyspace, "counter").unwrap().value, format!("{written}"));
                 puts += 2 * written;
@@ -319,8 +319,8 @@ mod slow {
             drop(keyspace);
             assert_eq!(see(&machine.open().unwrap()), before);
         }
-        println!("{rewrites} rewrites, {puts} puts, {reads} reads, {events} events meanwhile");
-        assert!(rewrites == 30 && puts >= 100 && reads >= 100 && events >= 100);
+        println!("{defragmentations} rewrites, {puts} puts, {reads} reads, {events} events meanwhile");
+        assert!(defragmentations == 30 && puts >= 100 && reads >= 100 && events >= 100);
     }
 
     #[test]

@@ -13,19 +13,19 @@ type Acknowledged = Vec<(Revision, String)>;
 /// Puts until something fails or enough were done, while base is rewritten all the time. Answers also how many rewrites were done.
 fn work(keyspace: &Keyspace, dead: &(dyn Fn() -> bool + Sync), puts: usize) -> (Acknowledged, u64) {
     let (done, mut acknowledged) = (AtomicBool::new(false), Vec::new());
-    let rewrites = std::thread::scope(|scope| {
+    let defragmentations = std::thread::scope(|scope| {
         let rewriter = scope.spawn(|| {
-            let mut rewrites = 0;
+            let mut defragmentations = 0;
             while !done.load(Ordering::Acquire) {
                 match keyspace.defragment().wait() {
-                    Ok(_) => rewrites += 1,
+                    Ok(_) => defragmentations += 1,
                     Err(error) => {
                         assert!(dead(), "{error}");
                         break;
                     }
                 }
             }
-            rewrites
+            defragmentations
         });
         for n in 0..puts {
             let Ok(reply) = keyspace.put(put(&format!("key {}", n % 50), format!("value {n}"))).wait() else { break };
@@ -34,7 +34,7 @@ fn work(keyspace: &Keyspace, dead: &(dyn Fn() -> bool + Sync), puts: usize) -> (
         done.store(true, Ordering::Release);
         rewriter.join().unwrap()
     });
-    (acknowledged, rewrites)
+    (acknowledged, defragmentations)
 }
 
 fn stored(keyspace: &Keyspace) -> Acknowledged {
@@ -44,13 +44,13 @@ fn stored(keyspace: &Keyspace) -> Acknowledged {
 
 #[test]
 fn a_power_cut_at_any_operation_while_parts_and_rewrites_alternate_loses_nothing() {
-    let (mut images, mut rewrites, mut cut_short) = (0, 0, 0);
+    let (mut images, mut defragmentations, mut cut_short) = (0, 0, 0);
     for nth in (20..1500).step_by(33) {
         let machine = Machine::new(nth);
         let keyspace = machine.open().unwrap();
         machine.disk.inject(Fault::new(FaultKind::Freeze, nth));
         let (acknowledged, done) = work(&keyspace, &|| machine.disk.is_frozen(), 400);
-        rewrites += done;
+        defragmentations += done;
         cut_short += u64::from(machine.disk.is_frozen());
         drop(keyspace);
         for style in [CrashStyle::KeepNone, CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::KeepAll] {
@@ -63,8 +63,8 @@ fn a_power_cut_at_any_operation_while_parts_and_rewrites_alternate_loses_nothing
             images += 1;
         }
     }
-    println!("{images} images, {rewrites} rewrites, {cut_short} runs cut short");
-    assert!(images >= 160 && rewrites >= 40 && cut_short >= 15);
+    println!("{images} images, {defragmentations} rewrites, {cut_short} runs cut short");
+    assert!(images >= 160 && defragmentations >= 40 && cut_short >= 15);
 }
 
 #[test]
@@ -205,7 +205,7 @@ mod slow {
 
     #[test]
     fn compaction_goes_on_while_base_is_rewritten_in_many_steps() {
-        let (mut rewrites, mut compactions, mut writes) = (0, 0, 0);
+        let (mut defragmentations, mut compactions, mut writes) = (0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);
             let options = Options { cache_bytes: 32 << 10, ..small() };
@@ -239,7 +239,7 @@ mod slow {
                 let results: Vec<_> = (0..12).map(|_| keyspace.defragment().wait()).collect();
                 done.store(true, Ordering::Release);
                 // Looked at only now: the writer must be stopped first.
-                rewrites += results.into_iter().map(Result::unwrap).count();
+                defragmentations += results.into_iter().map(Result::unwrap).count();
                 writer.join().unwrap()
             });
             let found = |keyspace: &Keyspace| {
@@ -253,7 +253,7 @@ mod slow {
             drop(keyspace);
             assert_eq!(found(&open()), expected, "opened again, seed {seed}");
         }
-        println!("{rewrites} rewrites, {compactions} compactions, {writes} writes");
-        assert!(rewrites == 72 && compactions >= 50 && writes >= 2000);
+        println!("{defragmentations} rewrites, {compactions} compactions, {writes} writes");
+        assert!(defragmentations == 72 && compactions >= 50 && writes >= 2000);
     }
 }

@@ -1,7 +1,7 @@
 //! Rows of `history` whose value is encoded: compressed, or a difference from the key's next version.
 
 use super::{
-    CHECKSUM_BYTES, COMPRESSED, DIFFERENCE, HistoryValue, SMALL_ROW_BYTES, is_piece, push_head, push_varint,
+    CHECKSUM_BYTES, COMPRESSED, DELTA, HistoryValue, SMALL_ROW_BYTES, is_chunk, push_head, push_varint,
     read_history_row, sealed,
 };
 use crate::api::error::Error;
@@ -22,7 +22,7 @@ pub(crate) struct Encoding {
 
 impl Encoding {
     pub(super) fn read(kind: u8, fields: &mut Fields<'_>) -> Result<Encoding, Error> {
-        let next = if kind == DIFFERENCE {
+        let next = if kind == DELTA {
             Some(RevisionPair { main: Revision(fields.varint()?.cast_signed()), sub: fields.varint()?.cast_signed() })
         } else {
             None
@@ -31,10 +31,10 @@ impl Encoding {
     }
 
     /// The first row of the value, with the first piece of its steps.
-    pub(crate) fn row(&self, key: &[u8], user_key: &[u8], piece: &[u8]) -> Vec<u8> {
-        sealed(key, SMALL_ROW_BYTES + user_key.len() + piece.len(), |out| {
+    pub(crate) fn row(&self, key: &[u8], user_key: &[u8], chunk: &[u8]) -> Vec<u8> {
+        sealed(key, SMALL_ROW_BYTES + user_key.len() + chunk.len(), |out| {
             self.push_head(out, user_key);
-            out.extend_from_slice(piece);
+            out.extend_from_slice(chunk);
         })
     }
 
@@ -46,7 +46,7 @@ impl Encoding {
     }
 
     fn push_head(&self, out: &mut Vec<u8>, user_key: &[u8]) {
-        push_head(out, if self.next.is_some() { DIFFERENCE } else { COMPRESSED }, user_key);
+        push_head(out, if self.next.is_some() { DELTA } else { COMPRESSED }, user_key);
         if let Some(next) = self.next {
             push_varint(out, next.main.0.cast_unsigned());
             push_varint(out, next.sub.cast_unsigned());
@@ -59,7 +59,7 @@ impl Encoding {
 
 /// The encoding that an intact history row announces. Cheap for other rows.
 pub(crate) fn encoding(key: &[u8], row: &[u8]) -> Option<Encoding> {
-    if is_piece(key) || !matches!(row.get(CHECKSUM_BYTES), Some(&(COMPRESSED | DIFFERENCE))) {
+    if is_chunk(key) || !matches!(row.get(CHECKSUM_BYTES), Some(&(COMPRESSED | DELTA))) {
         return None;
     }
     if let HistoryValue::Encoded { encoding, .. } = read_history_row(key, row).ok()?.value {

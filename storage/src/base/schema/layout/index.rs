@@ -91,10 +91,10 @@ impl Indexed<'_> {
 }
 
 /// A version of a key and its place.
-pub(crate) type Placed = (RevisionPair, Version);
+pub(crate) type VersionAt = (RevisionPair, Version);
 
 /// The fields of a change that `index` stores.
-pub(crate) fn placed(change: &Change) -> Placed {
+pub(crate) fn placed(change: &Change) -> VersionAt {
     let version = match &change.kind {
         ChangeKind::Tombstone => Version::Tombstone,
         ChangeKind::Put { create, version, lease, value } => {
@@ -123,7 +123,7 @@ pub(crate) fn begins_row(version: &Version) -> bool {
 }
 
 /// Encodes one or more versions of a key, given oldest first. `key` is the index key of the oldest.
-pub(crate) fn index_row(key: &[u8], versions: &[Placed]) -> Vec<u8> {
+pub(crate) fn index_row(key: &[u8], versions: &[VersionAt]) -> Vec<u8> {
     seal(key, |out| match versions {
         [(_, only)] => push_indexed(out, Indexed::of(only)),
         [(oldest, _), ..] => push_run(out, *oldest, versions),
@@ -165,16 +165,16 @@ fn read_single<'a>(kind: u8, reader: &mut Fields<'a>) -> Result<Indexed<'a>, Err
     Ok(version)
 }
 
-fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[Placed]) {
+fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[VersionAt]) {
     out.push(RUN);
-    let mut newer: Option<&Placed> = None;
+    let mut newer: Option<&VersionAt> = None;
     for placed in versions.iter().rev() {
         push_of_run(out, oldest, newer, placed);
         newer = Some(placed);
     }
 }
 
-fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&Placed>, (at, placed): &Placed) {
+fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, placed): &VersionAt) {
     let start = out.len();
     out.push(Indexed::of(placed).kind());
     let mut flags = 0;
@@ -352,9 +352,9 @@ impl<'a> Iterator for Versions<'a> {
 }
 
 /// Owned copies of a row's versions, oldest first.
-pub(crate) fn versions_of(key: &[u8], row: &[u8]) -> Result<Vec<Placed>, Error> {
+pub(crate) fn versions_of(key: &[u8], row: &[u8]) -> Result<Vec<VersionAt>, Error> {
     let versions = read_index_row(key, row)?.map(|version| version.map(|(at, version)| (at, version.to_version())));
-    let mut versions = versions.collect::<Result<Vec<Placed>, Error>>()?;
+    let mut versions = versions.collect::<Result<Vec<VersionAt>, Error>>()?;
     versions.reverse();
     if versions.is_empty() {
         Err(Error::corrupt("index", format!("{} is empty", row_name("index", key))))

@@ -10,7 +10,7 @@ use crate::api::types::{Revision, RevisionPair};
 const END: [u8; 2] = [0x00, 0x01];
 const AFTER_END: u8 = 0x02;
 pub(crate) const PAIR_BYTES: usize = 16;
-const PIECE_KEY_BYTES: usize = PAIR_BYTES + 4;
+const CHUNK_KEY_BYTES: usize = PAIR_BYTES + 4;
 
 /// The escaped key and its terminator. All index rows of this key, and no others, start with this prefix.
 pub(crate) fn key_prefix(key: &[u8]) -> Vec<u8> {
@@ -84,8 +84,8 @@ pub(crate) fn read_history_key(key: &[u8]) -> Result<RevisionPair, Error> {
 }
 
 /// The history key of a further piece of a value, from 1 on.
-pub(crate) fn piece_key(at: RevisionPair, number: u32) -> [u8; PIECE_KEY_BYTES] {
-    let mut out = [0; PIECE_KEY_BYTES];
+pub(crate) fn chunk_key(at: RevisionPair, number: u32) -> [u8; CHUNK_KEY_BYTES] {
+    let mut out = [0; CHUNK_KEY_BYTES];
     let (pair, last) = out.split_at_mut(PAIR_BYTES);
     pair.copy_from_slice(&history_key(at));
     last.copy_from_slice(&number.to_be_bytes());
@@ -93,14 +93,14 @@ pub(crate) fn piece_key(at: RevisionPair, number: u32) -> [u8; PIECE_KEY_BYTES] 
 }
 
 /// True for the key of a further piece, false for that of a version.
-pub(crate) fn is_piece(key: &[u8]) -> bool {
-    key.len() == PIECE_KEY_BYTES
+pub(crate) fn is_chunk(key: &[u8]) -> bool {
+    key.len() == CHUNK_KEY_BYTES
 }
 
 /// The change a key of `history` names, and the number of the piece; 0 for its first row.
-pub(crate) fn read_place(key: &[u8]) -> Result<(RevisionPair, u32), Error> {
+pub(crate) fn read_revision_key(key: &[u8]) -> Result<(RevisionPair, u32), Error> {
     match key.split_first_chunk::<PAIR_BYTES>() {
-        Some((pair, number)) if is_piece(key) => {
+        Some((pair, number)) if is_chunk(key) => {
             let mut reader = Fields::new("history", number);
             Ok((read_history_key(pair)?, reader.u32()?))
         }

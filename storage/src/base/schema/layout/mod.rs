@@ -40,7 +40,7 @@ use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::Position;
 use crate::log::ValuePointer;
-use crate::recent::rows::ValuePlace;
+use crate::recent::rows::ValueLocation;
 
 mod encoded;
 mod index;
@@ -52,12 +52,12 @@ mod tests;
 pub(crate) use crate::recent::cost::INLINE_MAX_BYTES;
 pub(crate) use encoded::{Encoding, encoding};
 pub(crate) use index::{
-    Indexed, Placed, Stored, begins_row, ends_in_put, index_row, placed, push_indexed, read_index_row, read_indexed,
+    Indexed, Stored, VersionAt, begins_row, ends_in_put, index_row, placed, push_indexed, read_index_row, read_indexed,
     versions_of,
 };
 pub(crate) use key::{
-    PAIR_BYTES, after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place,
-    split_index_key, unescape,
+    PAIR_BYTES, after_key, chunk_key, history_key, index_key, is_chunk, key_prefix, read_history_key,
+    read_revision_key, split_index_key, unescape,
 };
 pub(crate) use names::{Quoted, row_name};
 
@@ -67,7 +67,7 @@ const IN_HISTORY: u8 = 2;
 const CUT: u8 = 3;
 const IN_VALUE_FILE: u8 = 4;
 const COMPRESSED: u8 = 5;
-const DIFFERENCE: u8 = 6;
+const DELTA: u8 = 6;
 
 /// The size of each row's checksum.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
@@ -87,12 +87,12 @@ pub(crate) enum HistoryValue<'a> {
     /// The first piece of a value of `len` bytes; the following rows hold the rest.
     Cut {
         len: u64,
-        piece: &'a [u8],
+        chunk: &'a [u8],
     },
     /// The first piece of the steps that make the value; the following rows hold the rest.
     Encoded {
         encoding: Encoding,
-        piece: &'a [u8],
+        chunk: &'a [u8],
     },
 }
 
@@ -109,10 +109,10 @@ impl<'a> HistoryValue<'a> {
     }
 
     /// The part of the value, or of its steps, that this row holds.
-    pub(crate) fn piece(&self) -> &'a [u8] {
+    pub(crate) fn chunk(&self) -> &'a [u8] {
         match self {
             HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::InValueFile(_) => &[],
-            HistoryValue::Here(piece) | HistoryValue::Cut { piece, .. } | HistoryValue::Encoded { piece, .. } => piece,
+            HistoryValue::Here(chunk) | HistoryValue::Cut { chunk, .. } | HistoryValue::Encoded { chunk, .. } => chunk,
         }
     }
 }
@@ -154,18 +154,18 @@ pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> V
 
 /// The value that an intact history row points to. Cheap for other rows.
 pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
-    if is_piece(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
+    if is_chunk(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
         return None;
     }
     if let HistoryValue::InValueFile(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
 }
 
 /// The first history row of a cut value; `len` is the length of the whole value.
-pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, piece: &[u8]) -> Vec<u8> {
-    sealed(key, head_len(user_key, Some(len)) + piece.len(), |out| {
+pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, chunk: &[u8]) -> Vec<u8> {
+    sealed(key, head_len(user_key, Some(len)) + chunk.len(), |out| {
         push_head(out, CUT, user_key);
         push_varint(out, len as u64);
-        out.extend_from_slice(piece);
+        out.extend_from_slice(chunk);
     })
 }
 
@@ -182,8 +182,8 @@ fn push_head(out: &mut Vec<u8>, kind: u8, user_key: &[u8]) {
 }
 
 /// A row with a further piece of a value.
-pub(crate) fn piece_row(key: &[u8], piece: &[u8]) -> Vec<u8> {
-    sealed(key, CHECKSUM_BYTES + piece.len(), |out| out.extend_from_slice(piece))
+pub(crate) fn chunk_row(key: &[u8], chunk: &[u8]) -> Vec<u8> {
+    sealed(key, CHECKSUM_BYTES + chunk.len(), |out| out.extend_from_slice(chunk))
 }
 
 /// Checks and reads a history row.
@@ -205,12 +205,12 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
         INLINE => HistoryValue::InIndex,
         IN_HISTORY => HistoryValue::Here(reader.rest()),
         IN_VALUE_FILE => {
-            let place = ValuePlace { segment: Position(reader.varint()?), offset: reader.varint()? };
+            let place = ValueLocation { segment: Position(reader.varint()?), offset: reader.varint()? };
             HistoryValue::InValueFile(ValuePointer { place, len: reader.u32()?, checksum: reader.u32()? })
         }
-        CUT => HistoryValue::Cut { len: reader.varint()?, piece: reader.rest() },
-        COMPRESSED | DIFFERENCE => {
-            HistoryValue::Encoded { encoding: Encoding::read(kind, &mut reader)?, piece: reader.rest() }
+        CUT => HistoryValue::Cut { len: reader.varint()?, chunk: reader.rest() },
+        COMPRESSED | DELTA => {
+            HistoryValue::Encoded { encoding: Encoding::read(kind, &mut reader)?, chunk: reader.rest() }
         }
         other => return Err(Error::corrupt("history", format!("unknown kind {other}"))),
     };
@@ -219,7 +219,7 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
 }
 
 /// Checks and reads a row with a further piece of a value.
-pub(crate) fn read_piece<'a>(key: &[u8], row: &'a [u8]) -> Result<&'a [u8], Error> {
+pub(crate) fn read_chunk<'a>(key: &[u8], row: &'a [u8]) -> Result<&'a [u8], Error> {
     Ok(unseal("history", key, row)?.rest())
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::key::{read_place, split_index_key, unescape};
+use super::key::{read_revision_key, split_index_key, unescape};
 use crate::api::types::{LeaseId, MemberId, RevisionPair};
 
 /// The bytes of a key that a message shows.
@@ -55,9 +55,9 @@ fn subject(table: &str, key: &[u8]) -> Option<String> {
             let (prefix, at) = split_index_key(key).ok()?;
             format!("key {} at {}", Quoted(&unescape(prefix).ok()?), place(at))
         }
-        ("history", ..) => match read_place(key).ok()? {
+        ("history", ..) => match read_revision_key(key).ok()? {
             (at, 0) => place(at),
-            (at, piece) => format!("piece {piece} of {}", place(at)),
+            (at, chunk) => format!("piece {chunk} of {}", place(at)),
         },
         ("leases", _, Some((id, []))) => format!("lease {}", LeaseId(id.cast_signed())),
         ("lease_keys", _, Some((id, key))) => format!("key {} on lease {}", Quoted(key), LeaseId(id.cast_signed())),
@@ -81,7 +81,7 @@ fn place(at: RevisionPair) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{history_key, index_key, key_prefix, piece_key};
+    use super::super::{chunk_key, history_key, index_key, key_prefix};
     use super::*;
     use crate::api::types::Revision;
 
@@ -101,7 +101,7 @@ mod tests {
         for (table, key, name) in [
             ("index", index_key(&key_prefix(b"a"), first), "the row of key \"a\" at revision 5"),
             ("history", history_key(third).to_vec(), "the row of revision 5 (change 3)"),
-            ("history", piece_key(first, 2).to_vec(), "the row of piece 2 of revision 5"),
+            ("history", chunk_key(first, 2).to_vec(), "the row of piece 2 of revision 5"),
             ("lease_keys", b"\0\0\0\0\0\0\0\x1fa".to_vec(), "the row of key \"a\" on lease 000000000000001f"),
             ("access", b"uroot".to_vec(), "the row of user \"root\""),
             ("index", b"ab".to_vec(), "the row with the bytes 6162"),

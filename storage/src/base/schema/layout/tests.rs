@@ -60,26 +60,29 @@ fn rows_are_these_bytes() {
 
 #[test]
 fn rows_of_a_cut_value_are_these_bytes() {
-    let (history, second) = (history_key(at(258, 3)), piece_key(at(258, 3), 7));
+    let (history, second) = (history_key(at(258, 3)), chunk_key(at(258, 3), 7));
     assert_eq!(hex(&second), "0000000000000102000000000000000300000007");
-    assert_eq!((read_place(&second).unwrap(), read_place(&history).unwrap()), ((at(258, 3), 7), (at(258, 3), 0)));
-    assert!(is_piece(&second) && !is_piece(&history));
-    assert!((0..30).filter(|len| ![16, 20].contains(len)).all(|len| read_place(&vec![0; len]).is_err()));
+    assert_eq!(
+        (read_revision_key(&second).unwrap(), read_revision_key(&history).unwrap()),
+        ((at(258, 3), 7), (at(258, 3), 0))
+    );
+    assert!(is_chunk(&second) && !is_chunk(&history));
+    assert!((0..30).filter(|len| ![16, 20].contains(len)).all(|len| read_revision_key(&vec![0; len]).is_err()));
     let row = cut_row(&history, b"k\0", 300, &[7; 2]);
     assert_eq!(hex(&row), CUT_HISTORY);
     assert_eq!(row.len(), head_len(b"k\0", Some(300)) + 2);
     let whole = history_row(&history, &change(Some(&[7; 300])));
     assert_eq!(whole.len(), head_len(b"k\0", None) + 300);
     let read = read_history_row(&history, &row).unwrap();
-    assert_eq!(read, HistoryRow { key: b"k\0", value: HistoryValue::Cut { len: 300, piece: &[7; 2] } });
+    assert_eq!(read, HistoryRow { key: b"k\0", value: HistoryValue::Cut { len: 300, chunk: &[7; 2] } });
     assert_eq!(checked_history_row(&row).unwrap(), read);
-    let piece = piece_row(&second, &[7; 3]);
-    assert_eq!(hex(&piece), PIECE);
-    assert_eq!(read_piece(&second, &piece).unwrap(), [7; 3]);
+    let chunk = chunk_row(&second, &[7; 3]);
+    assert_eq!(hex(&chunk), PIECE);
+    assert_eq!(read_chunk(&second, &chunk).unwrap(), [7; 3]);
     let tried = damaged(&row, |row| read_history_row(&history, row).is_err())
         + damaged(&history, |key| read_history_row(key, &row).is_err())
-        + damaged(&piece, |row| read_piece(&second, row).is_err())
-        + damaged(&second, |key| read_piece(key, &piece).is_err());
+        + damaged(&chunk, |row| read_chunk(&second, row).is_err())
+        + damaged(&second, |key| read_chunk(key, &chunk).is_err());
     assert_eq!(tried, 9 * (12 + 16 + 7 + 20));
 }
 
@@ -93,12 +96,12 @@ const INLINE_HISTORY: &str = "8817b40701026b00";
 const LARGE_HISTORY: &str = "1903c50902026b00";
 const FORMAT_ROW: &str = "ee4e22b600000003";
 
-fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: IndexValue) -> Placed {
+fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: IndexValue) -> VersionAt {
     (at, Version::Put { create: Revision(create), version, lease, value })
 }
 
 /// Versions that make use of everything that a run can say.
-fn run() -> Vec<Placed> {
+fn run() -> Vec<VersionAt> {
     let small = |bytes: &'static [u8]| IndexValue::Inline(Bytes::from_static(bytes));
     vec![
         version(at(2, 1), 2, 1, 0, IndexValue::History(300)),

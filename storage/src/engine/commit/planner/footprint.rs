@@ -43,7 +43,7 @@ impl Footprint {
             Command::LeaseRenew(_)
             | Command::LeaseExpire(..)
             | Command::SetAlarm(..)
-            | Command::OutOfRoom(..)
+            | Command::OutOfSpace(..)
             | Command::ChangeAccess(_)
             | Command::OnBehalf(..) => {}
         }

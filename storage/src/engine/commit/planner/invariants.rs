@@ -73,7 +73,7 @@ impl Planner {
         }
 
         if wait.timeout.is_none() {
-            let is_idle = wait.awaited == Awaited::Commands && self.window.is_empty() && !self.lacks_room;
+            let is_idle = wait.awaited == Awaited::Commands && self.window.is_empty() && !self.lacks_space;
             assert!(is_idle, "only an idle committer sleeps without a timeout");
         }
     }

@@ -57,7 +57,7 @@ use crate::log::frame::FrameHeader;
 
 pub(crate) use frame_draft::OwnFrame;
 pub(crate) use store::{
-    DeletionBudget, FrameOrigin, Memory, PeerState, RoomRequest, Stage, Store, StoreState, WayToLeader,
+    DeletionBudget, FrameOrigin, Memory, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
 };
 pub(crate) use window::{Proposal, Writer};
 
@@ -159,8 +159,8 @@ pub(crate) struct Planner {
     /// Base is to reach this position, even if the active part is small.
     flush_asked: Option<Position>,
     /// The last try at an expiry has failed, so the next round may wait.
-    is_held_back: bool,
-    lacks_room: bool,
+    is_pinned: bool,
+    lacks_space: bool,
     time_logged: Duration,
 }
 
@@ -177,8 +177,8 @@ impl Planner {
             peer_deletions: None,
             memory_wait: None,
             flush_asked: None,
-            is_held_back: false,
-            lacks_room: false,
+            is_pinned: false,
+            lacks_space: false,
             time_logged: now,
         }
     }
@@ -192,7 +192,7 @@ impl Planner {
             if !self.window.is_empty() {
                 wait.shorten(LOOK_INTERVAL);
             }
-            if self.lacks_room || self.flush_asked.is_some() {
+            if self.lacks_space || self.flush_asked.is_some() {
                 wait.shorten(RETRY);
             }
         }
@@ -229,14 +229,14 @@ impl Planner {
     /// Notes that `apply` has seen a frame of any writer. Returns it if its callers are to get their replies now.
     pub(crate) fn note_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
         let frame = self.window.note_applied(header, has_effect, now)?;
-        self.is_held_back = false;
+        self.is_pinned = false;
         self.time_logged = now;
         Some(frame)
     }
 
     /// Returns the frame that a single node's log has refused.
     pub(crate) fn note_refused(&mut self) -> OwnFrame {
-        self.is_held_back = true;
+        self.is_pinned = true;
         self.round.owes_expiries = false;
         self.round.owes_time = false;
         self.window.take_refused()
@@ -248,8 +248,8 @@ impl Planner {
     }
 
     /// True while a committed frame waits, because memory and disk are full.
-    pub(crate) fn lacks_room(&self) -> bool {
-        self.lacks_room
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.lacks_space
     }
 
     /// When the last frame was applied, or the keyspace opened, on the monotonic clock.
@@ -318,8 +318,8 @@ impl Planner {
             return Ok(None);
         }
 
-        self.lacks_room = state.memory == Memory::Stuck;
-        if self.lacks_room {
+        self.lacks_space = state.memory == Memory::Stuck;
+        if self.lacks_space {
             return Ok(None);
         }
         if let Some(wait) = self.await_memory(state) {
@@ -333,8 +333,8 @@ impl Planner {
             if let Some(step) = wait.next(store, state) {
                 return Ok(Some(step));
             }
-            self.lacks_room = !store.has_space_for_deletions(usize::MAX, FrameOrigin::Peer);
-            if self.lacks_room {
+            self.lacks_space = !store.has_space_for_deletions(usize::MAX, FrameOrigin::Peer);
+            if self.lacks_space {
                 return Ok(None);
             }
         }
@@ -451,7 +451,7 @@ impl Planner {
         let Some(expiry) = self.round.owed_stage.take() else { return Ok(()) };
         match self.staged.next_command(store, state, expiry)? {
             Some(command) => self.ready.push_back(command),
-            None => self.is_held_back = true,
+            None => self.is_pinned = true,
         }
         Ok(())
     }
@@ -499,7 +499,7 @@ impl Planner {
     }
 
     fn hold_back(&mut self, store: &impl Store, due: &[Due]) {
-        self.is_held_back |= !due.is_empty();
+        self.is_pinned |= !due.is_empty();
         store.lease_clock().put_back(due, &Error::NoSpace);
     }
 
@@ -580,7 +580,7 @@ impl Planner {
             // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
             // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
             let timeout = deadline.saturating_sub(state.now) + Duration::from_millis(1);
-            wait.shorten(if self.is_held_back { timeout.max(RETRY) } else { timeout });
+            wait.shorten(if self.is_pinned { timeout.max(RETRY) } else { timeout });
         }
         if state.end.is_some() && !is_drained {
             wait.shorten(Duration::ZERO);

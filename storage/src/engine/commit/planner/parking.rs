@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::apply::command::Command;
 use crate::engine::commit::planner::footprint::Footprint;
-use crate::engine::commit::planner::{RoomRequest, Store, StoreState};
+use crate::engine::commit::planner::{SpaceRequest, Store, StoreState};
 use crate::engine::queue::{QueueLimits, Queued};
 use crate::engine::sequencer::LATE;
 use crate::engine::space::{self, Admission, CompactorPasses};
@@ -59,7 +59,7 @@ pub(super) fn needed_bytes(store: &impl Store, queued: &Queued) -> u64 {
     let bytes = match command {
         Command::Put(put) => cost::request_bytes(put),
         Command::Txn(txn, _) => cost::ops_bytes(&txn.success).max(cost::ops_bytes(&txn.failure)),
-        _ if command.needs_room() => cost::small_row_bytes(0),
+        _ if command.needs_space() => cost::small_row_bytes(0),
         _ => 0,
     };
     // The frame meets the same error, and reports it.
@@ -113,7 +113,7 @@ impl Parking {
             self.sort_in(store, state, command, &mut round)?;
         }
 
-        store.ask_for_room(RoomRequest {
+        store.ask_for_space(SpaceRequest {
             bytes: round.wanted_bytes.unwrap_or(0),
             measurement: self.commands.last().map_or(0, |parked| parked.measurement),
             has_deletion: self.commands.iter().any(|parked| deletes_range(&parked.queued)),

@@ -31,7 +31,7 @@ pub(crate) trait Store {
     fn admit_deletion(&self) -> Admission;
     /// Notes that a command is refused for lack of space. With a shortage, all further puts are refused too.
     fn note_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error>;
-    fn ask_for_room(&self, request: RoomRequest);
+    fn ask_for_space(&self, request: SpaceRequest);
 
     /// The bytes of the values that a command may keep. Errors: `RequestTooLarge`, `Io`, `Corrupt`.
     fn kept_bytes(&self, command: &Command) -> Result<usize, Error>;
@@ -108,7 +108,7 @@ pub(crate) enum Memory {
 
 /// What the parked commands ask of the maintenance thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RoomRequest {
+pub(crate) struct SpaceRequest {
     pub(crate) bytes: u64,
     /// The measurement of the volume that they await.
     pub(crate) measurement: u64,

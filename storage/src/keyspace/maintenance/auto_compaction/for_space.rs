@@ -132,7 +132,7 @@ impl Keyspace {
         while freed < wanted && reached < upto && !shared.queue.is_ending() {
             let base = shared.view().sources.base;
             let (next, bytes) =
-                base.floor_freeing(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
+                base.oldest_retained_freeing(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
             assert!(next > reached, "a step from revision {reached} ends at {next}");
             reached = next;
             freed += bytes;
@@ -145,6 +145,6 @@ impl Keyspace {
         let watched = self.oldest_watched(from.next());
         let now = self.now();
         let head = self.inner.shared.published();
-        [watched, head.lists.oldest(from, now), head.retention.oldest_held(from)].into_iter().flatten().min()
+        [watched, head.lists.oldest(from, now), head.retention.oldest_pinned(from)].into_iter().flatten().min()
     }
 }

@@ -17,11 +17,11 @@ use crate::api::permit::ToTheEnd;
 use crate::api::request::{Op, Put, PutValue, Txn};
 use crate::api::types::{LeaseId, MemberId, RevisionPair, WriterId};
 use crate::apply::branches::Branches;
+use crate::apply::deferred_reads::Settled;
 use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
 use crate::apply::txn::{Effort, choose};
-use crate::apply::unread::Settled;
 use crate::apply::{Incoming, Reply, State};
-use crate::base::{Base, SmallTables, Snapshot};
+use crate::base::{Base, BaseReader, SmallTables};
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{decode, deletions, kept_values};
 use crate::engine::lease_clock::LeaseClock;
@@ -38,10 +38,10 @@ use crate::{Key, PutLease, Revision};
 const LOG: LogId = LogId(1);
 const BATCH_BYTES: usize = 1000;
 
-static EMPTY_BASE: LazyLock<(Base, Arc<Snapshot>)> = LazyLock::new(|| {
+static EMPTY_BASE: LazyLock<(Base, Arc<BaseReader>)> = LazyLock::new(|| {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
     let base = Base::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();
-    let snapshot = base.snapshot().unwrap();
+    let snapshot = base.reader().unwrap();
     (base, snapshot)
 });
 
@@ -53,7 +53,7 @@ struct TestStore {
     /// The page bytes that the bench's own commands may still add, and the answer beyond that.
     room: u64,
     without_room: Admission,
-    room_request: Cell<RoomRequest>,
+    space_request: Cell<SpaceRequest>,
     deletion_budget: DeletionBudget,
     has_deletion_space: bool,
     committed_frame_fits: bool,
@@ -95,8 +95,8 @@ impl Store for TestStore {
     fn note_full(&self, _: u64, _: Option<Shortage>) -> Result<(), Error> {
         Ok(())
     }
-    fn ask_for_room(&self, request: RoomRequest) {
-        self.room_request.set(request);
+    fn ask_for_space(&self, request: SpaceRequest) {
+        self.space_request.set(request);
     }
     fn kept_bytes(&self, command: &Command) -> Result<usize, Error> {
         if self.unreadable.is_some_and(|unreadable| name(command) == unreadable) {
@@ -156,7 +156,7 @@ impl Bench {
             lease_clock: LeaseClock::new(Arc::default()),
             room: u64::MAX / 2,
             without_room: Admission::Waits,
-            room_request: Cell::default(),
+            space_request: Cell::default(),
             deletion_budget: DeletionBudget::Ample,
             has_deletion_space: true,
             committed_frame_fits: true,

@@ -188,7 +188,7 @@ fn a_put_without_room_is_parked_until_a_measurement_decides() {
         assert_eq!(bench.run_with([sized("a", 700), put("b"), delete("a")]), steps);
 
         let was_parked = !steps.contains("refuse");
-        assert_eq!(bench.store.room_request.get().measurement, u64::from(was_parked));
+        assert_eq!(bench.store.space_request.get().measurement, u64::from(was_parked));
         bench.store.room = 6000;
         assert_eq!(bench.run(), if was_parked { "trim, [a -a]" } else { "" });
     }
@@ -269,17 +269,17 @@ fn a_member_lags_while_it_has_no_room_for_a_committed_frame() {
     let mut bench = Bench::member(1);
     bench.committed.push_back(term_frame(1));
     bench.begin_flush(Memory::Stuck);
-    assert_eq!((bench.run(), bench.planner.lacks_room(), bench.timeout), (String::new(), true, Some(RETRY)));
+    assert_eq!((bench.run(), bench.planner.lacks_space(), bench.timeout), (String::new(), true, Some(RETRY)));
 
     bench.end_flush();
     (bench.store.committed_frame_fits, bench.store.has_deletion_space) = (false, false);
     assert_eq!(bench.run(), "flush, await DeletionSpace(Peer)");
     bench.store.look.is_disk_full = true;
-    assert_eq!((bench.run(), bench.planner.lacks_room()), (String::new(), true));
+    assert_eq!((bench.run(), bench.planner.lacks_space()), (String::new(), true));
 
     bench.end_flush();
     bench.store.has_deletion_space = true;
-    assert_eq!((bench.run(), bench.planner.lacks_room()), ("follow".to_owned(), false));
+    assert_eq!((bench.run(), bench.planner.lacks_space()), ("follow".to_owned(), false));
 }
 
 #[test]

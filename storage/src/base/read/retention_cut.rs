@@ -9,15 +9,15 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::layout;
 use crate::base::usage::VERSION_BYTES;
-use crate::base::{Snapshot, Version};
+use crate::base::{BaseReader, Version};
 
 /// One choice reads about this many changes, so that a flush does not wait long for it.
 const CHANGES_MAX: usize = 100_000;
 
 /// A walk through the changes from the floor on, which adds up the bytes that each higher floor would drop.
-struct FloorWalk {
+struct CutWalk {
     versions: OldVersions,
-    floor: Revision,
+    oldest_retained: Revision,
     /// The revision of the last change.
     revision: Revision,
     changes: usize,
@@ -27,21 +27,22 @@ struct FloorWalk {
     freed_above: u64,
 }
 
-impl Snapshot {
+impl BaseReader {
     /// The lowest floor above `floor` that drops `wanted` bytes of a range, or else `compacted`. If that floor is far
     /// away, the answer is a step towards it. Also returns the bytes that it drops, counted at least up to `wanted`.
     /// They include the deletions at `compacted`, which the next floor drops. Errors: `Io`, `Corrupt`.
-    pub(crate) fn floor_freeing(
+    pub(crate) fn oldest_retained_freeing(
         &self,
         wanted: u64,
         range: &KeyRange,
         versions: OldVersions,
-        floor: Revision,
+        oldest_retained: Revision,
         compacted: Revision,
     ) -> Result<(Revision, u64), Error> {
-        let start = RevisionPair { main: floor.max(Revision::FIRST), sub: 0 };
+        let start = RevisionPair { main: oldest_retained.max(Revision::FIRST), sub: 0 };
         let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
-        let mut walk = FloorWalk { versions, floor, revision: floor, changes: 0, freed: 0, freed_above: 0 };
+        let mut walk =
+            CutWalk { versions, oldest_retained, revision: oldest_retained, changes: 0, freed: 0, freed_above: 0 };
         let mut failure = None;
         self.each_in_order(window, false, &mut |at, key| {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
@@ -49,7 +50,7 @@ impl Snapshot {
             }
             walk.pass(at);
             if range.contains(key) {
-                // A damaged row counts for nothing, as in `count_history`.
+                // A damaged row counts for nothing, as in `count_kept_history`.
                 failure = walk.add_change(self, key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
             }
             failure.is_none()
@@ -91,10 +92,10 @@ pub(super) fn version_bytes(key: &[u8], stored_len: u64) -> u64 {
     key.len() as u64 + stored_len + VERSION_BYTES
 }
 
-impl FloorWalk {
+impl CutWalk {
     /// The floor, if the walk has gone far enough. It must stand at the end of a revision.
     fn choice(&self, wanted: u64) -> Option<Revision> {
-        if self.revision > self.floor && (self.freed >= wanted || self.changes >= small!(CHANGES_MAX, 3)) {
+        if self.revision > self.oldest_retained && (self.freed >= wanted || self.changes >= small!(CHANGES_MAX, 3)) {
             return Some(self.revision);
         }
         (self.freed + self.freed_above >= wanted).then(|| self.revision.next())
@@ -110,7 +111,7 @@ impl FloorWalk {
     }
 
     /// Adds the put that a change replaces, and the change itself if it is a deletion.
-    fn add_change(&mut self, base: &Snapshot, key: &[u8], at: RevisionPair) -> Result<(), Error> {
+    fn add_change(&mut self, base: &BaseReader, key: &[u8], at: RevisionPair) -> Result<(), Error> {
         let bytes = |version| base.bytes_as_history(key, version);
         let missing = || layout::missing("index", &layout::history_key(at));
         let change = base.get(key, at)?.ok_or_else(missing)?;
@@ -122,7 +123,7 @@ impl FloorWalk {
         }
         match base.replaced_put(key, at)? {
             Some(replaced) if replaced.at.main == at.main => self.freed_above += bytes(replaced)?,
-            Some(replaced) if at.main > self.floor => self.freed += bytes(replaced)?,
+            Some(replaced) if at.main > self.oldest_retained => self.freed += bytes(replaced)?,
             _ => {}
         }
         Ok(())

@@ -10,29 +10,29 @@ use crate::engine::shared::Published;
 use crate::locks::lock;
 
 /// A hold that delays a compaction ends after this time without a step.
-const HOLD_IDLE_MAX: Duration = Duration::from_secs(30);
+const PIN_IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps a revision stored. Dropping it releases the revision.
 #[derive(Debug)]
-pub(crate) struct RevisionHold {
+pub(crate) struct RevisionPin {
     revision: Revision,
     last_step: Mutex<Duration>,
 }
 
 /// The holds that have not ended.
 #[derive(Debug, Default)]
-pub(super) struct RevisionHolds(Vec<Weak<RevisionHold>>);
+pub(super) struct RevisionPins(Vec<Weak<RevisionPin>>);
 
-impl RevisionHolds {
-    pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionHold> {
-        let hold = Arc::new(RevisionHold { revision, last_step: Mutex::new(now) });
+impl RevisionPins {
+    pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
+        let hold = Arc::new(RevisionPin { revision, last_step: Mutex::new(now) });
         self.0.retain(|known| known.strong_count() > 0);
         self.0.push(Arc::downgrade(&hold));
         hold
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(super) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
+    pub(super) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
         hold.note_step(now);
         self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(hold))
     }
@@ -47,14 +47,14 @@ impl RevisionHolds {
 
     /// Ends the holds below `compacted` that have stalled, and all of them if space is scarce.
     pub(super) fn end_below(&mut self, compacted: Revision, space_is_scarce: bool, now: Duration) {
-        let stays = |hold: Arc<RevisionHold>| {
-            hold.revision >= compacted || (!space_is_scarce && now < *lock(&hold.last_step) + HOLD_IDLE_MAX)
+        let stays = |hold: Arc<RevisionPin>| {
+            hold.revision >= compacted || (!space_is_scarce && now < *lock(&hold.last_step) + PIN_IDLE_MAX)
         };
         self.0.retain(|hold| hold.upgrade().is_some_and(stays));
     }
 }
 
-impl RevisionHold {
+impl RevisionPin {
     pub(crate) fn revision(&self) -> Revision {
         self.revision
     }
@@ -67,7 +67,7 @@ impl RevisionHold {
 
 impl Published {
     /// Holds a past revision. It must be the compacted revision or later, or another hold must keep it stored.
-    pub(crate) fn hold_at(&mut self, revision: Revision, now: Duration) -> Arc<RevisionHold> {
+    pub(crate) fn pin_at(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
         self.retention.hold(revision, now)
     }
 }

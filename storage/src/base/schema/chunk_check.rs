@@ -6,7 +6,7 @@ use crate::api::types::RevisionPair;
 
 /// Checks consecutive history rows: the pieces of each value must be in order and complete.
 #[derive(Debug, Default)]
-pub(crate) struct PieceCheck {
+pub(crate) struct ChunkCheck {
     open: Option<Open>,
 }
 
@@ -20,19 +20,19 @@ struct Open {
     left: Option<u64>,
 }
 
-impl PieceCheck {
+impl ChunkCheck {
     /// Checks the next row. Returns false if it fails its checksum; the value's length is then unknown. Errors:
     /// `Corrupt` if the row is out of place or the previous version is incomplete.
     pub(crate) fn pass(&mut self, key: &[u8], row: &[u8]) -> Result<bool, Error> {
-        let (at, number) = layout::read_place(key)?;
-        if number == 0 && !layout::is_piece(key) {
+        let (at, number) = layout::read_revision_key(key)?;
+        if number == 0 && !layout::is_chunk(key) {
             self.end()?;
             let read = layout::read_history_row(key, row).ok();
             let left = match read.map(|read| read.value) {
                 Some(
-                    HistoryValue::Cut { len, piece }
-                    | HistoryValue::Encoded { encoding: Encoding { steps_len: len, .. }, piece },
-                ) => Some(len.checked_sub(piece.len() as u64).ok_or_else(|| layout::belongs_nowhere(key))?),
+                    HistoryValue::Cut { len, chunk }
+                    | HistoryValue::Encoded { encoding: Encoding { steps_len: len, .. }, chunk },
+                ) => Some(len.checked_sub(chunk.len() as u64).ok_or_else(|| layout::belongs_nowhere(key))?),
                 other => other.map(|_| 0),
             };
             self.open = Some(Open { at, next: 1, left });
@@ -40,16 +40,16 @@ impl PieceCheck {
         }
         let open = self.open.as_mut().filter(|open| (open.at, open.next) == (at, number));
         let open = open.ok_or_else(|| layout::belongs_nowhere(key))?;
-        let piece = layout::read_piece(key, row).ok();
+        let chunk = layout::read_chunk(key, row).ok();
         open.next = number.checked_add(1).ok_or_else(|| layout::belongs_nowhere(key))?;
-        open.left = match (open.left, piece) {
-            (Some(left), Some(piece)) => {
-                let rest = left.checked_sub(piece.len() as u64).filter(|_| !piece.is_empty());
+        open.left = match (open.left, chunk) {
+            (Some(left), Some(chunk)) => {
+                let rest = left.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());
                 Some(rest.ok_or_else(|| layout::belongs_nowhere(key))?)
             }
             _ => None,
         };
-        Ok(piece.is_some())
+        Ok(chunk.is_some())
     }
 
     /// The bytes of the last value that are still to come; 0 if that is not known.
@@ -65,7 +65,7 @@ impl PieceCheck {
     /// Ends the current value. Errors: `Corrupt` if a piece is missing.
     pub(crate) fn end(&mut self) -> Result<(), Error> {
         match self.open.take() {
-            Some(Open { at, next, left: Some(1..) }) => Err(layout::missing("history", &layout::piece_key(at, next))),
+            Some(Open { at, next, left: Some(1..) }) => Err(layout::missing("history", &layout::chunk_key(at, next))),
             _ => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ use crate::base::{Base, open};
 /// One step: adjacent rows of `history` and their replacements. Rows between two pointers are written again too, which
 /// keeps the pages full.
 #[derive(Debug)]
-pub(crate) struct CarryStep {
+pub(crate) struct RelocationStep {
     segment: Position,
     old: Vec<Vec<u8>>,
     new: Vec<Row>,
@@ -25,23 +25,23 @@ pub(crate) struct CarryStep {
 
 impl Base {
     /// Reads the next values of a segment, and changes nothing. Errors: `NoSpace`, `Corrupt`, `Io`.
-    pub(crate) fn plan_carry(&self, segment: Position) -> Result<CarryStep, Error> {
-        let snapshot = self.snapshot()?;
-        let mut step = CarryStep { segment, old: Vec::new(), new: Vec::new(), next: None };
-        let Some(file) = snapshot.used_files.0.get(&segment) else { return Ok(step) };
-        let mut reader = snapshot.files.reader();
+    pub(crate) fn plan_relocation(&self, segment: Position) -> Result<RelocationStep, Error> {
+        let reader = self.reader()?;
+        let mut step = RelocationStep { segment, old: Vec::new(), new: Vec::new(), next: None };
+        let Some(file) = reader.used_files.0.get(&segment) else { return Ok(step) };
+        let mut value_reader = reader.files.reader();
         let mut page = Page::EMPTY;
         let mut bytes = 0;
-        let behind = layout::piece_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
-        snapshot.rows_behind(TableId::History, &behind, |key, row| {
-            let (at, piece) = layout::read_place(key)?;
-            if at.main > file.newest || (piece == 0 && bytes >= commit_bytes(self.cache_bytes)) {
+        let behind = layout::chunk_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
+        reader.rows_behind(TableId::History, &behind, |key, row| {
+            let (at, chunk) = layout::read_revision_key(key)?;
+            if at.main > file.newest || (chunk == 0 && bytes >= commit_bytes(self.cache_bytes)) {
                 step.next = Some(at.main).filter(|next| *next <= file.newest);
                 return Ok(false);
             }
-            bytes += match (piece == 0).then(|| layout::read_history_row(key, row)).transpose()? {
+            bytes += match (chunk == 0).then(|| layout::read_history_row(key, row)).transpose()? {
                 Some(HistoryRow { key, value: HistoryValue::InValueFile(value) }) if value.place.segment == segment => {
-                    history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut step.new)
+                    history_rows::push_value(at, key, &value_reader.read(value)?, &mut page, &mut step.new)
                 }
                 _ if step.old.is_empty() => return Ok(true),
                 _ => page.push((key.to_vec(), row.to_vec()), &mut step.new),
@@ -54,7 +54,7 @@ impl Base {
     }
 
     /// Commits a step; no commit may lie between its plan and this. Errors, all fatal: `Io`, `Corrupt`.
-    pub(crate) fn carry(&self, step: &CarryStep) -> Result<(), Error> {
+    pub(crate) fn relocate(&self, step: &RelocationStep) -> Result<(), Error> {
         self.commit(|txn, before| {
             let mut meta = *before;
             let mut history = Rows::open(txn, TableId::History, &before.sums)?;
@@ -71,12 +71,12 @@ impl Base {
     }
 
     /// Carries all values, in a base that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
-    pub(crate) fn carry_all(&self) -> Result<(), Error> {
+    pub(crate) fn relocate_all(&self) -> Result<(), Error> {
         self.files.find_retired()?;
         loop {
             self.files.remove_unpinned()?;
             let Some((segment, _)) = self.used_files().segments().next() else { return Ok(()) };
-            self.carry(&self.plan_carry(segment)?)?;
+            self.relocate(&self.plan_relocation(segment)?)?;
         }
     }
 }

@@ -20,7 +20,7 @@ use compaction::space::CopySpace;
 
 use crate::api::error::Error;
 use crate::api::reply::Shrunk;
-use crate::base::{Base, Garbage, Rewrite, RewriteStep};
+use crate::base::{Base, Defragmentation, DefragmentationStep, Garbage};
 use crate::engine::shared::{Published, Shared};
 use crate::locks::lock;
 
@@ -32,7 +32,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The maintenance thread's rewrite state.
 #[derive(Debug, Default)]
-pub(crate) struct RewriteRun {
+pub(crate) struct DefragmentationRun {
     running: Option<Running>,
     /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
     /// delays no request.
@@ -45,24 +45,24 @@ pub(crate) struct RewriteRun {
 
 #[derive(Debug)]
 struct Running {
-    rewrite: Rewrite,
+    rewrite: Defragmentation,
     bytes_before: u64,
     begun: Duration,
     owed: u64,
 }
 
-impl RewriteRun {
+impl DefragmentationRun {
     /// True if a requested rewrite may begin: the changes published before the request are flushed and swept.
     pub(crate) fn is_due(&self, shared: &Shared, head: &Published) -> bool {
         let flushed = head.sources.base.applied().position;
         self.running.is_none()
             && head.sources.frozen.is_none()
             && !head.retention.sweep_is_due()
-            && shared.rewrites.any(|target| *target <= flushed)
+            && shared.defragmentations.any(|target| *target <= flushed)
     }
 
     /// True if base should be rewritten without a request: a later rewrite might lack the space, or a flush lacks it now.
-    pub(crate) fn saves_room(&self, head: &Published, flush_is_stuck: bool) -> bool {
+    pub(crate) fn saves_space(&self, head: &Published, flush_is_stuck: bool) -> bool {
         let space = head.disk.copy_space();
         let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
         let may_succeed =
@@ -105,20 +105,20 @@ impl RewriteRun {
     /// Remembers the size that a waiting request will report as the old one.
     pub(crate) fn note_size(&mut self, shared: &Shared) {
         let bytes = self.bytes_asked.unwrap_or_else(|| shared.base().size_bytes());
-        self.bytes_asked = (!shared.rewrites.is_empty()).then_some(bytes);
+        self.bytes_asked = (!shared.defragmentations.is_empty()).then_some(bytes);
     }
 
     /// Begins a copy, unless `obstacle` kept values compressed. On failure, all rewrite requests get the error.
     pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
-        match obstacle.map_or_else(|| Rewrite::begin(&base), |error| Err(base.shrink_error(error))) {
+        match obstacle.map_or_else(|| Defragmentation::begin(&base), |error| Err(base.shrink_error(error))) {
             Ok(rewrite) => {
                 self.running = Some(Running { rewrite, bytes_before, begun: shared.clock.monotonic(), owed: 0 });
             }
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
-                shared.rewrites.answer_all(&Err(error));
+                shared.defragmentations.answer_all(&Err(error));
             }
         }
     }
@@ -128,8 +128,8 @@ impl RewriteRun {
         let begun = shared.clock.monotonic();
         let Some(running) = &mut self.running else { return Ok(()) };
         match running.rewrite.step() {
-            Ok(RewriteStep::Went(rows)) => running.owed = running.owed.saturating_sub(rows),
-            Ok(RewriteStep::CaughtUp) => return self.take_over(shared),
+            Ok(DefragmentationStep::Went(rows)) => running.owed = running.owed.saturating_sub(rows),
+            Ok(DefragmentationStep::CaughtUp) => return self.take_over(shared),
             Err(error) => self.abandon(shared, error),
         }
         if !self.comes_first() {
@@ -143,7 +143,7 @@ impl RewriteRun {
         if let Some(running) = self.running.take() {
             running.rewrite.abandon();
             self.failed_with = Some(spare_bytes(&shared.published()));
-            shared.rewrites.answer_all(&Err(error));
+            shared.defragmentations.answer_all(&Err(error));
         }
     }
 
@@ -153,7 +153,7 @@ impl RewriteRun {
         let Some(Running { rewrite, bytes_before, begun, .. }) = self.running.take() else { return Ok(()) };
         let old = shared.base();
         let taken = rewrite.finish().map(|mut copy| {
-            let snapshot = copy.snapshot()?;
+            let snapshot = copy.reader()?;
             old.value_files().open_files().replace_database(|| copy.take_name_of(&old))?;
             failpoint!(Replace, Err);
             let bytes_after = copy.size_bytes();
@@ -164,16 +164,16 @@ impl RewriteRun {
             Ok(Ok(shrunk)) => {
                 self.failed_with = None;
                 self.old = Some(old);
-                if shared.rewrites.is_empty() {
+                if shared.defragmentations.is_empty() {
                     *lock(&shared.unasked_rewrite) = Some((shrunk, shared.clock.monotonic().saturating_sub(begun)));
                 }
-                shared.rewrites.answer_all(&Ok(shrunk));
+                shared.defragmentations.answer_all(&Ok(shrunk));
                 Ok(())
             }
             Ok(Err(fatal)) => Err(fatal),
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
-                shared.rewrites.answer_all(&Err(error));
+                shared.defragmentations.answer_all(&Err(error));
                 Ok(())
             }
         }
@@ -191,14 +191,14 @@ impl RewriteRun {
     }
 
     /// Abandons the running copy and refuses all rewrite requests, because a flush or sweep needs the disk space.
-    pub(crate) fn abandon_for_room(&mut self, shared: &Shared) {
+    pub(crate) fn abandon_for_space(&mut self, shared: &Shared) {
         let base = shared.base();
-        let needed = base.room_to_rewrite();
+        let needed = base.space_to_defragment();
         let free = base.free_bytes().unwrap_or_default();
         if let Some(running) = self.running.take() {
             running.rewrite.abandon();
         }
-        shared.rewrites.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
+        shared.defragmentations.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
     }
 }
 

@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::api::history::OldVersions::Deleted;
-use crate::base::Snapshot;
+use crate::base::BaseReader;
 use crate::fs::sim::Prng;
 
 /// The overhead that base counts per version.
 const VERSION_BYTES: u64 = 40;
 
-fn dropped_by(base: &Snapshot, floor: Revision) -> u64 {
+fn dropped_by(base: &BaseReader, floor: Revision) -> u64 {
     let (versions, bytes) = base.hidden_by(floor).unwrap();
     versions * VERSION_BYTES + bytes
 }
@@ -43,8 +43,13 @@ fn the_floor_is_the_lowest_that_frees_enough() {
             for wanted in [1, 41, 300, 2000, u64::MAX] {
                 let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[floor as usize] >= wanted;
                 let lowest = (floor + 1..compacted).find(is_enough).unwrap_or(compacted);
-                let chosen =
-                    base.floor_freeing(wanted, &KeyRange::all(), Deleted, Revision(floor), Revision(compacted));
+                let chosen = base.oldest_retained_freeing(
+                    wanted,
+                    &KeyRange::all(),
+                    Deleted,
+                    Revision(floor),
+                    Revision(compacted),
+                );
                 let freed = dropped[lowest as usize] - dropped[floor as usize];
                 let (chosen, counted) = chosen.unwrap();
                 assert_eq!(chosen, Revision(lowest), "{wanted} bytes above {floor}");
@@ -66,10 +71,10 @@ fn choosing_a_floor_reads_little_of_a_large_index() {
     keyspace.close().unwrap();
     let keyspace = machine.open().unwrap();
     let base = keyspace.inner.shared.base();
-    let snapshot = base.snapshot().unwrap();
+    let snapshot = base.reader().unwrap();
     let before = base.bytes_read();
     assert_eq!(
-        snapshot.floor_freeing(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
+        snapshot.oldest_retained_freeing(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
         Ok((Revision(5), 2088))
     );
     let read = base.bytes_read() - before;

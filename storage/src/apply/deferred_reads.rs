@@ -16,25 +16,25 @@ use crate::read::{FoundVersion, Sources, fetched_in_steps};
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
-    pub(crate) unread: Option<Box<Unread>>,
+    pub(crate) unread: Option<Box<DeferredReads>>,
 }
 
 /// The reads that a reply lacks, and the state that they see.
-pub(crate) struct Unread {
+pub(crate) struct DeferredReads {
     sources: Sources,
-    reads: Vec<OwedRead>,
+    reads: Vec<DeferredRead>,
 }
 
 /// A deferred read, with the index of its operation in execution order.
 #[derive(Debug)]
-pub(crate) struct OwedRead {
+pub(crate) struct DeferredRead {
     pub(super) op: usize,
-    pub(super) read: LateRead,
+    pub(super) read: ReadKind,
 }
 
 /// A read that waits until its request is published.
 #[derive(Debug)]
-pub(crate) enum LateRead {
+pub(crate) enum ReadKind {
     /// A range, including the changes that the request made before this operation.
     Range { request: RangeRequest, at: RevisionPair, current: Revision },
     /// Keys as they were before the request wrote them.
@@ -51,18 +51,18 @@ enum ReplyPlace<'a> {
 /// Up to this many single-key reads count as a short read.
 const FEW: usize = 4;
 
-impl Unread {
+impl DeferredReads {
     /// Returns `None` if `reads` is empty.
-    pub(super) fn new(sources: &Sources, reads: Vec<OwedRead>) -> Option<Box<Unread>> {
-        (!reads.is_empty()).then(|| Box::new(Unread { sources: sources.clone(), reads }))
+    pub(super) fn new(sources: &Sources, reads: Vec<DeferredRead>) -> Option<Box<DeferredReads>> {
+        (!reads.is_empty()).then(|| Box::new(DeferredReads { sources: sources.clone(), reads }))
     }
 
     /// True if only a few single keys must be read.
     pub(crate) fn is_short(&self) -> bool {
         self.reads.len() <= FEW
             && self.reads.iter().all(|owed| match &owed.read {
-                LateRead::Range { request, .. } => request.range.end == RangeEnd::SingleKey,
-                LateRead::Before(found) => found.len() <= 1,
+                ReadKind::Range { request, .. } => request.range.end == RangeEnd::SingleKey,
+                ReadKind::Before(found) => found.len() <= 1,
             })
     }
 
@@ -77,17 +77,17 @@ impl Unread {
         }
         let mut reads = self.reads.into_iter().peekable();
         for (op, place) in places.into_iter().enumerate() {
-            let Some(OwedRead { read, .. }) = reads.next_if(|owed| owed.op == op) else { continue };
+            let Some(DeferredRead { read, .. }) = reads.next_if(|owed| owed.op == op) else { continue };
             match (place, read) {
-                (ReplyPlace::Range(reply), LateRead::Range { request, at, current }) => {
+                (ReplyPlace::Range(reply), ReadKind::Range { request, at, current }) => {
                     let sources = &self.sources;
                     let reader = RangeReader { sources, at, current, counts: None, known: None, permit };
                     *reply = reader.range(&request)?;
                 }
-                (ReplyPlace::Put(prev_kv), LateRead::Before(found)) => {
+                (ReplyPlace::Put(prev_kv), ReadKind::Before(found)) => {
                     *prev_kv = fetched_in_steps(&self.sources.base, &found, permit)?.pop();
                 }
-                (ReplyPlace::DeleteRange(prev_kvs), LateRead::Before(found)) => {
+                (ReplyPlace::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
                     *prev_kvs = fetched_in_steps(&self.sources.base, &found, permit)?;
                 }
                 _ => unreachable!("an operation owes reads of its own kind"),
@@ -109,7 +109,7 @@ fn places_of<'a>(txn: &'a mut TxnReply, places: &mut Vec<ReplyPlace<'a>>) {
     }
 }
 
-impl fmt::Debug for Unread {
+impl fmt::Debug for DeferredReads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Unread").field("reads", &self.reads.len()).finish_non_exhaustive()
     }

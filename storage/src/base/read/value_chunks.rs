@@ -9,8 +9,8 @@ use redb::{AccessGuard, Cursor, StorageError};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::InTable;
+use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout::{self, Encoding, HistoryRow, HistoryValue};
-use crate::base::schema::piece_check::PieceCheck;
 
 type Guard<'a> = AccessGuard<'a, &'static [u8]>;
 type PieceRow<'a> = Result<(Guard<'a>, Guard<'a>), StorageError>;
@@ -34,7 +34,7 @@ impl<'a> PinnedValue<'a> {
         wanted: impl FnOnce(RevisionPair) -> bool,
     ) -> Result<Option<PinnedValue<'a>>, Error> {
         let Some((place, row)) = rows.next().in_table("history")? else { return Ok(None) };
-        if !wanted(layout::read_place(place.value())?.0) {
+        if !wanted(layout::read_revision_key(place.value())?.0) {
             return Ok(None);
         }
         PinnedValue::join(&place, row, &mut iter::from_fn(|| rows.next().transpose())).map(Some)
@@ -44,7 +44,7 @@ impl<'a> PinnedValue<'a> {
     pub(crate) fn previous(rows: &mut PieceRows<'a>) -> Result<Option<PinnedValue<'a>>, Error> {
         let mut pieces: Vec<PieceRow<'a>> = Vec::new();
         while let Some((place, row)) = rows.prev().in_table("history")? {
-            if layout::is_piece(place.value()) {
+            if layout::is_chunk(place.value()) {
                 pieces.push(Ok((place, row)));
                 continue;
             }
@@ -68,20 +68,20 @@ impl<'a> PinnedValue<'a> {
         behind: &mut impl Iterator<Item = PieceRow<'a>>,
     ) -> Result<PinnedValue<'a>, Error> {
         let at = layout::read_history_key(place.value()).map_err(|_| layout::belongs_nowhere(place.value()))?;
-        let mut chain = PieceCheck::default();
+        let mut chain = ChunkCheck::default();
         if !chain.pass(place.value(), row.value())? {
             // Read the row again to get the error.
             layout::read_history_row(place.value(), row.value())?;
         }
-        let first = layout::checked_history_row(row.value())?.value.piece().len();
+        let first = layout::checked_history_row(row.value())?.value.chunk().len();
         let mut rest = Vec::new();
         while chain.left() > 0 {
             let Some(next) = behind.next() else { break };
-            let (key, piece) = next.in_table("history")?;
-            if !chain.pass(key.value(), piece.value())? {
-                layout::read_piece(key.value(), piece.value())?;
+            let (key, chunk) = next.in_table("history")?;
+            if !chain.pass(key.value(), chunk.value())? {
+                layout::read_chunk(key.value(), chunk.value())?;
             }
-            rest.push(piece);
+            rest.push(chunk);
         }
         chain.end()?;
         Ok(PinnedValue { at, row, first, rest, fetched: None })
@@ -127,12 +127,12 @@ impl<'a> PinnedValue<'a> {
     }
 
     /// The pieces as one.
-    pub(crate) fn joined_pieces(&self) -> Cow<'_, [u8]> {
+    pub(crate) fn joined_chunks(&self) -> Cow<'_, [u8]> {
         if self.rest.is_empty() {
             return Cow::Borrowed(self.pieces().next().unwrap_or_default());
         }
         let mut joined = Vec::with_capacity(self.value_len());
-        self.pieces().for_each(|piece| joined.extend_from_slice(piece));
+        self.pieces().for_each(|chunk| joined.extend_from_slice(chunk));
         Cow::Owned(joined)
     }
 
@@ -146,12 +146,12 @@ impl<'a> PinnedValue<'a> {
         if self.fetched.is_some() || self.value_len() > room.capacity() {
             return self.value();
         }
-        self.pieces().for_each(|piece| room.extend_from_slice(piece));
+        self.pieces().for_each(|chunk| room.extend_from_slice(chunk));
         room.split().freeze()
     }
 
     /// A copy of the value.
     pub(crate) fn value(&self) -> Bytes {
-        self.fetched.clone().unwrap_or_else(|| self.joined_pieces().into_owned().into())
+        self.fetched.clone().unwrap_or_else(|| self.joined_chunks().into_owned().into())
     }
 }

@@ -12,23 +12,23 @@ use std::ops::Bound;
 use super::encoded_value::EncodedValue;
 use super::history_rows::{self, Page};
 use crate::api::error::Error;
-use crate::api::history::KeyFloors;
+use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::read::decoding::CHAIN_MAX;
-use crate::base::read::history_count::{CountedStretch, HistoryCounter, Replaced};
+use crate::base::read::history_count::{CountedStretch, KeptHistoryCounter, Replaced};
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::usage::worst_sweep_bytes;
-use crate::base::{Base, IndexValue, Snapshot, Version};
+use crate::base::{Base, BaseReader, IndexValue, Version};
 
 /// A step ends when it has read this many bytes of keys and values, so that a flush does not wait long for it.
 const STEP_BYTES: u64 = 64 << 20;
 
 /// The differences of one step, before they are written.
 #[derive(Debug)]
-pub(crate) struct Differences {
+pub(crate) struct Deltas {
     /// The changes up to this revision have been visited.
     reached: Revision,
     /// True if the step ended before the compacted revision.
@@ -42,24 +42,20 @@ pub(crate) struct Differences {
 impl Base {
     /// Plans the next differences from about `changes_max` changes, and changes nothing. `None` if there is no such
     /// work. Errors: `Io`, `Corrupt`.
-    pub(crate) fn plan_differences(
-        &self,
-        compacted: Revision,
-        changes_max: usize,
-    ) -> Result<Option<Differences>, Error> {
+    pub(crate) fn plan_deltas(&self, compacted: Revision, changes_max: usize) -> Result<Option<Deltas>, Error> {
         if !self.meta().compression.is_on {
             return Ok(None);
         }
-        let snapshot = self.snapshot()?;
-        let Some(floors) = snapshot.kept().map(|kept| kept.floors(compacted)) else { return Ok(None) };
-        let behind = snapshot.compression().differenced.max(floors.floor).max(Revision::FIRST);
-        let upto = compacted.min(snapshot.applied().revision);
+        let reader = self.reader()?;
+        let Some(retained) = reader.kept().map(|kept| kept.retained(compacted)) else { return Ok(None) };
+        let behind = reader.compression().deltas_upto.max(retained.of_all_keys).max(Revision::FIRST);
+        let upto = compacted.min(reader.applied().revision);
         if behind >= upto {
             return Ok(None);
         }
         let mut plan =
-            Differences { reached: behind, is_cut_short: false, rows: Vec::new(), read_bytes: 0, counted: Vec::new() };
-        plan.walk(&snapshot, &floors, upto, changes_max)?;
+            Deltas { reached: behind, is_cut_short: false, rows: Vec::new(), read_bytes: 0, counted: Vec::new() };
+        plan.walk(&reader, &retained, upto, changes_max)?;
         // On a full disk the sweep must go on, so these versions stay whole.
         let new_bytes: usize = plan.rows.iter().flat_map(|(_, rows)| rows).map(|(_, row)| row.len()).sum();
         let worst = worst_sweep_bytes(changes_max + plan.rows.len(), self.size_bytes()) + 2 * new_bytes as u64;
@@ -74,7 +70,7 @@ impl Base {
     }
 }
 
-impl Differences {
+impl Deltas {
     /// The revision at which the sweep must stop, if that is before the compacted revision.
     pub(crate) fn early_end(&self) -> Option<Revision> {
         self.is_cut_short.then_some(self.reached)
@@ -89,16 +85,22 @@ impl Differences {
             rows.iter().try_for_each(|(key, row)| history.put(key, row))?;
         }
         history.close(&mut meta.sums);
-        meta.compression.differenced = self.reached;
+        meta.compression.deltas_upto = self.reached;
         Ok(meta)
     }
 
     /// Visits the changes behind `reached`, in whole revisions. That revision itself is only counted.
-    fn walk(&mut self, base: &Snapshot, floors: &KeyFloors, upto: Revision, changes_max: usize) -> Result<(), Error> {
+    fn walk(
+        &mut self,
+        base: &BaseReader,
+        retained: &OldestRetained,
+        upto: Revision,
+        changes_max: usize,
+    ) -> Result<(), Error> {
         let behind = self.reached;
         let first = RevisionPair { main: behind, sub: 0 };
         let window = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
-        let mut counter = HistoryCounter::new(behind);
+        let mut counter = KeptHistoryCounter::new(behind);
         let mut changes = 0;
         let mut failure = None;
 
@@ -115,7 +117,7 @@ impl Differences {
                 changes += 1;
                 self.reached = at.main;
                 self.read_bytes += key.len() as u64;
-                if at.main > floors.of(key) {
+                if at.main > retained.of(key) {
                     replaced = self.add(base, key, at);
                 }
             }
@@ -123,7 +125,7 @@ impl Differences {
             if matches!(replaced, Err(Error::Corrupt { .. })) {
                 replaced = Ok(Replaced::Unknown);
             }
-            failure = replaced.and_then(|replaced| counter.add(base, floors, key, at, replaced)).err();
+            failure = replaced.and_then(|replaced| counter.add(base, retained, key, at, replaced)).err();
             failure.is_none()
         })?;
         failure.map_or(Ok(()), Err)?;
@@ -140,7 +142,7 @@ impl Differences {
 
     /// Adds the difference of the version that the change at `next` replaced, if it is worth one. The returned length is
     /// that of its value from this step on.
-    fn add(&mut self, base: &Snapshot, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
+    fn add(&mut self, base: &BaseReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
         let (next_version, next_len) = match base.get(key, next)? {
             Some((_, Version::Put { version: 1, .. })) => return Ok(Replaced::Nothing),
             Some((_, Version::Put { version: version @ 2.., value: IndexValue::History(len), .. })) => (version, len),

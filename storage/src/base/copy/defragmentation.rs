@@ -30,7 +30,7 @@ use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::usage::{SMALL, copy_bytes};
 use crate::base::write::commit_size::commit_bytes;
-use crate::base::{Base, Snapshot, open};
+use crate::base::{Base, BaseReader, open};
 use crate::fs::FileSystem;
 use crate::recent::PartData;
 
@@ -48,7 +48,7 @@ pub(crate) fn unfinished(base: &Path) -> PathBuf {
 
 /// A rewrite in progress. Its errors affect only the copy; base stays unchanged.
 #[derive(Debug)]
-pub(crate) struct Rewrite {
+pub(crate) struct Defragmentation {
     base: Arc<Base>,
     builder: Builder,
     inlining: Inlining,
@@ -67,19 +67,19 @@ enum Pass {
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RewriteStep {
+pub(crate) enum DefragmentationStep {
     /// The step visited this many rows; a version with several pieces counts once.
     Went(u64),
     /// Nothing is left to copy. `finish` may follow, unless a flush runs first.
     CaughtUp,
 }
 
-impl Rewrite {
+impl Defragmentation {
     /// Starts a rewrite. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
-    pub(crate) fn begin(base: &Arc<Base>) -> Result<Rewrite, Error> {
+    pub(crate) fn begin(base: &Arc<Base>) -> Result<Defragmentation, Error> {
         failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
-        let needed = base.room_to_rewrite();
+        let needed = base.space_to_defragment();
         if free < needed {
             return Err(Error::NoRoomToShrink { needed, free });
         }
@@ -90,11 +90,11 @@ impl Rewrite {
         let builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
         let pass = Pass::Rows(TableId::Index, Vec::new());
         let upto = base.meta().applied.revision;
-        Ok(Rewrite { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
+        Ok(Defragmentation { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
     }
 
     /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
-    pub(crate) fn step(&mut self) -> Result<RewriteStep, Error> {
+    pub(crate) fn step(&mut self) -> Result<DefragmentationStep, Error> {
         let went = match &self.pass {
             Pass::Rows(table, behind) => self.copy_rows(*table, &behind.clone()),
             Pass::Changes(from) => self.copy_changes(*from),
@@ -102,25 +102,25 @@ impl Rewrite {
         went.map_err(|error| self.explain(error))
     }
 
-    fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<RewriteStep, Error> {
+    fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<DefragmentationStep, Error> {
         failpoint!(RewriteRows, Err);
-        let snapshot = self.base.snapshot()?;
+        let reader = self.base.reader()?;
         let upto = self.upto;
-        let Rewrite { builder, inlining, .. } = self;
-        let mut reader = snapshot.files.reader();
+        let Defragmentation { builder, inlining, .. } = self;
+        let mut value_reader = reader.files.reader();
         let step_bytes = commit_bytes(self.base.cache_bytes);
         let mut visited = 0;
         let mut bytes = 0;
-        let last = snapshot.rows_behind(table, behind, |key, row| {
+        let last = reader.rows_behind(table, behind, |key, row| {
             if table == TableId::Index {
                 copy_versions(builder, key, row, RevisionPair::last_of(upto))?;
                 bytes += key.len() + row.len();
-            } else if layout::read_place(key)?.0 <= RevisionPair::last_of(upto) {
-                bytes += inlining.pass(key, row, &mut reader, |key, row| builder.append(table, key, row))?;
+            } else if layout::read_revision_key(key)?.0 <= RevisionPair::last_of(upto) {
+                bytes += inlining.pass(key, row, &mut value_reader, |key, row| builder.append(table, key, row))?;
             } else {
                 return Ok(false);
             }
-            visited += u64::from(!table.is_piece(key));
+            visited += u64::from(!table.is_chunk(key));
             Ok(bytes < step_bytes)
         })?;
         self.pass = match (last, table) {
@@ -128,52 +128,52 @@ impl Rewrite {
             (_, TableId::Index) => Pass::Rows(TableId::History, Vec::new()),
             _ => Pass::Changes(upto.next()),
         };
-        Ok(RewriteStep::Went(visited))
+        Ok(DefragmentationStep::Went(visited))
     }
 
-    fn copy_changes(&mut self, from: Revision) -> Result<RewriteStep, Error> {
+    fn copy_changes(&mut self, from: Revision) -> Result<DefragmentationStep, Error> {
         failpoint!(RewriteChanges, Err);
-        let snapshot = self.base.snapshot()?;
+        let reader = self.base.reader()?;
         let max_bytes = CHANGES_SHARE * commit_bytes(self.base.cache_bytes);
-        let changes = snapshot.changes(from, snapshot.applied().revision, max_bytes)?;
-        let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(RewriteStep::CaughtUp) };
+        let changes = reader.changes(from, reader.applied().revision, max_bytes)?;
+        let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(DefragmentationStep::CaughtUp) };
         let visited = changes.len() as u64;
         let mut part = PartData::default();
         changes.iter().for_each(|change| part.push(Change::clone(change)));
         // The position is written at the end, with `meta`.
         part.applied.revision = last;
-        self.builder.flush(&part, &rows_of(&snapshot, from, last)?)?;
+        self.builder.flush(&part, &rows_of(&reader, from, last)?)?;
         self.pass = Pass::Changes(last.next());
-        Ok(RewriteStep::Went(visited))
+        Ok(DefragmentationStep::Went(visited))
     }
 
     /// Completes the copy under its temporary name. The last step must have returned `CaughtUp`. Errors:
     /// `NoRoomToShrink`, `ShrinkFailed`; the file is then removed.
     pub(crate) fn finish(mut self) -> Result<Base, Error> {
-        let snapshot = self.base.snapshot();
-        let copied = snapshot.and_then(|snapshot| {
+        let reader = self.base.reader();
+        let copied = reader.and_then(|reader| {
             failpoint!(RewriteFinish, Err);
             // The small tables have no revisions, so copy their current state.
             for table in SMALL {
-                snapshot.each_row(table, |key, row| self.builder.append(table, key, row))?;
+                reader.each_row(table, |key, row| self.builder.append(table, key, row))?;
             }
-            self.builder.kept.clone_from(&snapshot.kept);
-            self.builder.features = snapshot.meta.features;
-            self.builder.compression = snapshot.meta.compression;
-            Ok(snapshot)
+            self.builder.kept.clone_from(&reader.kept);
+            self.builder.features = reader.meta.features;
+            self.builder.compression = reader.meta.compression;
+            Ok(reader)
         });
-        let snapshot = match copied {
-            Ok(snapshot) => snapshot,
+        let reader = match copied {
+            Ok(reader) => reader,
             Err(error) => {
                 let error = self.explain(error);
                 self.abandon();
                 return Err(error);
             }
         };
-        let Rewrite { base, builder, inlining, .. } = self;
+        let Defragmentation { base, builder, inlining, .. } = self;
         let fs = Arc::clone(&base.fs);
         let file = unfinished(&base.file);
-        let expected = inlining.meta_of_copy(snapshot.meta);
+        let expected = inlining.meta_of_copy(reader.meta);
         // redb fixes the size of its cache when it opens the file.
         let closed = builder.finish(expected.applied, expected.cursor).and_then(open::close);
         let made =
@@ -187,7 +187,7 @@ impl Rewrite {
 
     /// Abandons the copy and removes its file. If removal fails, the next rewrite or start removes it.
     pub(crate) fn abandon(self) {
-        let Rewrite { base, builder, .. } = self;
+        let Defragmentation { base, builder, .. } = self;
         builder.halt();
         drop(builder);
         drop(remove(&base.fs, &unfinished(&base.file)));
@@ -236,9 +236,10 @@ impl Base {
     pub(crate) fn shrink_error(&self, error: Error) -> Error {
         match error {
             Error::ShrinkFailed { .. } => error,
-            Error::NoSpace => {
-                Error::NoRoomToShrink { needed: self.room_to_rewrite(), free: self.free_bytes().unwrap_or_default() }
-            }
+            Error::NoSpace => Error::NoRoomToShrink {
+                needed: self.space_to_defragment(),
+                free: self.free_bytes().unwrap_or_default(),
+            },
             other => concerns_the_copy(other),
         }
     }
@@ -256,7 +257,7 @@ impl Base {
     }
 
     /// The free space that a rewrite needs.
-    pub(crate) fn room_to_rewrite(&self) -> u64 {
+    pub(crate) fn space_to_defragment(&self) -> u64 {
         copy_bytes(self.in_use_bytes())
     }
 
@@ -268,11 +269,11 @@ impl Base {
 }
 
 /// The rows that `history` has of these revisions.
-fn rows_of(snapshot: &Snapshot, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
+fn rows_of(reader: &BaseReader, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
-    let behind = layout::piece_key(RevisionPair::last_of(Revision(from.0 - 1)), u32::MAX);
-    snapshot.rows_behind(TableId::History, &behind, |key, row| {
-        let wanted = layout::read_place(key)?.0.main <= upto;
+    let behind = layout::chunk_key(RevisionPair::last_of(Revision(from.0 - 1)), u32::MAX);
+    reader.rows_behind(TableId::History, &behind, |key, row| {
+        let wanted = layout::read_revision_key(key)?.0.main <= upto;
         rows.extend(wanted.then(|| (key.to_vec(), row.to_vec())));
         Ok(wanted)
     })?;
@@ -288,7 +289,7 @@ fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
         return Ok(copy);
     }
     copy.halt();
-    Err(Error::corrupt("base", format!("its copy has {}", found.differences_from(original))))
+    Err(Error::corrupt("base", format!("its copy has {}", found.deltas_from(original))))
 }
 
 fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {

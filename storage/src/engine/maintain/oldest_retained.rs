@@ -12,7 +12,7 @@ use crate::api::request::KeyRange;
 use crate::api::types::Revision;
 use crate::base::{Base, KeptHistory};
 use crate::engine::maintain::{commit_space, rest_after_step};
-use crate::engine::retention::{HistoryCount, PolicyChange};
+use crate::engine::retention::{KeptHistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
 use crate::engine::space::DiskEvent;
 
@@ -41,7 +41,7 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
         rest_after_step(shared, now);
     }
 
-    let demand = shared.published().history_demand();
+    let demand = shared.published().kept_history_demand();
     demand.map_or(Ok(()), |demand| drop_demanded(shared, demand))
 }
 
@@ -68,18 +68,18 @@ fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     let aged = if is_dated { view.sources.reached_at(oldest_ms, view.current)? } else { None };
 
     let mut kept = old.clone();
-    kept.raise_floor(aged.unwrap_or(old.floor).min(view.compacted));
+    kept.raise_oldest_retained(aged.unwrap_or(old.oldest_retained).min(view.compacted));
     store(shared, Some(old), Some(&kept))?;
     shared.publish_base(|head| head.retention.note_aged(view.compacted, now));
     Ok(())
 }
 
 /// Takes a step of the count.
-fn count(shared: &Shared) -> Result<HistoryCount, Error> {
+fn count(shared: &Shared) -> Result<KeptHistoryCount, Error> {
     let upto = shared.published().retention.countable();
     let base = shared.base();
     let is_complete = base.advance_tally(upto)?;
-    Ok(HistoryCount { upto: is_complete.then_some(upto), bytes: base.tally().bytes() })
+    Ok(KeptHistoryCount { upto: is_complete.then_some(upto), bytes: base.tally().bytes() })
 }
 
 /// Spares the next start a long count. Space that is scarce is left to the flushes.
@@ -101,10 +101,10 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     let before = tally.bytes();
     let (range, step_bytes) = tally.busiest(demand, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
-    let (target, _) = snapshot.floor_freeing(step_bytes, &range, demand.versions, begins, upto)?;
+    let (target, _) = snapshot.oldest_retained_freeing(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
         let mut raised = kept.clone();
-        raised.raise_floor(target);
+        raised.raise_oldest_retained(target);
         store(shared, Some(kept), Some(&raised))?;
         target
     } else {
@@ -165,7 +165,7 @@ fn store(shared: &Shared, old: Option<&KeptHistory>, kept: Option<&KeptHistory>)
 }
 
 fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
-    let snapshot = base.snapshot()?;
+    let snapshot = base.reader()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, base);
         if head.sources.frozen.is_none() {
