@@ -4,7 +4,7 @@ use std::fmt;
 
 use cluster::Departure;
 use cluster::guards::defect::Defect;
-use rpc_wire::notice::AFTER_DAMAGE;
+use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::data_dir::StartBan;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
@@ -49,7 +49,7 @@ impl fmt::Display for StartError {
             StartError::Refused(why) | StartError::CannotJoin(why) => f.write_str(why),
             StartError::Banned(ban) => write!(f, "the file {} forbids a start: {}", ban.path.display(), ban.reason),
             StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
-                write!(f, "{error}; {AFTER_DAMAGE}")
+                write!(f, "{error}; {AFTER_CORRUPTION}")
             }
             StartError::Storage(error) => error.fmt(f),
             StartError::Defective { error, advice, .. } => write!(f, "{error}; {advice}"),

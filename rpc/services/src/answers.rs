@@ -97,7 +97,7 @@ impl Context {
         M: Message + Default + 'static,
     {
         if committed.is_complete() {
-            let reply = committed.read(&ToTheEnd).map_err(|error| status::of(&error))?;
+            let reply = committed.read(&ToTheEnd).map_err(|error| self.errors().report(&error))?;
             let reply = message(self, reply);
             // The reply shares its values with the keyspace until it is encoded.
             if room.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
@@ -133,7 +133,9 @@ impl Context {
             first
         };
         let begun = match room {
-            Some((room, reservation)) => BegunAnswer { first: Reading::within(room, read).await?, reservation },
+            Some((room, reservation)) => {
+                BegunAnswer { first: Reading::within(room, Arc::clone(&self.config.state), read).await?, reservation }
+            }
             None => BegunAnswer::read(self, |_, permit| read(permit)).await?,
         };
         Ok(raw_reply::reply(M::default(), begun.pieces(Arc::clone(self))))

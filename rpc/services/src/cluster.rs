@@ -58,7 +58,7 @@ impl ClusterService {
             }
         });
 
-        let table = self.context.config.node.change(MemberId(id), change).await?;
+        let table = self.context.config.node.change(MemberId(id), change, self.context.errors()).await?;
         Ok(self.listed(table, None))
     }
 }

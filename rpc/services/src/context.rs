@@ -8,6 +8,7 @@ use futures_util::{Stream, StreamExt};
 use prost::Message;
 use rpc_members::{MemberGate, Node};
 use rpc_net::memory::replies;
+use rpc_state::errors::RequestErrors;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
@@ -59,6 +60,11 @@ impl Context {
         })
     }
 
+    /// Where an error of the keyspace is reported, and becomes a status.
+    pub(super) fn errors(&self) -> &RequestErrors {
+        &self.config.state.errors
+    }
+
     pub(super) fn standing(&self) -> Standing {
         self.config.node.standing()
     }
@@ -85,16 +91,16 @@ impl Context {
     /// The status of a write that has failed. Without its cause, `server stopped` would invite a restart of the last copy.
     pub(super) fn write_failure(&self, error: &Error) -> Status {
         match self.keyspace.server().kind_of_directory_loss() {
-            Some(DirectoryLoss::Moved) => status::with_cause(status::of(error), DIRECTORY_MOVED),
-            Some(DirectoryLoss::Back) | None => status::of(error),
-            Some(_) => status::with_cause(status::of(error), DIRECTORY_LOST),
+            Some(DirectoryLoss::Moved) => status::with_cause(self.errors().report(error), DIRECTORY_MOVED),
+            Some(DirectoryLoss::Back) | None => self.errors().report(error),
+            Some(_) => status::with_cause(self.errors().report(error), DIRECTORY_LOST),
         }
     }
 
     /// Makes every acknowledged write visible, grants of permissions included.
     pub(super) async fn barrier(&self) -> Result<(), Status> {
         self.config.node.check_not_stalled()?;
-        self.config.node.barrier().await.map_err(|error| status::of(&error))
+        self.config.node.barrier().await.map_err(|error| self.errors().report(&error))
     }
 
     /// Answers a stream of requests. `end` learns whether the client needs a leader, and gives the error that ends it.
@@ -172,7 +178,8 @@ impl Context {
         F: FnOnce(&Context, &WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     {
         let context = Arc::clone(self);
-        Reading::begin(&self.config.state.memory.requests, move |permit| call(&context, permit))
+        let state = &self.config.state;
+        Reading::begin(&state.memory.requests, Arc::clone(state), move |permit| call(&context, permit))
     }
 
     /// Runs a single-key read. It runs inline unless such reads recently waited for the disk.
@@ -184,7 +191,7 @@ impl Context {
         if !self.patience.is_there() {
             return self.read(|context, _| Ok(call(context)?)).await;
         }
-        self.patience.spend(|| call(self)).map_err(|error| status::of(&error))
+        self.patience.spend(|| call(self)).map_err(|error| self.errors().report(&error))
     }
 
     /// Like `short`, for a read whose result is the reply. Waits for room, unless the reply is built and counted at once.
@@ -197,7 +204,7 @@ impl Context {
             let _reservation = replies::reserve().await;
             return self.read(|context, _| Ok(call(context)?)).await;
         }
-        self.patience.spend(|| call(self)).map_err(|error| status::of(&error))
+        self.patience.spend(|| call(self)).map_err(|error| self.errors().report(&error))
     }
 
     /// Resolves when the server stops.

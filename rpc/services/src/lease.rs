@@ -191,7 +191,7 @@ async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, i
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.short(check).await?.map_err(status::refused)?;
     }
-    Ok(context.config.node.renew(LeaseId(id)).await?.unwrap_or(0))
+    Ok(context.config.node.renew(LeaseId(id), context.errors()).await?.unwrap_or(0))
 }
 
 /// Checks that the caller may read all keys of a lease.

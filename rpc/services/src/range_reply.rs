@@ -241,11 +241,11 @@ impl LongAnswer {
     }
 
     /// Like `next`, for an answer that `is_in_memory`. Does not block.
-    fn next_in_memory(self, keyspace: &Keyspace) -> Result<AnswerStep, Status> {
+    fn next_in_memory(self, context: &Context) -> Result<AnswerStep, Status> {
         if self.memory.must_give_back() {
             return Err(status::no_memory());
         }
-        self.pooled_piece(keyspace, IN_MEMORY_BYTES).map_err(|error| status::of(&error))
+        self.pooled_piece(&context.keyspace, IN_MEMORY_BYTES).map_err(|error| context.errors().report(&error))
     }
 
     fn pooled_piece(self, keyspace: &Keyspace, bytes: usize) -> Result<AnswerStep, Error> {
@@ -301,14 +301,14 @@ impl Drop for Releasing {
 }
 
 /// Encodes the rest of an answer that needs no disk on the task that sends it.
-fn pieces_in_memory(keyspace: Keyspace, answer: LongAnswer) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    stream::unfold((keyspace, Some(answer)), async |(keyspace, answer)| {
+fn pieces_in_memory(context: Arc<Context>, answer: LongAnswer) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    stream::unfold((context, Some(answer)), async |(context, answer)| {
         let answer = answer?;
         // Meanwhile the previous piece is sent, and other calls have their turn.
         tokio::task::yield_now().await;
-        Some(match answer.next_in_memory(&keyspace) {
-            Ok((piece, rest)) => (Ok(piece), (keyspace, rest)),
-            Err(status) => (Err(status), (keyspace, None)),
+        Some(match answer.next_in_memory(&context) {
+            Ok((piece, rest)) => (Ok(piece), (context, rest)),
+            Err(status) => (Err(status), (context, None)),
         })
     })
 }
@@ -318,7 +318,7 @@ fn pieces(context: Arc<Context>, (first, answer): AnswerStep) -> impl Stream<Ite
     let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
     let read = |context: &Context, answer: LongAnswer, _: &WhileAwaited| answer.next(&context.keyspace);
     let rest = match answer {
-        Some(answer) if answer.is_in_memory() => pieces_in_memory(context.keyspace.clone(), answer).left_stream(),
+        Some(answer) if answer.is_in_memory() => pieces_in_memory(context, answer).left_stream(),
         answer => read_ahead::pieces(context, answer, read).right_stream(),
     };
     stream::iter([Ok(first)]).chain(rest).map(move |piece| {
@@ -373,6 +373,10 @@ mod tests {
         Memory::of(400 << 20).requests
     }
 
+    fn state() -> Arc<ServerState> {
+        Arc::new(ServerState::new(Memory::of(400 << 20), rpc_net::meters::CallTiming::STANDARD))
+    }
+
     /// Replies read only the budget of memory from the settings.
     fn context(keyspace: &Keyspace) -> Arc<Context> {
         let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
@@ -386,7 +390,7 @@ mod tests {
             history_retention: None,
             version: "",
             storage_version: "",
-            state: Arc::new(ServerState::new(Memory::of(400 << 20), rpc_net::meters::CallTiming::STANDARD)),
+            state: state(),
             tokens: Arc::clone(node.tokens()),
             node,
             passwords: Passwords { cost: 0 },
@@ -403,7 +407,7 @@ mod tests {
             permit.go_on(1 << 20)?;
             begin(&keyspace, Vec::new(), parts, permit)
         };
-        let begun = Reading::begin(memory, read).await;
+        let begun = Reading::begin(memory, state(), read).await;
         let (first, answer) = begun.expect("it is read");
         let answer = answer.expect("more than a piece");
         assert!(first.len() >= FIRST_BYTES / 2 && answer.left > VALUE_BYTES);
@@ -412,7 +416,7 @@ mod tests {
 
     async fn next(keyspace: &Keyspace, answer: LongAnswer) -> Result<AnswerStep, Status> {
         let keyspace = keyspace.clone();
-        Reading::begin(&memory(), move |_| answer.next(&keyspace)).await
+        Reading::begin(&memory(), state(), move |_| answer.next(&keyspace)).await
     }
 
     #[tokio::test]

@@ -5,6 +5,8 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use rpc_net::memory::{MemoryAccount, MemoryBudget};
+use rpc_state::errors::RequestErrors;
+use rpc_state::state::ServerState;
 use rpc_wire::status;
 use storage::{Error, ErrorKind, ReadPermit};
 use tokio::sync::oneshot;
@@ -20,11 +22,11 @@ pub(super) enum ReadError {
 }
 
 impl ReadError {
-    fn into_status(self) -> Status {
+    fn report(self, errors: &RequestErrors) -> Status {
         match self {
             ReadError::NoMemory => status::no_memory(),
             ReadError::Keyspace(error) if error.kind() == ErrorKind::ReadRefused => status::no_memory(),
-            ReadError::Keyspace(error) => status::of(&error),
+            ReadError::Keyspace(error) => errors.report(&error),
             ReadError::Refused(refusal) => refusal,
         }
     }
@@ -60,22 +62,25 @@ impl<T: Send + 'static> Reading<T> {
     /// Starts a read on the next free blocking thread, unless the read is cancelled by then.
     pub(super) fn begin(
         budget: &Arc<MemoryBudget>,
+        state: Arc<ServerState>,
         read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
-        Reading::start(Arc::new(budget.open()), false, read)
+        Reading::start(Arc::new(budget.open()), false, state, read)
     }
 
     /// Like `begin`, with all memory already reserved in `memory`.
     pub(super) fn within(
         memory: Arc<MemoryAccount>,
+        state: Arc<ServerState>,
         read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
-        Reading::start(memory, true, read)
+        Reading::start(memory, true, state, read)
     }
 
     fn start(
         memory: Arc<MemoryAccount>,
         is_paid: bool,
+        state: Arc<ServerState>,
         read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
         let awaited = Arc::new(());
@@ -85,7 +90,7 @@ impl<T: Send + 'static> Reading<T> {
         // With the box, tokio's task is compiled once, and not for each kind of read.
         let job: Box<dyn FnOnce() + Send> = Box::new(move || {
             let outcome = permit.go_on(0).map_err(ReadError::from).and_then(|()| read(&permit));
-            let outcome = outcome.map_err(ReadError::into_status);
+            let outcome = outcome.map_err(|error| error.report(&state.errors));
             // The read's memory is free before its caller goes on.
             drop(permit);
             drop(sender.send(outcome));

@@ -8,6 +8,7 @@ use rpc_auth::Credentials;
 use rpc_members::Node;
 use rpc_net::audit::{CallFacts, CallOrigin};
 use rpc_net::edge::origin_of;
+use rpc_state::errors::RequestErrors;
 use rpc_wire::convert::Answer;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::watch_server::Watch;
@@ -99,6 +100,10 @@ impl Source for ClientWatches {
 
     fn changed(&self) -> impl Future<Output = ()> + Send {
         self.stream.changed()
+    }
+
+    fn errors(&self) -> &RequestErrors {
+        self.context.errors()
     }
 
     fn access(&self) -> Arc<Access> {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
 use rpc_net::memory::replies::Reservation;
+use rpc_state::errors::RequestErrors;
 use rpc_wire::convert::Command;
 use rpc_wire::message_stream::MessagePart;
 use rpc_wire::pb::etcdserverpb as pb;
@@ -157,7 +158,7 @@ where
         let next = tokio::select! {
             biased;
             () = &mut self.stopping => return Err(status::stopped()),
-            next = long_answer.next() => next?,
+            next = long_answer.next(self.stream.errors()) => next?,
         };
         let (part, rest) = next.unzip();
         self.long_answer = rest;
@@ -205,7 +206,7 @@ where
                     commands += 1;
                     continue;
                 }
-                outcome = finished(&mut self.catching_up), if catching_up => {
+                outcome = finished(&mut self.catching_up, self.stream.errors()), if catching_up => {
                     let (large, room) = outcome?;
                     self.accept_chunk(large, room)?;
                 }
@@ -273,10 +274,13 @@ where
 }
 
 /// Waits for a chunk to be read; for ever if none is.
-async fn finished(catching_up: &mut Option<CatchUp>) -> Result<(Vec<LargeRevision>, Reservation), Status> {
+async fn finished(
+    catching_up: &mut Option<CatchUp>,
+    errors: &RequestErrors,
+) -> Result<(Vec<LargeRevision>, Reservation), Status> {
     let Some(CatchUp { read, .. }) = catching_up else { return std::future::pending().await };
     let (large, room) = read.finished().await?;
-    Ok((large.map_err(|error| status::of(&error))?, room))
+    Ok((large.map_err(|error| errors.report(&error))?, room))
 }
 
 /// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick in step.
@@ -304,6 +308,8 @@ pub(super) trait Source: Send + Sync + 'static {
     fn is_behind(&self) -> bool;
     fn catch_up(&self) -> Result<Vec<LargeRevision>, Error>;
     fn changed(&self) -> impl Future<Output = ()> + Send;
+    /// Where a failed read is reported.
+    fn errors(&self) -> &RequestErrors;
     /// The current users and roles.
     fn access(&self) -> Arc<Access>;
     /// Resolves when users or roles are no longer `known`.

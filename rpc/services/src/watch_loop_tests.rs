@@ -45,7 +45,13 @@ impl Played {
     }
 }
 
+static ERRORS: std::sync::LazyLock<RequestErrors> = std::sync::LazyLock::new(RequestErrors::default);
+
 impl Source for Played {
+    fn errors(&self) -> &RequestErrors {
+        &ERRORS
+    }
+
     fn access(&self) -> Arc<Access> {
         Arc::clone(&self.access)
     }
@@ -324,6 +330,9 @@ async fn a_stream_that_always_has_something_to_say_hears_commands_and_the_end() 
     /// A keyspace that says more whenever it is asked.
     struct Endless(Mutex<Vec<WatchId>>);
     impl Source for Endless {
+        fn errors(&self) -> &RequestErrors {
+            &ERRORS
+        }
         fn access(&self) -> Arc<Access> {
             Arc::default()
         }

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use rpc_net::memory::replies::{self, Reservation};
+use rpc_state::errors::RequestErrors;
 use rpc_wire::convert::Answer;
 use rpc_wire::message_stream::{MessagePart, event_bytes};
 use rpc_wire::pb::etcdserverpb as pb;
@@ -75,7 +76,10 @@ impl LongAnswer {
     }
 
     /// The next part, and the rest of the answer; `None` at the end.
-    pub(super) async fn next(mut self: Box<Self>) -> Result<Option<(AnswerPart, Box<LongAnswer>)>, Status> {
+    pub(super) async fn next(
+        mut self: Box<Self>,
+        errors: &RequestErrors,
+    ) -> Result<Option<(AnswerPart, Box<LongAnswer>)>, Status> {
         loop {
             if let Some(part) = self.ready.pop_front() {
                 self.has_begun = true;
@@ -91,7 +95,7 @@ impl LongAnswer {
                 // The watch is still behind, and catching up tells it of the compaction.
                 Err(Error::Compacted { .. }) if !self.has_begun => return Ok(None),
                 Err(Error::Compacted { .. }) => return Err(status::compacted_while_sent()),
-                Err(error) => return Err(status::of(&error)),
+                Err(error) => return Err(errors.report(&error)),
             }
         }
     }

@@ -1,6 +1,7 @@
 //! What the parts of one server share. A module imports only from those below it in this list.
 //!
 //! - `state`: all of it in one value.
+//! - `errors`: the errors of requests that need an operator, and the corruption that was found.
 //! - `metrics`: the figures for Prometheus.
 //! - `backup`: the settings and the state of the backup in a bucket.
 //! - `traffic`: a sample of the requests, and the open watches, by key and client.
@@ -10,6 +11,7 @@
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
 pub mod backup;
+pub mod errors;
 pub mod metrics;
 pub mod registry;
 pub mod state;

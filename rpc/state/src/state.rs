@@ -8,6 +8,7 @@ use rpc_net::meters::CallTiming;
 use storage::Keyspace;
 
 use crate::backup::BackupDesk;
+use crate::errors::RequestErrors;
 use crate::metrics::Metrics;
 use crate::traffic::Traffic;
 
@@ -20,13 +21,21 @@ pub struct ServerState {
     pub memory: Memory,
     /// Requests and watches by key and client, for `top`.
     pub traffic: Traffic,
+    /// Failed requests, and the corruption that they have found.
+    pub errors: RequestErrors,
     pub metrics: Arc<Metrics>,
 }
 
 impl ServerState {
     pub fn new(memory: Memory, timing: CallTiming) -> ServerState {
         let metrics = Arc::new(Metrics::new(timing));
-        ServerState { backup: BackupDesk::default(), memory, traffic: Traffic::default(), metrics }
+        ServerState {
+            backup: BackupDesk::default(),
+            memory,
+            traffic: Traffic::default(),
+            errors: RequestErrors::default(),
+            metrics,
+        }
     }
 
     /// The page for Prometheus; see [`Metrics::page`].

@@ -1,9 +1,11 @@
 //! Logs the verdict on the database file, and has a member heal.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rpc_net::threads::until_beat;
-use rpc_wire::notice::{self, AFTER_DAMAGE_WHILE_RUNNING};
+use rpc_state::state::ServerState;
+use rpc_wire::advice::AFTER_CORRUPTION_WHILE_RUNNING;
 use storage::Keyspace;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -13,7 +15,7 @@ use tracing::{error, info};
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Logs each change of the verdict until `stop` turns true.
-pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, state: Arc<ServerState>, mut stop: watch::Receiver<bool>) {
     let mut logged = None;
     let mut is_stopped = false;
     loop {
@@ -26,8 +28,8 @@ pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
                 } else {
                     "reads and writes of the damaged rows fail"
                 };
-                error!(%error, "the database file is corrupt: {effect}. A member fetches a snapshot; on a single node, {AFTER_DAMAGE_WHILE_RUNNING}");
-                notice::announce_damage(error);
+                error!(%error, "the database file is corrupt: {effect}. A member fetches a snapshot; on a single node, {AFTER_CORRUPTION_WHILE_RUNNING}");
+                state.errors.record_corruption(error);
             }
             None => info!("the database file is sound again"),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use compaction::Scrubbing;
 use rpc_state::metrics::Metrics;
-use rpc_wire::notice::AFTER_DAMAGE_WHILE_RUNNING;
+use rpc_wire::advice::AFTER_CORRUPTION_WHILE_RUNNING;
 use storage::{Error, Keyspace, ScrubStep};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -26,7 +26,7 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
             // That loss has its own advice.
             Err(_) if keyspace.server().directory_loss().is_some() => return,
             // This damage has ended the writes, or the keyspace.
-            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE_WHILE_RUNNING}"),
+            Err(error) => return error!(%error, "the scrub met damage; {AFTER_CORRUPTION_WHILE_RUNNING}"),
         }
     }
 }
@@ -42,7 +42,7 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
         let step_begun = Instant::now();
         let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;
         for error in &step.damage {
-            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_DAMAGE_WHILE_RUNNING}");
+            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_CORRUPTION_WHILE_RUNNING}");
         }
         metrics.chores.scrub_step(&step);
         rows += step.rows;

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
+pub mod advice;
 #[doc(hidden)]
 pub mod bench;
 pub mod buffers;
@@ -9,7 +10,6 @@ pub mod codec;
 pub mod convert;
 pub mod json;
 pub mod message_stream;
-pub mod notice;
 pub mod pb;
 pub mod raw_reply;
 pub mod status;

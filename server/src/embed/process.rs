@@ -206,6 +206,7 @@ async fn serve(
 ) -> Ending {
     let keyspace = serving.node.keyspace().clone();
     let node = rpc_members::Node::clone(&serving.node);
+    let state = Arc::clone(&serving.state);
     let until_the_end = async {
         tokio::select! {
             biased;
@@ -216,7 +217,7 @@ async fn serve(
                 }
                 Ok(ending)
             }
-            end = end_of_keyspace(&node) => {
+            end = end_of_keyspace(&node, &state.errors) => {
                 let (KeyspaceEnd::Failed(error) | KeyspaceEnd::DirectoryBack(error)) = end;
                 Err(error)
             }

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use rpc_members::Node;
+use rpc_state::errors::RequestErrors;
 use storage::Error;
 use storage::log::DirectoryLoss;
 use tracing::{error, warn};
@@ -29,14 +30,14 @@ pub(crate) async fn unless_directory_is_lost<T>(node: &Node, reason_to_end: impl
 }
 
 /// Resolves when the keyspace has ended. After the loss of the directory, it names the rescue, and waits for its return.
-pub(crate) async fn end_of_keyspace(node: &Node) -> KeyspaceEnd {
+pub(crate) async fn end_of_keyspace(node: &Node, errors: &RequestErrors) -> KeyspaceEnd {
     let store = node.keyspace().server();
     let error = store.failed_to_serve().await;
     if store.directory_loss().is_none() {
         return KeyspaceEnd::Failed(error);
     }
 
-    rpc_wire::notice::note_lost_directory();
+    errors.record_lost_directory();
     node.withdraw(&error);
     let mut logged = None;
     loop {

@@ -8,9 +8,9 @@ use cluster::guards::defect::Defect;
 use rpc_members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
 use rpc_net::edge::{self, Listener, LoadedCertificates, TlsSettings};
 use rpc_net::memory::Memory;
+use rpc_state::errors::RequestErrors;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
-use rpc_wire::notice;
 use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
 
@@ -104,7 +104,7 @@ impl BoundServer {
                 let_go();
                 serving.end_in_order(signal, &mut self.signals).await
             }
-            end = last_copy::end_of_keyspace(&node) => {
+            end = last_copy::end_of_keyspace(&node, &self.state.errors) => {
                 let_go();
                 let KeyspaceEnd::Failed(error) = end else {
                     return Err(serving.end_to_reopen(&mut self.signals).await);
@@ -114,7 +114,7 @@ impl BoundServer {
                     None => serving.end_after_failure(&error).await,
                 }
             }
-            order = unless_directory_is_lost(&node, corrupt_row_to_heal(&node)) => {
+            order = unless_directory_is_lost(&node, corrupt_row_to_heal(&node, &self.state.errors)) => {
                 let_go();
                 serving.end_to_heal(order, &mut self.signals).await
             }
@@ -198,12 +198,12 @@ impl NoStart {
 
 /// Waits until corruption was found, and the leader lets this member step out. Until then it serves its
 /// intact keys.
-async fn corrupt_row_to_heal(node: &Node) -> RestartOrder {
+async fn corrupt_row_to_heal(node: &Node, errors: &RequestErrors) -> RestartOrder {
     if RestartOrder::of_this_process().is_some_and(|order| order.defect == Defect::CorruptRows) {
         tokio::time::sleep(HEALING_INTERVAL).await;
     }
 
-    let corruption = notice::damage().await;
+    let corruption = errors.corruption().await;
     node.await_leave().await;
     RestartOrder::new(Defect::CorruptRows, corruption)
 }

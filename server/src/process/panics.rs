@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use cluster::guards::defect::Defect;
 use rpc_members::RestartOrder;
-use rpc_wire::notice::AFTER_DAMAGE;
+use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::{Environment, MemberDirectory};
 
 use super::{logging, restart};
@@ -31,7 +31,7 @@ pub(super) fn end_at_a_panic() {
         let damaged = if is_in_redb(panic) { SERVER.get() } else { None };
         match damaged {
             Some(server) => logging::say(&format!(
-                "sternpost: base.redb in {} may be damaged; {AFTER_DAMAGE} ({what})",
+                "sternpost: base.redb in {} may be damaged; {AFTER_CORRUPTION} ({what})",
                 server.data_dir.display()
             )),
             None => logging::say(&format!("sternpost: ended by a fault: {what}")),

@@ -87,7 +87,7 @@ impl WiredNode {
         let upkeep = wiring::upkeep(settings);
         compactor::start(keyspace, upkeep, Arc::clone(&state.metrics), retention);
         tokio::spawn(full_store::run(keyspace.clone(), upkeep.early, Arc::clone(&state.metrics), stop.subscribe()));
-        tokio::spawn(corruption::run(keyspace.clone(), stop.subscribe()));
+        tokio::spawn(corruption::run(keyspace.clone(), Arc::clone(state), stop.subscribe()));
         read_ahead::start(storage::data_dir::Entry::Base.path(&settings.store_dir()), stop.subscribe());
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
@@ -119,7 +119,15 @@ impl WiredNode {
         let connections = tokio::spawn(async move {
             tokio::join!(early, later);
         });
-        ServingNode { node: ManuallyDrop::new(node), health, stop, connections, backup, since: Instant::now() }
+        ServingNode {
+            node: ManuallyDrop::new(node),
+            state: Arc::clone(state),
+            health,
+            stop,
+            connections,
+            backup,
+            since: Instant::now(),
+        }
     }
 }
 
@@ -127,6 +135,7 @@ impl WiredNode {
 pub(crate) struct ServingNode {
     /// Never dropped at an exit: a destructor that waits for the disk must not delay it.
     pub(crate) node: ManuallyDrop<Node>,
+    pub(crate) state: Arc<ServerState>,
     health: HealthHandle,
     stop: watch::Sender<bool>,
     connections: JoinHandle<()>,

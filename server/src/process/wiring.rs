@@ -76,7 +76,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
-    Api { grpc: routes.prepare().into_axum_router(), gate: node.gate(), logins, methods: METHODS, health }
+    Api { grpc: routes.prepare().into_axum_router(), gate: node.gate(state), logins, methods: METHODS, health }
 }
 
 /// The settings of the compactor and the defragmenter.
@@ -158,7 +158,11 @@ impl ServerView for Server {
             let content = Content::KeysOnly;
             self.node.keyspace().range(&RangeRequest { content, ..RangeRequest::new(KeyRange::single(key)) })
         };
-        read().map(drop).map_err(|error| status::of(&error).message().to_owned())
+        read().map(drop).map_err(|error| self.state.errors.report(&error).message().to_owned())
+    }
+
+    fn corruption_advice(&self) -> Option<String> {
+        self.state.errors.corruption_advice()
     }
 
     fn has_leader(&self) -> bool {

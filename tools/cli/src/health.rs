@@ -24,7 +24,7 @@ async fn ask(target: &Target) -> Result<String, String> {
     let answer = target.ask("/health", CONNECT_TIMEOUT).await?;
     let endpoint = &target.name;
     let page: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let advice = answer.headers.get(rpc_wire::notice::ADVICE_HEADER).and_then(|advice| advice.to_str().ok());
+    let advice = answer.headers.get(rpc_wire::advice::ADVICE_HEADER).and_then(|advice| advice.to_str().ok());
     let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
     match ["health", "reason"].map(|field| page.get(field).and_then(|text| text.as_str())) {
         [Some("true"), _] => Ok(format!("{endpoint} is healthy")),

@@ -8,6 +8,7 @@ use cluster::guards::health::Stall;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
 use rpc_net::edge::Admission;
+use rpc_state::state::ServerState;
 use rpc_wire::status;
 use storage::access::{Caller, ROOT};
 use tokio::time::timeout;
@@ -21,7 +22,7 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The gate of a member, around that of a single node.
 #[derive(Debug)]
-pub struct MemberGate(pub AccessGate, pub Arc<Membership>);
+pub struct MemberGate(pub AccessGate, pub Arc<Membership>, pub Arc<ServerState>);
 
 /// How recent the users and roles must be that admit a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +119,7 @@ impl MemberGate {
             _ if unseen.is_none() && is_admitted => return None,
             _ => None,
         };
+        let state = Arc::clone(&self.2);
         let patience = 2 * member.peers.settings.election;
         Some(Box::pin(async move {
             // First, so that no other call finds the token before its user is here.
@@ -125,7 +127,7 @@ impl MemberGate {
             if let Some(CatchUpFailure(failure)) = failure {
                 let in_time = async {
                     member.check_not_stalled()?;
-                    member.in_time(caught_up).await.flatten().map_err(|error| status::of(&error))
+                    member.in_time(caught_up).await.flatten().map_err(|error| state.errors.report(&error))
                 };
                 if let Err(refusal) = in_time.await {
                     failure.get_or_init(|| refusal);

@@ -20,6 +20,7 @@ use super::single::SingleNode;
 use crate::protocol::PeerQuestion;
 use crate::start_error::StartError;
 use rpc_auth::{AccessGate, Tokens};
+use rpc_state::errors::RequestErrors;
 use rpc_state::state::ServerState;
 
 /// An open server; clones share it.
@@ -49,11 +50,11 @@ impl Node {
     }
 
     /// The gate that every call passes.
-    pub fn gate(&self) -> Arc<dyn Admission> {
+    pub fn gate(&self, state: &Arc<ServerState>) -> Arc<dyn Admission> {
         let gate = AccessGate { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
         match self {
             Node::Single(_) => Arc::new(gate),
-            Node::Member(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
+            Node::Member(member) => Arc::new(MemberGate(gate, Arc::clone(member), Arc::clone(state))),
         }
     }
 
@@ -121,9 +122,9 @@ impl Node {
     }
 
     /// Renews a lease. Answers its TTL; `None` if there is no such lease.
-    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+    pub async fn renew(&self, id: LeaseId, errors: &RequestErrors) -> Result<Option<i64>, Status> {
         match self {
-            Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| status::of(&error)),
+            Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| errors.report(&error)),
             Node::Member(member) => Box::pin(member.seconds(PeerQuestion::Renew(id))).await,
         }
     }
@@ -137,9 +138,14 @@ impl Node {
     }
 
     /// Changes a member, and answers the new table.
-    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub async fn change(
+        &self,
+        id: MemberId,
+        change: MemberChange,
+        errors: &RequestErrors,
+    ) -> Result<MemberTable, Status> {
         match self {
-            Node::Single(single) => single.change(id, change).await,
+            Node::Single(single) => single.change(id, change, errors).await,
             Node::Member(member) => member.change(id, change).await,
         }
     }

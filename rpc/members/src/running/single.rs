@@ -17,6 +17,7 @@ use super::growth::{Addition, Growth, Inheritance};
 use super::peer_port::PeerPort;
 use crate::stored_row::StoredRow;
 use rpc_auth::{TokenSettings, Tokens};
+use rpc_state::errors::RequestErrors;
 
 /// The term of a single node.
 const TERM: u64 = 2;
@@ -74,20 +75,25 @@ impl SingleNode {
     }
 
     /// Answers the table after the change.
-    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub(crate) async fn change(
+        &self,
+        id: MemberId,
+        change: MemberChange,
+        errors: &RequestErrors,
+    ) -> Result<MemberTable, Status> {
         let is_own = |url: &String| self.row.lock().peer_urls.contains(url);
         Err(match change {
             MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => status::peer_urls_taken(),
             MemberChange::Add(_) => return self.add(id, change).await,
             _ if self.is_retired.load(Ordering::SeqCst) => return Err(status::stopped()),
             _ if id != self.id => status::member_not_found(),
-            MemberChange::Move(urls) => return self.move_to(urls).await,
+            MemberChange::Move(urls) => return self.move_to(urls, errors).await,
             MemberChange::Promote => status::not_a_learner(),
             _ => status::too_few_started(),
         })
     }
 
-    async fn move_to(&self, peer_urls: Vec<String>) -> Result<MemberTable, Status> {
+    async fn move_to(&self, peer_urls: Vec<String>, errors: &RequestErrors) -> Result<MemberTable, Status> {
         let row = Arc::clone(&self.row);
         let dir = self.dir.clone();
         let store = move || {
@@ -97,7 +103,10 @@ impl SingleNode {
             dir.iter().try_for_each(|dir| StoredRow::of(&moved).write(dir)).map(|()| *row = moved)
         };
 
-        tokio::task::spawn_blocking(store).await.map_err(|_| status::stopped())?.map_err(|error| status::of(&error))?;
+        tokio::task::spawn_blocking(store)
+            .await
+            .map_err(|_| status::stopped())?
+            .map_err(|error| errors.report(&error))?;
         Ok(self.table())
     }
 

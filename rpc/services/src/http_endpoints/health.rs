@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode};
-use rpc_wire::notice;
+use rpc_wire::advice::ADVICE_HEADER;
 use storage::AlarmKind;
 
 use super::answer;
@@ -25,9 +25,9 @@ pub(super) async fn answer(subject: Arc<dyn ServerView>, query: Query) -> Respon
         Some(reason) => {
             let mut answer = answer::plain(StatusCode::SERVICE_UNAVAILABLE, body("false", &reason) + "\n");
             if counted.alarms().contains(&AlarmKind::Corrupt)
-                && let Some(Ok(advice)) = notice::advice_on_last_damage().map(HeaderValue::try_from)
+                && let Some(Ok(advice)) = counted.corruption_advice().map(HeaderValue::try_from)
             {
-                answer.headers_mut().insert(notice::ADVICE_HEADER, advice);
+                answer.headers_mut().insert(ADVICE_HEADER, advice);
             }
             answer
         }

@@ -30,6 +30,10 @@ pub trait ServerView: Debug + Send + Sync + 'static {
     }
     /// Reads a key, after all acknowledged writes unless `serializable`. The error is etcd's text. May block on the disk.
     fn read(&self, serializable: bool) -> Result<(), String>;
+    /// The corrupt file and the next step, if the server has found corruption.
+    fn corruption_advice(&self) -> Option<String> {
+        None
+    }
     /// False while a member knows no leader.
     fn has_leader(&self) -> bool {
         true

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rpc_members::{Attendee, MemberCondition, Presence};
 use rpc_net::edge::{CertificateExpiry, ExpiryStage};
 use rpc_state::backup::BackupStatus;
-use rpc_wire::notice;
+use rpc_wire::advice;
 use rpc_wire::pb::sternpost::v1::overview_member::State;
 use storage::{Alarm, AlarmKind, Error};
 
@@ -135,7 +135,9 @@ impl HealthFacts<'_> {
                 ("NOSPACE", format!("Puts are refused: {}.", self.full_store.unwrap_or(usual)))
             }
             AlarmKind::Corrupt => match self.corruption {
-                Some(corruption) => ("CORRUPT", format!("In the data directory, {}.", notice::advice_on(corruption))),
+                Some(corruption) => {
+                    ("CORRUPT", format!("In the data directory, {}.", advice::on_corruption(corruption)))
+                }
                 None => (
                     "CORRUPT",
                     "Stored data is corrupt or differs between members. The log names the place.".to_owned(),

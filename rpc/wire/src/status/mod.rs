@@ -11,14 +11,16 @@ use storage::access::AccessError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use crate::notice;
+use crate::advice;
 use crate::pb::sternpost::v1::Moment;
 
 pub use recognition::*;
 
 /// The status of a refused or failed request. Clients compare the text, letter by letter.
+///
+/// The conversion has no effect. An error of the keyspace or the disk also needs a log line, so a server passes those to
+/// `RequestErrors::report`, which calls this.
 pub fn of(error: &Error) -> Status {
-    notice::tell(error);
     if let Some(keys) = error.deletable_keys() {
         return deletion_too_large(keys);
     }
@@ -30,11 +32,7 @@ pub fn of(error: &Error) -> Status {
         Error::NoRoomToShrink { needed, free } => {
             Status::new(code, format!("{text}: {needed} bytes needed, {free} free"))
         }
-        Error::Corrupt { .. } => with_cause(Status::new(code, text), &notice::advice_on(error)),
-        Error::CorruptAlarm => match notice::advice_on_last_damage() {
-            Some(advice) => with_cause(Status::new(code, text), &advice),
-            None => Status::new(code, text),
-        },
+        Error::Corrupt { .. } => with_cause(Status::new(code, text), &advice::on_corruption(error)),
         _ => Status::new(code, text),
     }
 }

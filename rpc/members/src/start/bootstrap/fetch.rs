@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cluster::guards::defect::Defect;
 use cluster::guards::last_copy::{SnapshotReceiver, TermEnds};
 use cluster::{LogPoint, MemberTable};
-use rpc_wire::notice::AFTER_DAMAGE;
+use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::Error;
 use storage::data_dir::DivergedFiles;
 use storage::fs::RealFs;
@@ -49,7 +49,7 @@ impl Bootstrap<'_> {
             Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
             Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
                 return Err(StartError::Refused(format!(
-                    "{}; {why}; if no member has healthy data, {AFTER_DAMAGE}",
+                    "{}; {why}; if no member has healthy data, {AFTER_CORRUPTION}",
                     order.reason
                 )));
             }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
 use futures_util::future::join_all;
-use rpc_wire::notice::AFTER_DAMAGE;
+use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::data_dir::{Contents, DirState, Entry, StartBan, remains_of_store};
 use storage::{Error, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
@@ -147,7 +147,7 @@ impl SeatSearch<'_> {
             };
             if let Some(reason) = self.unfit.as_ref().filter(|_| leader_seen.elapsed() > LEADERLESS_PATIENCE) {
                 return Err(StartError::Refused(format!(
-                    "{reason}; no cluster replaces this member: {why}; if no member has sound data, {AFTER_DAMAGE}"
+                    "{reason}; no cluster replaces this member: {why}; if no member has sound data, {AFTER_CORRUPTION}"
                 )));
             }
             if logged.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() > REMINDER_INTERVAL) {
