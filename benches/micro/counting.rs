@@ -1,7 +1,7 @@
 //! Measures the CPU time that the counters of `top` add to a put, at a high and at a low rate.
 //!
 //! The difference is too small to show between two runs of a server. So this does what the edge and
-//! `rpc/services/src/counting.rs` do for a put, with a new prefix each time, and subtracts a run without it.
+//! `rpc/services/src/call/counting.rs` do for a put, with a new prefix each time, and subtracts a run without it.
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};

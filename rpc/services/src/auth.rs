@@ -17,7 +17,7 @@ use storage::access::{Access, AccessChange, Caller, PasswordHash, Permission, RO
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::context::{Answered, Context};
+use crate::context::{Answered, Context};
 
 /// The service `etcdserverpb.Auth`.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use rpc_wire::pb::sternpost::v1::{UploadNowRequest, UploadNowResponse};
 use rpc_wire::status;
 use tonic::{Request, Response};
 
-use super::context::{Answered, Context};
+use crate::context::{Answered, Context};
 
 /// Uploads the backup on request.
 #[derive(Clone, Debug)]

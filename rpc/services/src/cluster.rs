@@ -12,8 +12,8 @@ use rpc_wire::status;
 use storage::{Entropy, MemberId, Revision, SystemEntropy};
 use tonic::{Request, Response, Status};
 
-use super::context::{Answered, Context};
 use super::listed_urls::ClientRoute;
+use crate::context::{Answered, Context};
 
 /// The service `etcdserverpb.Cluster`.
 #[derive(Debug)]

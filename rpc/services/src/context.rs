@@ -19,8 +19,8 @@ use storage::{Error, Keyspace, MemberId, Pending, Revision};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
-use super::inline_reads::InlineReads;
-use super::reading::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::call::inline_reads::InlineReads;
 use crate::config::ServiceConfig;
 
 const DIRECTORY_MOVED: &str =

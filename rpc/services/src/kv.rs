@@ -20,12 +20,12 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use super::context::Context;
-use super::counting::CompareAndSwap;
-use super::range_reply::BegunAnswer;
-use super::reading::WhileAwaited;
-use super::undo_line::UndoLine;
-use super::{range_reply, range_stream};
+use crate::blocking_read::WhileAwaited;
+use crate::call::counting::CompareAndSwap;
+use crate::call::undo_log::UndoLine;
+use crate::context::Context;
+use crate::range;
+use crate::range::reply::BegunAnswer;
 
 /// The service `etcdserverpb.KV`.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl KvService {
     /// Reads a range. Returns the first piece of the reply.
     async fn list(&self, request: RangeRequest) -> Result<BegunAnswer, Status> {
         let read = move |context: &Context, permit: &WhileAwaited| {
-            context.config.state.metrics.durations.range(|| range_reply::range(context, &request, permit))
+            context.config.state.metrics.durations.range(|| range::reply::range(context, &request, permit))
         };
         BegunAnswer::read(&self.context, read).await
     }
@@ -93,7 +93,7 @@ impl KvService {
 
     /// Runs a read-only transaction. Returns the first piece of the reply.
     async fn read_txn(&self, txn: Arc<Txn>) -> Result<BegunAnswer, Status> {
-        BegunAnswer::read(&self.context, move |context, permit| range_reply::txn(context, &txn, permit)).await
+        BegunAnswer::read(&self.context, move |context, permit| range::reply::txn(context, &txn, permit)).await
     }
 }
 
@@ -145,7 +145,7 @@ impl Kv for KvService {
         self.context.check(&caller, |rights| rights.check_read(&range))?;
         let reservation = replies::reserve().await;
         // The pieces are encoded messages, so tonic's own stream stays empty.
-        let pieces = reservation.until_end_of(range_stream::pieces(Arc::clone(&self.context), request));
+        let pieces = reservation.until_end_of(range::stream::pieces(Arc::clone(&self.context), request));
         let pieces = self.context.while_permitted(caller, reads(range), pieces);
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), pieces))
     }
@@ -192,7 +192,7 @@ impl Kv for KvService {
         let undo = UndoLine::of(&request);
         let caller = caller(&request);
         let notes = AuditNotes::of(&request);
-        let size = super::history::txn_size(&request);
+        let size = crate::call::undo_size::txn_size(&request);
         let serializable = is_serializable(request.get_ref());
         let request = request.into_inner();
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;

@@ -18,7 +18,7 @@ use storage::access::Caller;
 use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::context::Context;
+use crate::context::Context;
 
 /// The service `etcdserverpb.Lease`.
 #[derive(Debug)]

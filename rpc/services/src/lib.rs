@@ -2,38 +2,28 @@
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
-mod answers;
 mod auth;
 mod backup;
+mod blocking_read;
+mod call;
 mod cluster;
 pub mod config;
 mod context;
-mod counting;
 pub mod hash_kv;
 mod health;
 mod history;
 pub mod http_endpoints;
-mod inline_reads;
 mod kv;
 mod lease;
 mod listed_urls;
-mod lock_and_election;
 mod maintenance;
-mod no_space;
 mod overview;
-mod range_reply;
-mod range_stream;
-mod read_ahead;
-mod reading;
+mod range;
+mod recipes;
 pub mod reflection;
 mod snapshot;
 mod top;
-mod undo_line;
-mod waiting_line;
 mod watch;
-mod watch_loop;
-mod watch_pieces;
-mod watch_session;
 
 #[cfg(test)]
 mod wire_tests;
@@ -46,8 +36,8 @@ pub use health::HealthHandle;
 pub use history::HistoryService;
 pub use kv::KvService;
 pub use lease::LeaseService;
-pub use lock_and_election::RecipeService;
 pub use maintenance::MaintenanceService;
 pub use overview::problems;
+pub use recipes::RecipeService;
 pub use top::ActivityService;
 pub use watch::WatchService;

@@ -21,8 +21,8 @@ use storage::MemberId;
 use storage::access::{Access, Caller};
 use tonic::{Request, Response, Status};
 
-use super::context::{Answered, Context};
 use super::snapshot;
+use crate::context::{Answered, Context};
 use crate::hash_kv;
 
 /// The service `etcdserverpb.Maintenance`.

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::context::Context;
+use crate::context::Context;
 
 /// The largest payload of a message, in bytes. A whole message stays below 32 KiB.
 const BLOB_BYTES: usize = 31 << 10;

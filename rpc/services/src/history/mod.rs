@@ -1,8 +1,7 @@
 //! The service `sternpost.v1.History`. Each piece of an answer has its own view, and is judged again by users and roles.
 
+mod chunks;
 mod level;
-mod pieces;
-mod undo_size;
 mod values;
 
 use std::sync::Arc;
@@ -21,9 +20,8 @@ use storage::{Error, HistoryView, Key, KeyRange, Keyspace, RangeEnd, ReadPermit,
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::context::{Answered, Context};
-use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
-pub(super) use undo_size::txn_size;
+use crate::context::{Answered, Context};
+use chunks::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
 use values::OnCorruption;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;

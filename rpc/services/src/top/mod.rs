@@ -19,7 +19,7 @@ use rpc_wire::status;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response};
 
-use super::context::{Answered, Context};
+use crate::context::{Answered, Context};
 use crate::overview::Overview;
 use census_slots::{CensusSlots, CensusState};
 use scope::TopScope;

@@ -1,5 +1,7 @@
 //! The calls for locks and elections.
 
+mod queue;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +20,8 @@ use storage::{Change, DeleteRange, KeyRange, LeaseId, Op, Revision, Txn};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::context::{Answered, Context};
-use super::waiting_line::{Contender, KeyWatch, PlaceInLine, line, single};
+use crate::context::{Answered, Context};
+use crate::recipes::queue::{Contender, KeyWatch, PlaceInLine, line, single};
 
 /// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]

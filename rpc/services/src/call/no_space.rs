@@ -19,7 +19,7 @@ const ONLY_THE_ALARM: &str = "the alarm NOSPACE is raised, although this server 
 
 impl Context {
     /// etcd's error for a full store, with the cause and the next step beside it.
-    pub(super) async fn no_space(&self) -> Status {
+    pub(crate) async fn no_space(&self) -> Status {
         status::with_cause(self.errors().report(&Error::NoSpace), &self.cause_of_no_space().await)
     }
 

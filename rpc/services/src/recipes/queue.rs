@@ -16,7 +16,7 @@ use storage::{
 };
 use tonic::Status;
 
-use super::context::Context;
+use crate::context::Context;
 
 /// The TTL of the lease that a contender without one gets, in seconds.
 const OWN_LEASE_SECONDS: i64 = 60;

@@ -1,5 +1,9 @@
 //! The service Watch.
 
+mod large_revision;
+mod session;
+mod stream_loop;
+
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -17,10 +21,10 @@ use storage::access::{Access, Caller, Judged};
 use storage::{Error, LargeRevision, WatchId, WatchMessage, WatchSpec, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::context::Context;
-use super::counting::client_of;
-use super::watch_loop::{Reply, Source, WatchLoop};
-use super::watch_session::Session;
+use crate::call::counting::client_of;
+use crate::context::Context;
+use crate::watch::session::Session;
+use crate::watch::stream_loop::{Reply, Source, WatchLoop};
 
 /// The service `etcdserverpb.Watch`.
 #[derive(Debug)]

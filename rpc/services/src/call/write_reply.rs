@@ -11,9 +11,9 @@ use storage::access::{Caller, Judged};
 use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
 
-use super::context::Context;
-use super::range_reply::{self, BegunAnswer};
-use super::reading::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::context::Context;
+use crate::range::{self, reply::BegunAnswer};
 
 /// The largest reply to a write request, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -26,7 +26,7 @@ type Room = Option<(Arc<MemoryAccount>, Reservation)>;
 impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
     /// memory is short.
-    pub(super) async fn reserve_for_reply(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
+    pub(crate) async fn reserve_for_reply(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
         let mut keys = 0;
         let mut is_long = false;
         count_reads(&txn, &mut keys, &mut is_long);
@@ -52,7 +52,7 @@ impl Context {
     }
 
     /// Like `reserve_for_reply`, for a deletion that returns the deleted keys.
-    pub(super) async fn reserve_for_deleted(
+    pub(crate) async fn reserve_for_deleted(
         self: &Arc<Self>,
         caller: &Caller,
         delete: DeleteRange,
@@ -69,7 +69,7 @@ impl Context {
     }
 
     /// Waits for a request to commit and builds its reply.
-    pub(super) async fn carried_out<T, M>(
+    pub(crate) async fn carried_out<T, M>(
         self: &Arc<Self>,
         request: Pending<Judged<Committed<T>>>,
         notes: &AuditNotes,
@@ -86,7 +86,7 @@ impl Context {
     }
 
     /// The reply to a write that was carried out.
-    pub(super) async fn answer_to<T, M>(
+    pub(crate) async fn answer_to<T, M>(
         self: &Arc<Self>,
         committed: Committed<T>,
         room: Room,
@@ -127,7 +127,7 @@ impl Context {
         let context = Arc::clone(self);
         let read = move |permit: &WhileAwaited| {
             let reply = committed.read(permit)?;
-            let first = range_reply::message(&context.keyspace, &message(&context, reply), permit);
+            let first = range::reply::message(&context.keyspace, &message(&context, reply), permit);
             // Unpin, so that a stalled client cannot keep the memory from others.
             permit.memory().pin(false).map_err(|_| ReadError::NoMemory)?;
             first

@@ -9,24 +9,24 @@ use tonic::Request;
 use tracing::info;
 
 /// A transaction that says that it belongs to an undo.
-pub(super) struct UndoLine {
+pub(crate) struct UndoLine {
     to: i64,
     keys: usize,
     caller: Caller,
 }
 
 impl UndoLine {
-    pub(super) fn of(request: &Request<TxnRequest>) -> Option<UndoLine> {
+    pub(crate) fn of(request: &Request<TxnRequest>) -> Option<UndoLine> {
         let to = request.metadata().get(UNDO_HEADER)?.to_str().ok()?.parse().ok()?;
         Some(UndoLine { to, keys: request.get_ref().success.len(), caller: caller(request) })
     }
 
-    pub(super) fn note(&self, facts: &mut CallFacts) {
+    pub(crate) fn note(&self, facts: &mut CallFacts) {
         facts.level = AuditLevel::Administration;
         facts.detail("undo_to", self.to);
     }
 
-    pub(super) fn log(&self, reply: &TxnResponse) {
+    pub(crate) fn log(&self, reply: &TxnResponse) {
         let user = match &self.caller {
             Caller::Named(name) | Caller::LoggedIn(name, _) | Caller::Signed(name, _) => Some(&**name),
             _ => None,

@@ -17,9 +17,9 @@ use storage::{Entry, Error, Keyspace, Listing, ListingRest, RangeRequest, ReadPe
 use tokio::task::AbortHandle;
 use tonic::Status;
 
-use super::context::Context;
-use super::read_ahead;
-use super::reading::{ReadError, WhileAwaited};
+use crate::blocking_read::{ReadError, WhileAwaited};
+use crate::context::Context;
+use crate::range::read_ahead;
 
 /// The target sizes of the first piece and of later pieces from the disk, in bytes of keys and values. Each is handed to a
 /// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
@@ -47,17 +47,17 @@ const AGAIN: Duration = Duration::from_millis(20);
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The bytes to send, and the rest of the reply, if any.
-pub(super) type AnswerStep = (Bytes, Option<LongAnswer>);
+pub(crate) type AnswerStep = (Bytes, Option<LongAnswer>);
 
 /// An answer whose first piece is made.
-pub(super) struct BegunAnswer {
-    pub(super) first: AnswerStep,
-    pub(super) reservation: Reservation,
+pub(crate) struct BegunAnswer {
+    pub(crate) first: AnswerStep,
+    pub(crate) reservation: Reservation,
 }
 
 impl BegunAnswer {
     /// Waits for room, then runs `read` on a blocking thread.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         context: &Arc<Context>,
         read: impl FnOnce(&Context, &WhileAwaited) -> Result<AnswerStep, ReadError> + Send + 'static,
     ) -> Result<BegunAnswer, Status> {
@@ -66,7 +66,7 @@ impl BegunAnswer {
     }
 
     /// All pieces of the answer.
-    pub(super) fn pieces(self, context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    pub(crate) fn pieces(self, context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         let is_whole = self.first.1.is_none();
         let reservation = if is_whole { Reservation::default() } else { self.reservation };
         reservation.until_end_of(pieces(context, self.first))
@@ -141,7 +141,7 @@ impl Part {
 }
 
 /// An answer that is being sent.
-pub(super) struct LongAnswer {
+pub(crate) struct LongAnswer {
     parts: Arc<Mutex<VecDeque<Part>>>,
     /// The encoded length of the remaining parts.
     left: usize,
@@ -150,7 +150,7 @@ pub(super) struct LongAnswer {
 }
 
 /// Selects the keys of a range and encodes the first piece of the reply. Blocks on the disk.
-pub(super) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
+pub(crate) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
     let window_bytes = (permit.memory().budget_bytes() / WINDOW_SHARE).min(WINDOW_BYTES_MAX);
     // A message begins with its length, so the keys that do not stay in memory are measured first.
     let mut rest_len = 0;
@@ -162,7 +162,7 @@ pub(super) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwa
 }
 
 /// Like `range`, for a read-only transaction.
-pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
+pub(crate) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
     let mut parts = VecDeque::new();
     let mut len = 0;
     let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
@@ -184,7 +184,7 @@ pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result
 }
 
 /// Like `range`, for a reply that is already complete in memory.
-pub(super) fn message(
+pub(crate) fn message(
     keyspace: &Keyspace,
     message: &impl Message,
     permit: &WhileAwaited,

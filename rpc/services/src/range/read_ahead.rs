@@ -9,8 +9,8 @@ use futures_util::{Stream, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
-use super::context::Context;
-use super::reading::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::context::Context;
 
 /// A piece, and where to go on, unless it was the last.
 type PieceStep<P> = (Bytes, Option<P>);
@@ -24,7 +24,7 @@ enum Coming<P> {
 }
 
 /// Streams the pieces from `place` on. `read` produces each on a blocking thread.
-pub(super) fn pieces<P, R>(
+pub(crate) fn pieces<P, R>(
     context: Arc<Context>,
     place: Option<P>,
     read: R,

@@ -9,9 +9,9 @@ use rpc_wire::{buffers, convert, raw_reply, status};
 use storage::{At, Content, Key, Listing, RangeRequest, Revision, SortTarget};
 use tonic::Status;
 
-use super::context::Context;
-use super::read_ahead;
-use super::reading::{ReadError, WhileAwaited};
+use crate::blocking_read::{ReadError, WhileAwaited};
+use crate::context::Context;
+use crate::range::read_ahead;
 
 /// The keys of the first piece.
 const FIRST_KEYS: i64 = 10;
@@ -23,7 +23,7 @@ const PIECE_BYTES_MAX: usize = 1536 << 10;
 const KEYS_MAX: i64 = 16 << 10;
 
 /// The pieces, encoded, each a message; the last one carries header, count and whether the limit cut keys off.
-pub(super) fn pieces(context: Arc<Context>, request: RangeRequest) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+pub(crate) fn pieces(context: Arc<Context>, request: RangeRequest) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let place = Place::new(request, context.config.max_request_bytes.min(PIECE_BYTES_MAX));
     let pieces = Box::pin(read_ahead::pieces(Arc::clone(&context), Some((place, None)), next));
     stream::unfold(Some(pieces), move |pieces| {

@@ -13,7 +13,7 @@ use storage::access::{Access, AccessError, Caller, Judged};
 use storage::{KeyRange, LargeRevision, RangeEnd, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
-use crate::watch_pieces::LongAnswer;
+use crate::watch::large_revision::LongAnswer;
 
 /// The memory of a watch without its keys, in bytes.
 const WATCH_BYTES: usize = 1 << 10;
@@ -144,5 +144,5 @@ impl Session {
 }
 
 #[cfg(test)]
-#[path = "watch_session_tests.rs"]
+#[path = "session_tests.rs"]
 mod tests;

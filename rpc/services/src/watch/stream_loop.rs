@@ -25,8 +25,8 @@ use storage::{Entropy, Error, LargeRevision, StartAt, SystemEntropy, WatchId, Wa
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
 
-use crate::watch_pieces::{AnswerPart, LongAnswer, WatchRead};
-use crate::watch_session::Session;
+use crate::watch::large_revision::{AnswerPart, LongAnswer, WatchRead};
+use crate::watch::session::Session;
 
 /// The commands accepted between two takes: each may queue an answer in the keyspace.
 const COMMANDS_WAITING_MAX: usize = 128;
@@ -294,7 +294,7 @@ fn progress_ticks(period: Duration) -> Interval {
 }
 
 #[cfg(test)]
-#[path = "watch_loop_tests.rs"]
+#[path = "stream_loop_tests.rs"]
 mod tests;
 
 /// Watches that share one ordered stream of messages; each method is that of [`storage::WatchStream`], and

@@ -18,19 +18,19 @@ const LONG_WAYS: u32 = 1000;
 
 /// Tracks whether an inline read was slow recently.
 #[derive(Debug, Default)]
-pub(super) struct InlineReads {
+pub(crate) struct InlineReads {
     long_ways: AtomicU32,
     doubted: AtomicU32,
 }
 
 impl InlineReads {
     /// True if the next read may run inline.
-    pub(super) fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         !count_down(&self.long_ways)
     }
 
     /// Runs a read inline and times it.
-    pub(super) fn spend<T>(&self, read: impl FnOnce() -> T) -> T {
+    pub(crate) fn spend<T>(&self, read: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = read();
         self.took(begun.elapsed());

@@ -7,10 +7,10 @@ use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::request_op::Request as Operation;
 use tonic::Request;
 
-use super::context::Context;
+use crate::context::Context;
 
 /// The sender of a call.
-pub(super) fn client_of<T>(call: &Request<T>) -> TrafficClient {
+pub(crate) fn client_of<T>(call: &Request<T>) -> TrafficClient {
     let certificate = call.extensions().get::<ClientName>().map_or("", |name| &name.0);
     let caller = caller(call);
     let user = Some(caller.name()).filter(|name| !name.is_empty()).unwrap_or(certificate);
@@ -34,10 +34,10 @@ fn can_change_keys(branch: &[pb::RequestOp]) -> bool {
 }
 
 /// A transaction that writes only if its conditions hold. It counts for the keys of its first condition.
-pub(super) struct CompareAndSwap(SampledRequest);
+pub(crate) struct CompareAndSwap(SampledRequest);
 
 impl CompareAndSwap {
-    pub(super) fn of(call: &Request<pb::TxnRequest>) -> Option<CompareAndSwap> {
+    pub(crate) fn of(call: &Request<pb::TxnRequest>) -> Option<CompareAndSwap> {
         let txn = call.get_ref();
         let condition =
             txn.compare.first().filter(|_| can_change_keys(&txn.success) && !can_change_keys(&txn.failure))?;
@@ -46,7 +46,7 @@ impl CompareAndSwap {
         Some(CompareAndSwap(SampledRequest { keys, client: client_of(call), bytes: 0 }))
     }
 
-    pub(super) fn count_conflict(self, context: &Context) {
+    pub(crate) fn count_conflict(self, context: &Context) {
         let state = &context.config.state;
         state.metrics.conflicts.count(&self.0.keys.bytes, &self.0.client);
         state.traffic.conflicts.count(|| self.0);
@@ -54,33 +54,33 @@ impl CompareAndSwap {
 }
 
 /// Counts the operations of one call.
-pub(super) struct CallCounter<'a, T> {
+pub(crate) struct CallCounter<'a, T> {
     context: &'a Context,
     call: &'a Request<T>,
 }
 
 impl Context {
-    pub(super) fn count<'a, T>(&'a self, call: &'a Request<T>) -> CallCounter<'a, T> {
+    pub(crate) fn count<'a, T>(&'a self, call: &'a Request<T>) -> CallCounter<'a, T> {
         CallCounter { context: self, call }
     }
 }
 
 impl<T> CallCounter<'_, T> {
-    pub(super) fn range(&self, range: &pb::RangeRequest) {
+    pub(crate) fn range(&self, range: &pb::RangeRequest) {
         self.read(|| KeySpan::from_wire(&range.key, &range.range_end));
     }
 
-    pub(super) fn put(&self, put: &pb::PutRequest) {
+    pub(crate) fn put(&self, put: &pb::PutRequest) {
         self.write(|| KeySpan::key(&put.key), put.key.len() + put.value.len());
     }
 
-    pub(super) fn delete(&self, delete: &pb::DeleteRangeRequest) {
+    pub(crate) fn delete(&self, delete: &pb::DeleteRangeRequest) {
         self.write(|| KeySpan::from_wire(&delete.key, &delete.range_end), 0);
     }
 
     /// Counts the branch that the client hopes for: the first, unless only the second writes. The conditions count as
     /// reads if that branch is empty. The decoder has limited the nesting.
-    pub(super) fn txn(&self, txn: &pb::TxnRequest) {
+    pub(crate) fn txn(&self, txn: &pb::TxnRequest) {
         let takes_second = txn.success.is_empty() || !writes(&txn.success) && writes(&txn.failure);
         let branch = if takes_second { &txn.failure } else { &txn.success };
         for operation in branch.iter().filter_map(|op| op.request.as_ref()) {
@@ -96,12 +96,12 @@ impl<T> CallCounter<'_, T> {
         }
     }
 
-    pub(super) fn read(&self, keys: impl FnOnce() -> KeySpan) {
+    pub(crate) fn read(&self, keys: impl FnOnce() -> KeySpan) {
         let describe = || SampledRequest { keys: keys(), client: client_of(self.call), bytes: 0 };
         self.context.config.state.traffic.reads.count(describe);
     }
 
-    pub(super) fn write(&self, keys: impl FnOnce() -> KeySpan, bytes: usize) {
+    pub(crate) fn write(&self, keys: impl FnOnce() -> KeySpan, bytes: usize) {
         let describe = || SampledRequest { keys: keys(), client: client_of(self.call), bytes };
         self.context.config.state.traffic.writes.count(describe);
     }
