@@ -45,46 +45,46 @@ impl From<Status> for ReadError {
 }
 
 /// The future of a running read. Dropping it stops the read at its next step.
-pub(super) struct Reading<T> {
+pub(super) struct BlockingRead<T> {
     outcome: oneshot::Receiver<Result<T, Status>>,
     _awaited: Arc<()>,
 }
 
-/// Lets a read go on while its `Reading` exists and its account has room.
-pub(super) struct WhileAwaited {
+/// Lets a read go on while its `BlockingRead` exists and its account may take more memory.
+pub(super) struct BlockingReadPermit {
     awaited: Weak<()>,
     memory: Arc<MemoryAccount>,
     /// True if all of the read's memory was reserved in advance.
-    is_paid: bool,
+    is_reserved: bool,
 }
 
-impl<T: Send + 'static> Reading<T> {
+impl<T: Send + 'static> BlockingRead<T> {
     /// Starts a read on the next free blocking thread, unless the read is cancelled by then.
     pub(super) fn begin(
         budget: &Arc<MemoryBudget>,
         state: Arc<ServerState>,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
-    ) -> Reading<T> {
-        Reading::start(Arc::new(budget.open()), false, state, read)
+        read: impl FnOnce(&BlockingReadPermit) -> Result<T, ReadError> + Send + 'static,
+    ) -> BlockingRead<T> {
+        BlockingRead::start(Arc::new(budget.open()), false, state, read)
     }
 
     /// Like `begin`, with all memory already reserved in `memory`.
     pub(super) fn within(
         memory: Arc<MemoryAccount>,
         state: Arc<ServerState>,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
-    ) -> Reading<T> {
-        Reading::start(memory, true, state, read)
+        read: impl FnOnce(&BlockingReadPermit) -> Result<T, ReadError> + Send + 'static,
+    ) -> BlockingRead<T> {
+        BlockingRead::start(memory, true, state, read)
     }
 
     fn start(
         memory: Arc<MemoryAccount>,
-        is_paid: bool,
+        is_reserved: bool,
         state: Arc<ServerState>,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
-    ) -> Reading<T> {
+        read: impl FnOnce(&BlockingReadPermit) -> Result<T, ReadError> + Send + 'static,
+    ) -> BlockingRead<T> {
         let awaited = Arc::new(());
-        let permit = WhileAwaited { awaited: Arc::downgrade(&awaited), memory, is_paid };
+        let permit = BlockingReadPermit { awaited: Arc::downgrade(&awaited), memory, is_reserved };
 
         let (sender, outcome) = oneshot::channel();
         // With the box, tokio's task is compiled once, and not for each kind of read.
@@ -96,11 +96,11 @@ impl<T: Send + 'static> Reading<T> {
             drop(sender.send(outcome));
         });
         drop(tokio::task::spawn_blocking(job));
-        Reading { outcome, _awaited: awaited }
+        BlockingRead { outcome, _awaited: awaited }
     }
 }
 
-impl<T> Future for Reading<T> {
+impl<T> Future for BlockingRead<T> {
     type Output = Result<T, Status>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -109,18 +109,19 @@ impl<T> Future for Reading<T> {
     }
 }
 
-impl WhileAwaited {
+impl BlockingReadPermit {
     /// The read's account, for results that outlive the read.
     pub(super) fn memory(&self) -> &Arc<MemoryAccount> {
         &self.memory
     }
 }
 
-impl ReadPermit for WhileAwaited {
+impl ReadPermit for BlockingReadPermit {
     /// A read may take no more once its caller is gone, or its memory is refused.
     fn go_on(&self, bytes: usize) -> Result<(), Error> {
-        let has_memory =
-            || if bytes == 0 || self.is_paid { !self.memory.must_give_back() } else { self.memory.take(bytes).is_ok() };
+        let has_memory = || {
+            if bytes == 0 || self.is_reserved { !self.memory.must_give_back() } else { self.memory.take(bytes).is_ok() }
+        };
         if self.awaited.strong_count() > 0 && has_memory() {
             return Ok(());
         }

@@ -27,7 +27,7 @@ impl ClusterService {
         ClusterService { context }
     }
 
-    /// Membership is not part of the keyspace: its answers carry no revision.
+    /// Membership is not part of the keyspace: its replies contain no revision.
     fn header(&self) -> Option<pb::ResponseHeader> {
         self.context.header(Revision(0))
     }

@@ -19,7 +19,7 @@ use storage::{Error, Keyspace, MemberId, Pending, Revision};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
-use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
 use crate::call::inline_reads::InlineReads;
 use crate::config::ServiceConfig;
 
@@ -28,8 +28,8 @@ const DIRECTORY_MOVED: &str =
 const DIRECTORY_LOST: &str = "the data directory of this server was deleted, moved or replaced; run \
     `sternpost snapshot save FILE` before the server ends";
 
-/// The most pieces read ahead, across all replies. Further replies read each piece on demand.
-const AHEAD: usize = 8;
+/// The most chunks read ahead, across all replies. Further replies read each chunk on demand.
+const READ_AHEAD_CHUNKS_MAX: usize = 8;
 
 /// The state that the services share.
 #[derive(Debug)]
@@ -38,8 +38,8 @@ pub struct Context {
     pub(super) config: ServiceConfig,
     pub(super) member: MemberId,
     cluster: u64,
-    patience: InlineReads,
-    /// Limits the pieces that are read ahead.
+    inline_reads: InlineReads,
+    /// Limits the chunks that are read ahead.
     pub(super) ahead: Arc<Semaphore>,
 }
 
@@ -55,8 +55,8 @@ impl Context {
             config,
             member: status.member,
             cluster: status.cluster,
-            patience: InlineReads::default(),
-            ahead: Arc::new(Semaphore::new(AHEAD)),
+            inline_reads: InlineReads::default(),
+            ahead: Arc::new(Semaphore::new(READ_AHEAD_CHUNKS_MAX)),
         })
     }
 
@@ -69,7 +69,7 @@ impl Context {
         self.config.node.standing()
     }
 
-    /// Waits for work that may need a majority of members.
+    /// Waits for work that may need a quorum of members.
     pub(super) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         self.config.node.in_time(work).await
     }
@@ -166,20 +166,20 @@ impl Context {
     pub(super) async fn read<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
-        F: FnOnce(&Context, &WhileAwaited) -> Result<T, ReadError> + Send + 'static,
+        F: FnOnce(&Context, &BlockingReadPermit) -> Result<T, ReadError> + Send + 'static,
     {
-        self.begin_read(call).await
+        self.begin_blocking_read(call).await
     }
 
     /// Like `read`, but starts at once. Dropping the result cancels the read.
-    pub(super) fn begin_read<T, F>(self: &Arc<Self>, call: F) -> Reading<T>
+    pub(super) fn begin_blocking_read<T, F>(self: &Arc<Self>, call: F) -> BlockingRead<T>
     where
         T: Send + 'static,
-        F: FnOnce(&Context, &WhileAwaited) -> Result<T, ReadError> + Send + 'static,
+        F: FnOnce(&Context, &BlockingReadPermit) -> Result<T, ReadError> + Send + 'static,
     {
         let context = Arc::clone(self);
         let state = &self.config.state;
-        Reading::begin(&state.memory.requests, Arc::clone(state), move |permit| call(&context, permit))
+        BlockingRead::begin(&state.memory.requests, Arc::clone(state), move |permit| call(&context, permit))
     }
 
     /// Runs a single-key read. It runs inline unless such reads recently waited for the disk.
@@ -188,23 +188,23 @@ impl Context {
         T: Send + 'static,
         F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
     {
-        if !self.patience.is_there() {
+        if !self.inline_reads.allowed() {
             return self.read(|context, _| Ok(call(context)?)).await;
         }
-        self.patience.spend(|| call(self)).map_err(|error| self.errors().report(&error))
+        self.inline_reads.run_timed(|| call(self)).map_err(|error| self.errors().report(&error))
     }
 
-    /// Like `short`, for a read whose result is the reply. Waits for room, unless the reply is built and counted at once.
+    /// Like `short`, for a read whose result is the reply. Reserves memory, unless the reply is built and counted at once.
     pub(super) async fn short_reply<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
         F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
     {
-        if replies::is_scarce() || !self.patience.is_there() {
+        if replies::is_scarce() || !self.inline_reads.allowed() {
             let _reservation = replies::reserve().await;
             return self.read(|context, _| Ok(call(context)?)).await;
         }
-        self.patience.spend(|| call(self)).map_err(|error| self.errors().report(&error))
+        self.inline_reads.run_timed(|| call(self)).map_err(|error| self.errors().report(&error))
     }
 
     /// Resolves when the server stops.
@@ -240,12 +240,12 @@ impl Context {
         outcome
     }
 
-    /// Judges the caller again for each piece of a long reply.
+    /// Judges the caller again for each chunk of a long reply.
     pub(super) fn while_permitted<T, S, C>(
         &self,
         caller: Caller,
         check: C,
-        pieces: S,
+        chunks: S,
     ) -> impl Stream<Item = S::Item> + use<T, S, C>
     where
         S: Stream<Item = Result<T, Status>>,
@@ -253,6 +253,6 @@ impl Context {
     {
         let keyspace = self.keyspace.clone();
         let caller = caller.admitted();
-        pieces.map(move |piece| check(&keyspace.access(), &caller).map_err(status::refused).and(piece))
+        chunks.map(move |chunk| check(&keyspace.access(), &caller).map_err(status::refused).and(chunk))
     }
 }

@@ -1,6 +1,6 @@
-//! A checksum over all keys and their history, comparable with the one that etcd computes over the same history.
+//! A checksum over all uncompacted versions, comparable with the one that etcd computes over the same versions.
 //!
-//! Compacted versions are excluded even if they are still stored. So the result depends only on the history, the
+//! Compacted versions are excluded even if they are still stored. So the result depends only on the versions, the
 //! requested revision and the compacted revision.
 
 use std::collections::HashSet;
@@ -9,7 +9,7 @@ use prost::Message;
 use rpc_wire::convert;
 use storage::{Change, Error, Keyspace, ReadPermit, Revision};
 
-/// How much history is read at a time, in bytes.
+/// How many versions are read at a time, in bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The most attempts at a hash. A concurrent compaction forces a new attempt.
@@ -55,7 +55,7 @@ fn resolve(asked: i64, current: Revision, compacted: Revision) -> Result<Revisio
     }
 }
 
-/// Hashes the history as etcd does. Up to the compacted revision, only versions visible at `revision` count. If no key
+/// Hashes the versions as etcd does. Up to the compacted revision, only versions visible at `revision` count. If no key
 /// exists at `revision`, the versions visible at the compacted revision count instead.
 fn hash_history(
     keyspace: &Keyspace,

@@ -20,12 +20,12 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use crate::blocking_read::WhileAwaited;
+use crate::blocking_read::BlockingReadPermit;
 use crate::call::counting::CompareAndSwap;
-use crate::call::undo_log::UndoLine;
+use crate::call::undo_log::UndoLog;
 use crate::context::Context;
 use crate::range;
-use crate::range::reply::BegunAnswer;
+use crate::range::reply::BegunReply;
 
 /// The service `etcdserverpb.KV`.
 #[derive(Debug)]
@@ -56,19 +56,19 @@ impl KvService {
         self.context.short_reply(read).await
     }
 
-    /// Reads one key without waiting for room, and drops a large reply. So others' unread replies hold up no small read.
+    /// Reads one key without reserving memory, and drops a large reply. So others' unread replies hold up no small read.
     async fn read_if_small(&self, request: RangeRequest) -> Result<Option<RangeReply>, Status> {
         let is_small =
             |reply: &RangeReply| reply.kvs.iter().all(|kv| kv.key.len() + kv.value.len() <= SMALL_REPLY_BYTES);
         self.context.read(move |context, _| Ok(Some(context.keyspace.range(&request)?).filter(is_small))).await
     }
 
-    /// Reads a range. Returns the first piece of the reply.
-    async fn list(&self, request: RangeRequest) -> Result<BegunAnswer, Status> {
-        let read = move |context: &Context, permit: &WhileAwaited| {
+    /// Reads a range. Returns the first chunk of the reply.
+    async fn list(&self, request: RangeRequest) -> Result<BegunReply, Status> {
+        let read = move |context: &Context, permit: &BlockingReadPermit| {
             context.config.state.metrics.durations.range(|| range::reply::range(context, &request, permit))
         };
-        BegunAnswer::read(&self.context, read).await
+        BegunReply::read(&self.context, read).await
     }
 
     /// Waits until the sweep reaches a compacted revision. Returns early on a full disk; the compaction still holds.
@@ -91,9 +91,9 @@ impl KvService {
             .await
     }
 
-    /// Runs a read-only transaction. Returns the first piece of the reply.
-    async fn read_txn(&self, txn: Arc<Txn>) -> Result<BegunAnswer, Status> {
-        BegunAnswer::read(&self.context, move |context, permit| range::reply::txn(context, &txn, permit)).await
+    /// Runs a read-only transaction. Returns the first chunk of the reply.
+    async fn read_txn(&self, txn: Arc<Txn>) -> Result<BegunReply, Status> {
+        BegunReply::read(&self.context, move |context, permit| range::reply::txn(context, &txn, permit)).await
     }
 }
 
@@ -118,9 +118,9 @@ impl Kv for KvService {
             let list = self.context.permitted(&caller, may_read, self.list(request));
             // Boxed, so that the future of a single key stays small.
             let first = Box::pin(self.context.timed(Timed::Range, list)).await?;
-            let pieces = first.pieces(Arc::clone(&self.context));
-            let pieces = self.context.while_permitted(caller, reads(range), pieces);
-            return Ok(raw_reply::reply(pb::RangeResponse::default(), pieces));
+            let chunks = first.chunks(Arc::clone(&self.context));
+            let chunks = self.context.while_permitted(caller, reads(range), chunks);
+            return Ok(raw_reply::reply(pb::RangeResponse::default(), chunks));
         }
         let read = self.context.permitted(&caller, may_read, self.read(request));
         let reply = self.context.timed(Timed::Range, read).await?;
@@ -144,10 +144,10 @@ impl Kv for KvService {
         }
         self.context.check(&caller, |rights| rights.check_read(&range))?;
         let reservation = replies::reserve().await;
-        // The pieces are encoded messages, so tonic's own stream stays empty.
-        let pieces = reservation.until_end_of(range::stream::pieces(Arc::clone(&self.context), request));
-        let pieces = self.context.while_permitted(caller, reads(range), pieces);
-        Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), pieces))
+        // The chunks are encoded messages, so tonic's own stream stays empty.
+        let chunks = reservation.until_end_of(range::stream::chunks(Arc::clone(&self.context), request));
+        let chunks = self.context.while_permitted(caller, reads(range), chunks);
+        Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), chunks))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
@@ -179,9 +179,9 @@ impl Kv for KvService {
         let message =
             |context: &Context, reply: DeleteRangeReply| convert::delete_reply(context.header(reply.revision), reply);
         let deleted = async {
-            let (delete, room) = self.context.reserve_for_deleted(&caller, delete).await?;
+            let (delete, memory) = self.context.reserve_for_deleted(&caller, delete).await?;
             let delete = self.context.keyspace.on_behalf_of(caller).commit_delete_range(delete);
-            self.context.carried_out(delete, &notes, room, message).await
+            self.context.carried_out(delete, &notes, memory, message).await
         };
         self.context.timed(Timed::DeleteRange, deleted).await
     }
@@ -189,7 +189,7 @@ impl Kv for KvService {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         self.context.count(&request).txn(request.get_ref());
         let swap = CompareAndSwap::of(&request);
-        let undo = UndoLine::of(&request);
+        let undo = UndoLog::of(&request);
         let caller = caller(&request);
         let notes = AuditNotes::of(&request);
         let size = crate::call::undo_size::txn_size(&request);
@@ -208,10 +208,10 @@ impl Kv for KvService {
             let read =
                 self.context.permitted(&caller, |rights| rights.check_txn(&txn), self.read_txn(Arc::clone(&txn)));
             let first = Box::pin(self.context.timed(Timed::ReadonlyTxn, read)).await?;
-            let pieces = first.pieces(Arc::clone(&self.context));
+            let chunks = first.chunks(Arc::clone(&self.context));
             let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_txn(&txn);
-            let pieces = self.context.while_permitted(caller, may_read, pieces);
-            return Ok(raw_reply::reply(pb::TxnResponse::default(), pieces));
+            let chunks = self.context.while_permitted(caller, may_read, chunks);
+            return Ok(raw_reply::reply(pb::TxnResponse::default(), chunks));
         }
 
         let noted = notes.txn(&txn);
@@ -221,7 +221,7 @@ impl Kv for KvService {
         self.context.check_sized(size)?;
         let message = |context: &Context, reply: TxnReply| convert::txn_reply(context.header(reply.revision), reply);
         let done = async {
-            let (txn, room) = self.context.reserve_for_reply(&caller, txn).await?;
+            let (txn, memory) = self.context.reserve_for_reply(&caller, txn).await?;
             let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, usize::MAX);
             let committed = self.context.judged(txn).await?;
             noted.committed(&committed);
@@ -229,7 +229,7 @@ impl Kv for KvService {
             if let Some(swap) = swap.filter(|_| !committed.succeeded()) {
                 swap.count_conflict(&self.context);
             }
-            self.context.answer_to(committed, room, message).await
+            self.context.answer_to(committed, memory, message).await
         };
         let reply = self.context.timed(Timed::Txn, done).await?;
         if let Some(undo) = undo {

@@ -159,8 +159,9 @@ impl Maintenance for MaintenanceService {
 
     async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
         self.context.config.state.backup.give_way(self.context.keyspace.status().compacted).await;
-        let shrunk = rewrite::rewrite(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
-        shrunk.map_err(|error| self.context.write_failure(&error))?;
+        let defragmented =
+            rewrite::rewrite(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
+        defragmented.map_err(|error| self.context.write_failure(&error))?;
         // Like etcd's, this answer has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
@@ -175,7 +176,7 @@ impl Maintenance for MaintenanceService {
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), messages))
     }
 
-    /// Hashes the keys' history, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.
+    /// Hashes the keys' versions, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.
     async fn hash(&self, _: Request<pb::HashRequest>) -> Answered<pb::HashResponse> {
         let keys = self.hash_at(0).await?;
         let keyspace = &self.context.keyspace;

@@ -1,4 +1,4 @@
-//! Streams a snapshot. Pieces are read, hashed and sent at the same time, so a slow client holds five of them.
+//! Streams a snapshot. Chunks are read, hashed and sent at the same time, so a slow client holds five of them.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,32 +18,32 @@ use crate::context::Context;
 
 /// The largest payload of a message, in bytes. A whole message stays below 32 KiB.
 const BLOB_BYTES: usize = 31 << 10;
-/// A larger value travels in several pieces.
-const PIECE_BYTES: usize = 48 * BLOB_BYTES;
-/// The pieces that a stage may be ahead of the next.
-const PIECES_AHEAD: usize = 2;
+/// A larger value travels in several chunks.
+const CHUNK_BYTES: usize = 48 * BLOB_BYTES;
+/// The chunks that a stage may be ahead of the next.
+const CHUNKS_AHEAD: usize = 2;
 
 /// Bytes of the file, and how many more follow, not counting the hash.
-type FilePiece = (Bytes, u64);
+type FileChunk = (Bytes, u64);
 /// The output of a stage; `None` is the orderly end.
-type StageOutput = Result<Option<FilePiece>, Status>;
+type StageOutput = Result<Option<FileChunk>, Status>;
 
-/// The encoded messages of a snapshot. The last one carries the SHA-256 of all earlier payloads.
+/// The encoded messages of a snapshot. The last one contains the SHA-256 of all earlier payloads.
 pub(super) fn messages(context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let begun = Instant::now();
     stream::unfold(Some((context, None)), move |state| async move {
         let (context, stages) = state?;
         let mut stages = stages.unwrap_or_else(|| SnapshotStages::begin(&context));
-        let piece = tokio::select! {
+        let chunk = tokio::select! {
             () = context.stopping() => Err(status::stopped()),
-            piece = next_of(&mut stages.hashed) => piece,
+            chunk = next_of(&mut stages.hashed) => chunk,
         };
-        match piece {
+        match chunk {
             Ok(None) => {
                 context.config.state.metrics.durations.snapshot_sent(begun.elapsed());
                 None
             }
-            Ok(Some(piece)) => Some((Ok(encoded(piece)), Some((context, Some(stages))))),
+            Ok(Some(chunk)) => Some((Ok(encoded(chunk)), Some((context, Some(stages))))),
             Err(status) => Some((Err(status), None)),
         }
     })
@@ -57,8 +57,8 @@ struct SnapshotStages {
 
 impl SnapshotStages {
     fn begin(context: &Arc<Context>) -> SnapshotStages {
-        let (to_hash, read) = mpsc::channel(PIECES_AHEAD);
-        let (to_send, hashed) = mpsc::channel(PIECES_AHEAD);
+        let (to_hash, read) = mpsc::channel(CHUNKS_AHEAD);
+        let (to_send, hashed) = mpsc::channel(CHUNKS_AHEAD);
         let mut tasks = JoinSet::new();
         let of_reading = Arc::clone(context);
         let of_hashing = Arc::clone(context);
@@ -81,15 +81,15 @@ async fn next_of(stage: &mut mpsc::Receiver<StageOutput>) -> StageOutput {
 async fn read_all(context: &Arc<Context>, out: &mpsc::Sender<StageOutput>) -> Result<(), Status> {
     let mut stream: SnapshotStream = context.read(|context, _| Ok(context.keyspace.snapshot().without_hash())).await?;
     let mut unsent = Bytes::new();
-    while let Ok(place) = out.reserve().await {
+    while let Ok(slot) = out.reserve().await {
         if unsent.is_empty() {
             let read;
             (read, stream) = context.read(move |_, _| Ok((stream.next_piece()?, stream))).await?;
             let Some(read) = read else { break };
             unsent = read;
         }
-        let piece = unsent.split_to(unsent.len().min(PIECE_BYTES));
-        place.send(Ok(Some((piece, stream.remaining_bytes() + unsent.len() as u64))));
+        let chunk = unsent.split_to(unsent.len().min(CHUNK_BYTES));
+        slot.send(Ok(Some((chunk, stream.remaining_bytes() + unsent.len() as u64))));
     }
     Ok(())
 }
@@ -101,15 +101,15 @@ async fn hash_all(
     out: &mpsc::Sender<StageOutput>,
 ) -> Result<(), Status> {
     let mut hash = digest::Context::new(&digest::SHA256);
-    while let Ok(place) = out.reserve().await {
-        let Some((piece, behind)) = next_of(&mut read).await? else {
-            place.send(Ok(Some((Bytes::copy_from_slice(hash.finish().as_ref()), 0))));
+    while let Ok(slot) = out.reserve().await {
+        let Some((chunk, behind)) = next_of(&mut read).await? else {
+            slot.send(Ok(Some((Bytes::copy_from_slice(hash.finish().as_ref()), 0))));
             break;
         };
-        place.send(Ok(Some((piece.clone(), behind))));
+        slot.send(Ok(Some((chunk.clone(), behind))));
         hash = context
             .read(move |_, _| {
-                hash.update(&piece);
+                hash.update(&chunk);
                 Ok(hash)
             })
             .await?;
@@ -117,12 +117,12 @@ async fn hash_all(
     Ok(())
 }
 
-fn encoded((mut piece, behind): FilePiece) -> Bytes {
-    let mut out = buffers::take(piece.len() + piece.len() / 512);
+fn encoded((mut chunk, behind): FileChunk) -> Bytes {
+    let mut out = buffers::take(chunk.len() + chunk.len() / 512);
     let mut message = pb::SnapshotResponse { version: STORAGE_VERSION.to_owned(), ..Default::default() };
-    while !piece.is_empty() {
-        message.blob = piece.split_to(piece.len().min(BLOB_BYTES));
-        message.remaining_bytes = behind + piece.len() as u64;
+    while !chunk.is_empty() {
+        message.blob = chunk.split_to(chunk.len().min(BLOB_BYTES));
+        message.remaining_bytes = behind + chunk.len() as u64;
         out.extend(raw_reply::prefix(u32::try_from(message.encoded_len()).expect("a blob is short")));
         message.encode(&mut out).expect("a vector grows");
     }

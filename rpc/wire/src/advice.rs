@@ -25,7 +25,7 @@ pub fn on_corruption(corruption: &Error) -> String {
 
 /// The file that the error names. A location in the WAL is a path with an offset; any other is in the database file.
 fn file_of(corruption: &Error) -> &str {
-    let place = if let Error::Corrupt { place, .. } = corruption { place } else { "" };
-    let file = place.rsplit_once(" at offset ").and_then(|(path, _)| path.rsplit('/').next());
+    let location = if let Error::Corrupt { place: location, .. } = corruption { location } else { "" };
+    let file = location.rsplit_once(" at offset ").and_then(|(path, _)| path.rsplit('/').next());
     file.filter(|name| LocalLog::owns_file(name)).unwrap_or("base.redb")
 }

@@ -10,14 +10,14 @@ const KEPT_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=2 << 20;
 
 static FREE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-/// An empty buffer with room for so many bytes, and at most 25 % more: the budget of replies counts only the bytes in use.
+/// An empty buffer with capacity for so many bytes, and at most 25 % more: the budget of replies counts only the bytes in use.
 pub fn take(bytes: usize) -> Vec<u8> {
     if bytes < *KEPT_BYTES.start() {
         return Vec::with_capacity(bytes);
     }
     let mut free = FREE.lock();
     let fitting = free.iter().rposition(|buffer| (bytes..=bytes + bytes / 4).contains(&buffer.capacity()));
-    fitting.map_or_else(|| Vec::with_capacity(bytes), |place| free.remove(place))
+    fitting.map_or_else(|| Vec::with_capacity(bytes), |index| free.remove(index))
 }
 
 /// Converts a buffer to `Bytes`. The buffer returns to the pool when the last reference is dropped.

@@ -14,10 +14,10 @@ use super::convert::EVENTS;
 use super::pb::{etcdserverpb, sternpost, v3electionpb};
 use super::{raw_reply, status};
 
-/// The buffer that a stream keeps. A larger one leaves with its piece.
+/// The buffer that a stream keeps. A larger one leaves with its chunk.
 const KEPT_BYTES: usize = 8 << 10;
-/// A piece ends at this size. An event that is as large is sent without a copy.
-const PIECE_BYTES: usize = 32 << 10;
+/// A chunk ends at this size. An event that is as large is sent without a copy.
+const CHUNK_BYTES: usize = 32 << 10;
 
 type Messages<M> = BoxStream<'static, Result<M, Status>>;
 
@@ -62,10 +62,10 @@ pub fn reply<M: StreamedMessage>(messages: Messages<M>) -> Response<Messages<M>>
 
 /// The same for messages that may come in parts. An error within a message breaks the call.
 pub fn reply_in_parts<M: StreamedMessage>(parts: Messages<MessagePart<M>>) -> Response<Messages<M>> {
-    raw_reply::reply(stream::empty().boxed(), MessagePieces::new(parts))
+    raw_reply::reply(stream::empty().boxed(), MessageChunks::new(parts))
 }
 
-struct MessagePieces<M> {
+struct MessageChunks<M> {
     messages: Fuse<Messages<MessagePart<M>>>,
     buffer: BytesMut,
     /// The rest of a large message.
@@ -74,9 +74,9 @@ struct MessagePieces<M> {
     next: Option<Result<Bytes, Status>>,
 }
 
-impl<M: StreamedMessage> MessagePieces<M> {
-    fn new(messages: Messages<MessagePart<M>>) -> MessagePieces<M> {
-        MessagePieces { messages: messages.fuse(), buffer: BytesMut::new(), events: Vec::new().into_iter(), next: None }
+impl<M: StreamedMessage> MessageChunks<M> {
+    fn new(messages: Messages<MessagePart<M>>) -> MessageChunks<M> {
+        MessageChunks { messages: messages.fuse(), buffer: BytesMut::new(), events: Vec::new().into_iter(), next: None }
     }
 
     fn push_part(&mut self, part: MessagePart<M>) -> Result<(), Status> {
@@ -94,7 +94,7 @@ impl<M: StreamedMessage> MessagePieces<M> {
         let mut len = message.encoded_len();
         let total = len + later_bytes;
         let prefix = raw_reply::prefix(u32::try_from(total).map_err(|_| status::too_long(total, u32::MAX as usize))?);
-        if len > PIECE_BYTES {
+        if len > CHUNK_BYTES {
             self.events = message.take_events().into_iter();
             len = message.encoded_len();
         }
@@ -109,7 +109,7 @@ impl<M: StreamedMessage> MessagePieces<M> {
     fn push_event(&mut self, event: Bytes) {
         encode_key(EVENTS, WireType::LengthDelimited, &mut self.buffer);
         encode_varint(event.len() as u64, &mut self.buffer);
-        if event.len() < PIECE_BYTES {
+        if event.len() < CHUNK_BYTES {
             self.buffer.extend_from_slice(&event);
         } else {
             self.next = Some(Ok(event));
@@ -120,18 +120,18 @@ impl<M: StreamedMessage> MessagePieces<M> {
         }
     }
 
-    fn take_piece(&mut self) -> Bytes {
-        let piece =
+    fn take_chunk(&mut self) -> Bytes {
+        let chunk =
             if self.buffer.capacity() > KEPT_BYTES { std::mem::take(&mut self.buffer) } else { self.buffer.split() };
-        piece.freeze()
+        chunk.freeze()
     }
 }
 
-impl<M: StreamedMessage> Stream for MessagePieces<M> {
+impl<M: StreamedMessage> Stream for MessageChunks<M> {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        while self.next.is_none() && self.buffer.len() < PIECE_BYTES {
+        while self.next.is_none() && self.buffer.len() < CHUNK_BYTES {
             if let Some(event) = self.events.next() {
                 self.push_event(event);
                 continue;
@@ -146,7 +146,7 @@ impl<M: StreamedMessage> Stream for MessagePieces<M> {
                 Poll::Pending | Poll::Ready(None) => break,
             }
         }
-        Poll::Ready(if self.buffer.is_empty() { self.next.take() } else { Some(Ok(self.take_piece())) })
+        Poll::Ready(if self.buffer.is_empty() { self.next.take() } else { Some(Ok(self.take_chunk())) })
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
         };
         let expected: Vec<u8> = messages.iter().flat_map(framed).collect();
 
-        let mut pieces = MessagePieces::new(
+        let mut chunks = MessageChunks::new(
             stream::iter(messages)
                 .map(MessagePart::Whole)
                 .map(Ok)
@@ -181,11 +181,11 @@ mod tests {
                 .boxed(),
         );
         let mut sent = Vec::new();
-        while let Ok(piece) = pieces.next().now_or_never().flatten().expect("the error is last") {
-            assert!(piece.len() < 2 * PIECE_BYTES || piece.as_ptr() == large.as_ptr());
-            sent.extend_from_slice(&piece);
-            drop(piece);
-            assert!(!pieces.buffer.try_reclaim(KEPT_BYTES + 1));
+        while let Ok(chunk) = chunks.next().now_or_never().flatten().expect("the error is last") {
+            assert!(chunk.len() < 2 * CHUNK_BYTES || chunk.as_ptr() == large.as_ptr());
+            sent.extend_from_slice(&chunk);
+            drop(chunk);
+            assert!(!chunks.buffer.try_reclaim(KEPT_BYTES + 1));
         }
         assert!(sent == expected);
     }

@@ -1,4 +1,4 @@
-//! Replies that a service encodes itself, piece by piece, in place of the message that tonic would encode at once.
+//! Replies that a service encodes itself, chunk by chunk, in place of the message that tonic would encode at once.
 
 use std::fmt;
 use std::pin::Pin;
@@ -15,17 +15,17 @@ use parking_lot::Mutex;
 use tonic::{Response, Status};
 
 /// The bytes of a reply's messages, prefixes included, cut anywhere.
-type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+type Chunks = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 /// A response extension with the bytes that the edge sends instead of the message.
 #[derive(Clone)]
-struct Instead(Arc<Mutex<Option<Pieces>>>);
+struct Instead(Arc<Mutex<Option<Chunks>>>);
 
-/// A reply that sends `pieces`: one or more messages, each with its prefix. An error ends the reply, even within a
+/// A reply that sends `chunks`: one or more messages, each with its prefix. An error ends the reply, even within a
 /// message; the client then sees a broken call.
-pub fn reply<T>(message: T, pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<T> {
+pub fn reply<T>(message: T, chunks: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<T> {
     let mut response = Response::new(message);
-    response.extensions_mut().insert(Instead(Arc::new(Mutex::new(Some(Box::pin(pieces))))));
+    response.extensions_mut().insert(Instead(Arc::new(Mutex::new(Some(Box::pin(chunks))))));
     response
 }
 
@@ -35,19 +35,19 @@ pub fn prefix(len: u32) -> [u8; 5] {
     [0, a, b, c, d]
 }
 
-/// Replaces a response's body with the pieces attached to it, if any.
+/// Replaces a response's body with the chunks attached to it, if any.
 pub fn unwrap(mut response: HttpResponse) -> HttpResponse {
     let instead = response.extensions_mut().remove::<Instead>();
-    let pieces = instead.and_then(|instead| instead.0.lock().take());
-    match pieces {
-        Some(pieces) => response.map(|_| Body::new(Encoded { pieces: Some(pieces) })),
+    let chunks = instead.and_then(|instead| instead.0.lock().take());
+    match chunks {
+        Some(chunks) => response.map(|_| Body::new(Encoded { chunks: Some(chunks) })),
         None => response,
     }
 }
 
-/// A body that sends the pieces, then the gRPC status as trailers.
+/// A body that sends the chunks, then the gRPC status as trailers.
 struct Encoded {
-    pieces: Option<Pieces>,
+    chunks: Option<Chunks>,
 }
 
 impl HttpBody for Encoded {
@@ -58,18 +58,18 @@ impl HttpBody for Encoded {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let Some(pieces) = &mut self.pieces else { return Poll::Ready(None) };
-        let trailers = match ready!(pieces.poll_next_unpin(context)) {
+        let Some(chunks) = &mut self.chunks else { return Poll::Ready(None) };
+        let trailers = match ready!(chunks.poll_next_unpin(context)) {
             Some(Ok(bytes)) => return Poll::Ready(Some(Ok(Frame::data(bytes)))),
             Some(Err(status)) => failed(&status),
             None => HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]),
         };
-        self.pieces = None;
+        self.chunks = None;
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.pieces.is_none()
+        self.chunks.is_none()
     }
 }
 
@@ -82,6 +82,6 @@ fn failed(status: &Status) -> HeaderMap {
 
 impl fmt::Debug for Encoded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Encoded").field("ended", &self.pieces.is_none()).finish()
+        f.debug_struct("Encoded").field("ended", &self.chunks.is_none()).finish()
     }
 }

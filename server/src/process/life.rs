@@ -127,7 +127,7 @@ impl BoundServer {
     async fn grow(&mut self, growth: Growth) -> Result<ServingNode, NoStart> {
         match self.start(Some(growth.inheritance.clone())).await {
             Ok(serving) => {
-                tokio::spawn(growth.complete(Node::clone(&serving.node)));
+                tokio::spawn(growth.complete(Node::clone(&serving.node), Arc::clone(&self.state)));
                 Ok(serving)
             }
             Err(NoStart::Refused(why)) if !is_member(&self.settings) => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster::{MemberChange, MemberTable};
+use rpc_state::state::ServerState;
 use rpc_wire::status;
 use storage::MemberId;
 use tokio::sync::{mpsc, oneshot};
@@ -38,12 +39,12 @@ pub struct Growth {
 
 impl Growth {
     /// Carries the calls out at the member, and answers them.
-    pub async fn complete(mut self, member: Node) {
+    pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
             // A voter that nobody starts would cost the majority.
             if !reply.is_closed() {
-                drop(reply.send(member.change(id, change).await));
+                drop(reply.send(member.change(id, change, &state.errors).await));
             }
             next = self.later.recv().await;
         }

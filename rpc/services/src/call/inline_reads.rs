@@ -8,29 +8,29 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// A read that takes longer may have waited for the disk.
-const LONG: Duration = Duration::from_micros(500);
+const SLOW: Duration = Duration::from_micros(500);
 /// A read that takes longer is slow beyond doubt.
-const VERY_LONG: Duration = Duration::from_millis(20);
+const VERY_SLOW: Duration = Duration::from_millis(20);
 /// A second slow read within this many reads confirms the first.
-const DOUBTED_READS: u32 = 32;
+const CONFIRMATION_READS: u32 = 32;
 /// The number of reads sent to blocking threads after a confirmed slow one.
-const LONG_WAYS: u32 = 1000;
+const BLOCKING_READS: u32 = 1000;
 
 /// Tracks whether an inline read was slow recently.
 #[derive(Debug, Default)]
 pub(crate) struct InlineReads {
-    long_ways: AtomicU32,
-    doubted: AtomicU32,
+    blocking_reads_left: AtomicU32,
+    confirmation_reads_left: AtomicU32,
 }
 
 impl InlineReads {
     /// True if the next read may run inline.
-    pub(crate) fn is_there(&self) -> bool {
-        !count_down(&self.long_ways)
+    pub(crate) fn allowed(&self) -> bool {
+        !count_down(&self.blocking_reads_left)
     }
 
     /// Runs a read inline and times it.
-    pub(crate) fn spend<T>(&self, read: impl FnOnce() -> T) -> T {
+    pub(crate) fn run_timed<T>(&self, read: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = read();
         self.took(begun.elapsed());
@@ -38,10 +38,10 @@ impl InlineReads {
     }
 
     fn took(&self, time: Duration) {
-        if time <= LONG {
-            count_down(&self.doubted);
-        } else if self.doubted.swap(DOUBTED_READS, Ordering::Relaxed) > 0 || time > VERY_LONG {
-            self.long_ways.store(LONG_WAYS, Ordering::Relaxed);
+        if time <= SLOW {
+            count_down(&self.confirmation_reads_left);
+        } else if self.confirmation_reads_left.swap(CONFIRMATION_READS, Ordering::Relaxed) > 0 || time > VERY_SLOW {
+            self.blocking_reads_left.store(BLOCKING_READS, Ordering::Relaxed);
         }
     }
 }
@@ -59,13 +59,13 @@ mod tests {
     fn sent_away(times: &[Duration]) -> usize {
         let reads = InlineReads::default();
         times.iter().for_each(|time| reads.took(*time));
-        (0..3000).filter(|_| !reads.is_there()).count()
+        (0..3000).filter(|_| !reads.allowed()).count()
     }
 
     #[test]
     fn slow_reads_count_if_they_are_close_together_or_very_slow() {
-        let apart = |quick: usize| [vec![LONG * 2], vec![LONG; quick], vec![LONG * 2]].concat();
+        let apart = |quick: usize| [vec![SLOW * 2], vec![SLOW; quick], vec![SLOW * 2]].concat();
         assert_eq!([0, 31, 32].map(|quick| sent_away(&apart(quick))), [1000, 1000, 0]);
-        assert_eq!([VERY_LONG, VERY_LONG * 2].map(|time| sent_away(&[time])), [0, 1000]);
+        assert_eq!([VERY_SLOW, VERY_SLOW * 2].map(|time| sent_away(&[time])), [0, 1000]);
     }
 }

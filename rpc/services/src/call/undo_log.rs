@@ -9,16 +9,16 @@ use tonic::Request;
 use tracing::info;
 
 /// A transaction that says that it belongs to an undo.
-pub(crate) struct UndoLine {
+pub(crate) struct UndoLog {
     to: i64,
     keys: usize,
     caller: Caller,
 }
 
-impl UndoLine {
-    pub(crate) fn of(request: &Request<TxnRequest>) -> Option<UndoLine> {
+impl UndoLog {
+    pub(crate) fn of(request: &Request<TxnRequest>) -> Option<UndoLog> {
         let to = request.metadata().get(UNDO_HEADER)?.to_str().ok()?.parse().ok()?;
-        Some(UndoLine { to, keys: request.get_ref().success.len(), caller: caller(request) })
+        Some(UndoLog { to, keys: request.get_ref().success.len(), caller: caller(request) })
     }
 
     pub(crate) fn note(&self, facts: &mut CallFacts) {

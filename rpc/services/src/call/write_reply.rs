@@ -11,42 +11,46 @@ use storage::access::{Caller, Judged};
 use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
 
-use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
 use crate::context::Context;
-use crate::range::{self, reply::BegunAnswer};
+use crate::range::{self, reply::BegunReply};
 
 /// The largest reply to a write request, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const REPLY_BYTES_MAX: usize = 64 << 20;
 /// Up to this many single-key reads need no size estimate.
-const KEYS_UNSEEN: usize = 16;
+const UNESTIMATED_KEYS_MAX: usize = 16;
 
 /// Memory for an answer that may be large.
-type Room = Option<(Arc<MemoryAccount>, Reservation)>;
+type ReplyMemory = Option<(Arc<MemoryAccount>, Reservation)>;
 
 impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
     /// memory is short.
-    pub(crate) async fn reserve_for_reply(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
+    pub(crate) async fn reserve_for_reply(
+        self: &Arc<Self>,
+        caller: &Caller,
+        txn: Txn,
+    ) -> Result<(Txn, ReplyMemory), Status> {
         let mut keys = 0;
         let mut is_long = false;
         count_reads(&txn, &mut keys, &mut is_long);
-        if !is_long && keys <= KEYS_UNSEEN {
+        if !is_long && keys <= UNESTIMATED_KEYS_MAX {
             return Ok((txn, None));
         }
         // The size of an answer tells about keys.
         self.check(caller, |rights| rights.check_txn(&txn))?;
         let reservation = replies::reserve().await;
-        let find = move |context: &Context, permit: &WhileAwaited| {
-            let bytes = context.keyspace.answer_bytes(&txn, ANSWER_BYTES_MAX, permit)?;
-            if bytes > ANSWER_BYTES_MAX {
-                return Err(status::answer_too_large(ANSWER_BYTES_MAX).into());
+        let find = move |context: &Context, permit: &BlockingReadPermit| {
+            let bytes = context.keyspace.answer_bytes(&txn, REPLY_BYTES_MAX, permit)?;
+            if bytes > REPLY_BYTES_MAX {
+                return Err(status::answer_too_large(REPLY_BYTES_MAX).into());
             }
             // Once as it is read, once as it is sent.
             permit.go_on(2 * bytes)?;
-            let room = Arc::clone(permit.memory());
+            let memory = Arc::clone(permit.memory());
             // Pin the memory: a committed write cannot be refused.
-            room.pin(true).map_err(|_| ReadError::NoMemory)?;
-            Ok((txn, Some((room, reservation))))
+            memory.pin(true).map_err(|_| ReadError::NoMemory)?;
+            Ok((txn, Some((memory, reservation))))
         };
         Box::pin(self.read(find)).await
     }
@@ -56,14 +60,14 @@ impl Context {
         self: &Arc<Self>,
         caller: &Caller,
         delete: DeleteRange,
-    ) -> Result<(DeleteRange, Room), Status> {
+    ) -> Result<(DeleteRange, ReplyMemory), Status> {
         if !delete.prev_kv {
             return Ok((delete, None));
         }
         let txn = Txn { success: vec![Op::DeleteRange(delete)], ..Txn::default() };
-        let (mut txn, room) = self.reserve_for_reply(caller, txn).await?;
+        let (mut txn, memory) = self.reserve_for_reply(caller, txn).await?;
         match txn.success.pop() {
-            Some(Op::DeleteRange(delete)) => Ok((delete, room)),
+            Some(Op::DeleteRange(delete)) => Ok((delete, memory)),
             _ => unreachable!("it is the one that was put there"),
         }
     }
@@ -73,7 +77,7 @@ impl Context {
         self: &Arc<Self>,
         request: Pending<Judged<Committed<T>>>,
         notes: &AuditNotes,
-        room: Room,
+        memory: ReplyMemory,
         message: fn(&Context, T) -> M,
     ) -> Result<Response<M>, Status>
     where
@@ -82,14 +86,14 @@ impl Context {
     {
         let committed = self.judged(request).await?;
         notes.add(|facts| facts.revision = committed.revision());
-        self.answer_to(committed, room, message).await
+        self.answer_to(committed, memory, message).await
     }
 
     /// The reply to a write that was carried out.
     pub(crate) async fn answer_to<T, M>(
         self: &Arc<Self>,
         committed: Committed<T>,
-        room: Room,
+        memory: ReplyMemory,
         message: fn(&Context, T) -> M,
     ) -> Result<Response<M>, Status>
     where
@@ -100,24 +104,24 @@ impl Context {
             let reply = committed.read(&ToTheEnd).map_err(|error| self.errors().report(&error))?;
             let reply = message(self, reply);
             // The reply shares its values with the keyspace until it is encoded.
-            if room.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
+            if memory.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
                 drop(replies::reserve().await);
             }
             return Ok(Response::new(reply));
         }
-        if room.is_none() && committed.is_short() {
+        if memory.is_none() && committed.is_short() {
             let reply = Box::pin(self.short_reply(move |_| committed.read(&ToTheEnd))).await?;
             return Ok(Response::new(message(self, reply)));
         }
         // Boxed, so that this rare path does not enlarge the future of every request.
-        Box::pin(self.read_answer(committed, room, message)).await
+        Box::pin(self.read_answer(committed, memory, message)).await
     }
 
-    /// Performs the reply's deferred reads on a blocking thread, and sends the reply in pieces.
+    /// Performs the reply's deferred reads on a blocking thread, and sends the reply in chunks.
     async fn read_answer<T, M>(
         self: &Arc<Self>,
         committed: Committed<T>,
-        room: Room,
+        memory: ReplyMemory,
         message: fn(&Context, T) -> M,
     ) -> Result<Response<M>, Status>
     where
@@ -125,20 +129,21 @@ impl Context {
         M: Message + Default + 'static,
     {
         let context = Arc::clone(self);
-        let read = move |permit: &WhileAwaited| {
+        let read = move |permit: &BlockingReadPermit| {
             let reply = committed.read(permit)?;
             let first = range::reply::message(&context.keyspace, &message(&context, reply), permit);
             // Unpin, so that a stalled client cannot keep the memory from others.
             permit.memory().pin(false).map_err(|_| ReadError::NoMemory)?;
             first
         };
-        let begun = match room {
-            Some((room, reservation)) => {
-                BegunAnswer { first: Reading::within(room, Arc::clone(&self.config.state), read).await?, reservation }
-            }
-            None => BegunAnswer::read(self, |_, permit| read(permit)).await?,
+        let begun = match memory {
+            Some((memory, reservation)) => BegunReply {
+                first: BlockingRead::within(memory, Arc::clone(&self.config.state), read).await?,
+                reservation,
+            },
+            None => BegunReply::read(self, |_, permit| read(permit)).await?,
         };
-        Ok(raw_reply::reply(M::default(), begun.pieces(Arc::clone(self))))
+        Ok(raw_reply::reply(M::default(), begun.chunks(Arc::clone(self))))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Cuts the long answers of the history into pieces, by key or by revision.
+//! Cuts the long answers of the history into chunks, by key or by revision.
 
 use std::cell::Cell;
 use std::ops::Bound::{self, Excluded, Included};
@@ -11,11 +11,11 @@ use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revisi
 use super::values::{self, ChangeSide, OnCorruption};
 use super::{moment, pb};
 
-/// A piece ends at this size, or after this many keys were looked at.
-const PIECE_BYTES: usize = 256 << 10;
-const PIECE_KEYS: usize = 512;
-/// The versions that one walk of the index finds. Their places wait in memory.
-const PLACES_MAX: usize = 20_000;
+/// A chunk ends at this size, or after this many keys were looked at.
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_KEYS: usize = 512;
+/// The versions that one walk of the index finds. Their revision pairs wait in memory.
+const VERSIONS_MAX: usize = 20_000;
 /// The versions that one step in the order of revisions looks at.
 const STEP_VERSIONS: usize = 4096;
 
@@ -38,8 +38,8 @@ impl KeyFilter {
 }
 
 /// An answer in progress.
-pub(super) trait ChangePieces: Send + 'static {
-    /// The next piece, which may be empty; `None` at the end.
+pub(super) trait ChangeChunks: Send + 'static {
+    /// The next chunk, which may be empty; `None` at the end.
     fn next(
         &mut self,
         view: &HistoryView,
@@ -49,12 +49,12 @@ pub(super) trait ChangePieces: Send + 'static {
 }
 
 #[derive(Default)]
-struct GrowingPiece {
+struct GrowingChunk {
     changes: Vec<pb::Change>,
     bytes: usize,
 }
 
-impl GrowingPiece {
+impl GrowingChunk {
     fn push(&mut self, change: pb::Change, permit: &dyn ReadPermit) -> Result<(), Error> {
         let bytes = change.encoded_len();
         self.bytes += bytes;
@@ -101,7 +101,7 @@ impl KeyWalk {
     }
 }
 
-impl ChangePieces for KeyWalk {
+impl ChangeChunks for KeyWalk {
     fn next(
         &mut self,
         view: &HistoryView,
@@ -113,21 +113,21 @@ impl ChangePieces for KeyWalk {
             view.check(older)?;
         }
         let (found, next) =
-            view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, PIECE_KEYS)?;
+            view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, CHUNK_KEYS)?;
         self.from = next;
-        let mut piece = GrowingPiece::default();
+        let mut chunk = GrowingChunk::default();
         let passes = keys.test();
         for found in found.iter().filter(|found| passes(found.key())) {
             let key = found.key().clone();
-            if piece.bytes >= PIECE_BYTES {
+            if chunk.bytes >= CHUNK_BYTES {
                 self.from = Some(key);
                 break;
             }
             if let Some(sides) = self.sides(view, found)? {
-                piece.push(values::change(key, sides), permit)?;
+                chunk.push(values::change(key, sides), permit)?;
             }
         }
-        Ok(Some(piece.changes))
+        Ok(Some(chunk.changes))
     }
 }
 
@@ -139,8 +139,8 @@ impl ChangePieces for KeyWalk {
 pub(super) struct VersionWalk {
     /// The revisions that must stay readable.
     needed: Vec<Revision>,
-    /// The places that are still to be searched; `None` after the last.
-    window: Option<PlaceWindow>,
+    /// The revision pairs that are still to be searched; `None` after the last.
+    window: Option<RevisionWindow>,
     found: std::vec::IntoIter<RevisionPair>,
     /// The versions that a walk of the index reads.
     walk_cost: usize,
@@ -154,7 +154,7 @@ pub(super) struct VersionWalk {
     left: u64,
 }
 
-type PlaceWindow = (Bound<RevisionPair>, Bound<RevisionPair>);
+type RevisionWindow = (Bound<RevisionPair>, Bound<RevisionPair>);
 
 impl VersionWalk {
     pub(super) fn new(request: &pb::VersionsRequest, upto: Revision) -> VersionWalk {
@@ -176,12 +176,12 @@ impl VersionWalk {
         }
     }
 
-    /// Fills `found`. Returns the last place that was searched, unless the window is done.
+    /// Fills `found`. Returns the last revision pair that was searched, unless the window is done.
     fn walk_index(
         &mut self,
         view: &HistoryView,
         keys: &KeyFilter,
-        window: PlaceWindow,
+        window: RevisionWindow,
         permit: &dyn ReadPermit,
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
@@ -190,9 +190,9 @@ impl VersionWalk {
             cost.set(cost.get() + 1);
             passes(key)
         };
-        let wanted_places = if self.deletions_only { u64::MAX } else { self.left };
-        let limit = usize::try_from(wanted_places).unwrap_or(usize::MAX).clamp(PIECE_KEYS, PLACES_MAX);
-        let found = view.places(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
+        let wanted_versions = if self.deletions_only { u64::MAX } else { self.left };
+        let limit = usize::try_from(wanted_versions).unwrap_or(usize::MAX).clamp(CHUNK_KEYS, VERSIONS_MAX);
+        let found = view.versions(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
         self.walk_cost = self.walk_cost.max(cost.get());
         self.credit = self.walk_cost;
         self.found = found.iter().map(|(at, _)| *at).collect::<Vec<_>>().into_iter();
@@ -204,14 +204,14 @@ impl VersionWalk {
         &mut self,
         view: &HistoryView,
         keys: &KeyFilter,
-        window: PlaceWindow,
+        window: RevisionWindow,
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
         let mut found = Vec::new();
         let last = view.changes_in_order(window, self.newest_first, STEP_VERSIONS, &mut |at, key| {
             found.extend((keys.range.contains(key) && passes(key)).then_some(at));
         })?;
-        let saved = found.len() * self.walk_cost / PLACES_MAX;
+        let saved = found.len() * self.walk_cost / VERSIONS_MAX;
         self.credit = (self.credit + saved).saturating_sub(STEP_VERSIONS).min(self.walk_cost);
         self.found = found.into_iter();
         Ok(last)
@@ -237,7 +237,7 @@ impl VersionWalk {
     }
 }
 
-impl ChangePieces for VersionWalk {
+impl ChangeChunks for VersionWalk {
     fn next(
         &mut self,
         view: &HistoryView,
@@ -257,20 +257,20 @@ impl ChangePieces for VersionWalk {
             self.window = last.map(Excluded).map(|last| if self.newest_first { (low, last) } else { (last, high) });
         }
         self.needed.iter().try_for_each(|revision| view.check(*revision))?;
-        let mut piece = GrowingPiece::default();
-        for _ in 0..PIECE_KEYS {
+        let mut chunk = GrowingChunk::default();
+        for _ in 0..CHUNK_KEYS {
             let Some(at) = self.found.next() else { break };
             let Some(key) = view.key_at(at)? else { continue };
             let Some(version) = view.get(&key, at)?.filter(|version| version.place() == at) else { continue };
             if self.deletions_only && !version.is_deletion() {
                 continue;
             }
-            piece.push(self.change(view, &version)?, permit)?;
+            chunk.push(self.change(view, &version)?, permit)?;
             self.left -= 1;
-            if self.left == 0 || piece.bytes >= PIECE_BYTES {
+            if self.left == 0 || chunk.bytes >= CHUNK_BYTES {
                 break;
             }
         }
-        Ok(Some(piece.changes))
+        Ok(Some(chunk.changes))
     }
 }

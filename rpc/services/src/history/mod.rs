@@ -1,4 +1,4 @@
-//! The service `sternpost.v1.History`. Each piece of an answer has its own view, and is judged again by users and roles.
+//! The service `sternpost.v1.History`. Each chunk of an answer has its own view, and its permission is checked again.
 
 mod chunks;
 mod level;
@@ -21,12 +21,12 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::context::{Answered, Context};
-use chunks::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
+use chunks::{ChangeChunks, KeyFilter, KeyWalk, VersionWalk, WalkKind};
 use values::OnCorruption;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
-/// Reads and forgets history.
+/// Reads and forgets old versions.
 #[derive(Clone, Debug)]
 pub struct HistoryService(pub Arc<Context>);
 
@@ -153,21 +153,21 @@ impl HistoryService {
         reading.await
     }
 
-    async fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangePieces) -> Response<ChangeStream> {
+    async fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangeChunks) -> Response<ChangeStream> {
         let reservation = replies::reserve().await;
         let range = keys.range.clone();
-        let pieces = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
+        let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
             let read = service.read(|view, permit| {
                 let busy = view.gaps(&keys.range).filter(|gap| gap.is_busy);
                 let lacks_busy_below = busy.map(|gap| gap.begins.0).max().unwrap_or(0);
-                let piece = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
-                Ok((piece, keys, walk))
+                let chunk = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
+                Ok((chunk, keys, walk))
             });
-            let (piece, keys, walk) = read.await?;
-            Ok(piece.map(|piece| (piece, (service, keys, walk))))
+            let (chunk, keys, walk) = read.await?;
+            Ok(chunk.map(|chunk| (chunk, (service, keys, walk))))
         });
         let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_read(&range);
-        message_stream::reply(reservation.until_end_of(self.0.while_permitted(caller, may_read, pieces)).boxed())
+        message_stream::reply(reservation.until_end_of(self.0.while_permitted(caller, may_read, chunks)).boxed())
     }
 }
 
@@ -175,7 +175,7 @@ fn moment(view: &HistoryView, revision: Revision) -> Result<pb::Moment, Error> {
     Ok(pb::Moment { revision: revision.0, time_ms: view.time_of(revision)?.unwrap_or(0) })
 }
 
-/// The refusal of a time for which the clock was wrong. Below the floor, that makes no difference.
+/// The refusal of a time for which the clock was wrong. Below the oldest retained revision, that makes no difference.
 fn undated(view: &HistoryView, request: &pb::ResolveRequest, now_ms: u64) -> Result<Option<Status>, Error> {
     let time_ms = match request.when {
         Some(When::TimeMs(time_ms)) if time_ms < now_ms => time_ms,
@@ -193,7 +193,7 @@ fn resolve(
     range: Option<&KeyRange>,
     now_ms: u64,
 ) -> Result<pb::ResolveResponse, Error> {
-    let floor = moment(view, view.floor())?;
+    let oldest_retained = moment(view, view.floor())?;
     let now = pb::Moment { revision: view.current().0, time_ms: now_ms };
     let at =
         |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
@@ -203,7 +203,8 @@ fn resolve(
         Some(When::AgoMs(ago_ms @ 1..)) => at(now.time_ms.saturating_sub(ago_ms))?,
         _ => now,
     };
-    let asked = if request.at_least_floor && asked.revision < floor.revision { floor } else { asked };
+    let asked =
+        if request.at_least_floor && asked.revision < oldest_retained.revision { oldest_retained } else { asked };
     view.check(Revision(asked.revision))?;
     // A gap may begin at a key that the caller must not see.
     let gaps = range.into_iter().flat_map(|range| {
@@ -221,7 +222,7 @@ fn resolve(
     let (bytes, bytes_max) = view.bytes();
     Ok(pb::ResolveResponse {
         asked: Some(asked),
-        floor: Some(floor),
+        floor: Some(oldest_retained),
         now: Some(now),
         gaps: gaps.collect::<Result<_, Error>>()?,
         bytes,

@@ -69,7 +69,7 @@ pub(super) async fn all(page: &'static CheckPage, subject: Arc<dyn ServerView>, 
     run(page, &checks, subject, query.has("verbose")).await
 }
 
-/// Carries out one check.
+/// Runs one check.
 pub(super) async fn one(
     page: &'static CheckPage,
     check: &'static Check,

@@ -1,4 +1,4 @@
-//! Judges a cluster: `status` and the web UI call it healthy only if this file finds no problem.
+//! Checks the health of a cluster: `status` and the web UI call it healthy only if this file finds no problem.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ impl HealthFacts<'_> {
         Some(newest.saturating_sub(condition(member)?.revision))
     }
 
-    /// The number of further voters that may fail; `None` if the majority is lost.
+    /// The number of further voters that may fail; `None` if the quorum is lost.
     pub fn spare_voters(&self) -> Option<usize> {
         let voters = self.members.iter().filter(|member| !member.is_learner);
         voters.clone().filter(|voter| answers(voter)).count().checked_sub(voters.count() / 2 + 1)

@@ -1,4 +1,4 @@
-//! Reads the next piece of a long reply while the previous piece is being sent.
+//! Reads the next chunk of a long reply while the previous chunk is being sent.
 //!
 //! Otherwise a client that reads a long list would wait alternately for the disk and for the network.
 
@@ -9,58 +9,62 @@ use futures_util::{Stream, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
-use crate::blocking_read::{ReadError, Reading, WhileAwaited};
+use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
 use crate::context::Context;
 
-/// A piece, and where to go on, unless it was the last.
-type PieceStep<P> = (Bytes, Option<P>);
+/// A chunk, and where to go on, unless it was the last.
+type ChunkAndRest<P> = (Bytes, Option<P>);
 
-/// A piece that is to come.
-enum Coming<P> {
-    /// The read has started. The permit is held until the piece is taken.
-    Read { task: Reading<PieceStep<P>>, _permit: OwnedSemaphorePermit },
-    /// The piece will be read on demand, from this position.
+/// A chunk that is to come.
+enum NextChunk<P> {
+    /// The read has started. The permit is held until the chunk is taken.
+    Read { task: BlockingRead<ChunkAndRest<P>>, _permit: OwnedSemaphorePermit },
+    /// The chunk will be read on demand, from this position.
     At(P),
 }
 
-/// Streams the pieces from `place` on. `read` produces each on a blocking thread.
-pub(crate) fn pieces<P, R>(
+/// Streams the chunks from `position` on. `read` produces each on a blocking thread.
+pub(crate) fn chunks<P, R>(
     context: Arc<Context>,
-    place: Option<P>,
+    position: Option<P>,
     read: R,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send
 where
     P: Send + 'static,
-    R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, ReadError> + Copy + Send + Sync + 'static,
+    R: Fn(&Context, P, &BlockingReadPermit) -> Result<ChunkAndRest<P>, ReadError> + Copy + Send + Sync + 'static,
 {
-    let first = place.map(|place| Coming::ahead(&context, place, read));
+    let first = position.map(|position| NextChunk::ahead(&context, position, read));
     stream::unfold(first, move |coming| {
         let context = Arc::clone(&context);
         async move {
             let task = match coming? {
-                Coming::Read { task, .. } => task,
-                Coming::At(place) => context.begin_read(move |context, permit| read(context, place, permit)),
+                NextChunk::Read { task, .. } => task,
+                NextChunk::At(position) => {
+                    context.begin_blocking_read(move |context, permit| read(context, position, permit))
+                }
             };
             Some(match task.await {
-                Ok((piece, place)) => (Ok(piece), place.map(|place| Coming::ahead(&context, place, read))),
+                Ok((chunk, position)) => {
+                    (Ok(chunk), position.map(|position| NextChunk::ahead(&context, position, read)))
+                }
                 Err(status) => (Err(status), None),
             })
         }
     })
 }
 
-impl<P: Send + 'static> Coming<P> {
-    /// Starts reading the piece, unless the read-ahead limit is reached.
-    fn ahead<R>(context: &Arc<Context>, place: P, read: R) -> Coming<P>
+impl<P: Send + 'static> NextChunk<P> {
+    /// Starts reading the chunk, unless the read-ahead limit is reached.
+    fn ahead<R>(context: &Arc<Context>, position: P, read: R) -> NextChunk<P>
     where
-        R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, ReadError> + Send + 'static,
+        R: Fn(&Context, P, &BlockingReadPermit) -> Result<ChunkAndRest<P>, ReadError> + Send + 'static,
     {
         match Arc::clone(&context.ahead).try_acquire_owned() {
             Ok(permit) => {
-                let task = context.begin_read(move |context, permit| read(context, place, permit));
-                Coming::Read { task, _permit: permit }
+                let task = context.begin_blocking_read(move |context, permit| read(context, position, permit));
+                NextChunk::Read { task, _permit: permit }
             }
-            Err(_) => Coming::At(place),
+            Err(_) => NextChunk::At(position),
         }
     }
 }

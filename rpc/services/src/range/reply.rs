@@ -1,4 +1,4 @@
-//! Encodes a range reply while sending it as one message, so that only a piece of a long reply is in memory.
+//! Encodes a range reply while sending it as one message, so that only a chunk of a long reply is in memory.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -17,59 +17,59 @@ use storage::{Entry, Error, Keyspace, Listing, ListingRest, RangeRequest, ReadPe
 use tokio::task::AbortHandle;
 use tonic::Status;
 
-use crate::blocking_read::{ReadError, WhileAwaited};
+use crate::blocking_read::{BlockingReadPermit, ReadError};
 use crate::context::Context;
 use crate::range::read_ahead;
 
-/// The target sizes of the first piece and of later pieces from the disk, in bytes of keys and values. Each is handed to a
-/// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
+/// The target sizes of the first chunk and of later chunks from the disk, in bytes of keys and values. Each is handed to a
+/// blocking thread; for a small chunk that costs more than the encoding. The first fits a page of 500 objects of 1 KiB.
 const FIRST_BYTES: usize = 640 << 10;
-const PIECE_BYTES: usize = 1536 << 10;
+const CHUNK_BYTES: usize = 1536 << 10;
 
-/// The target size of a later piece that needs no disk. It is sent while it is still in the processor's cache.
+/// The target size of a later chunk that needs no disk. It is sent while it is still in the processor's cache.
 const IN_MEMORY_BYTES: usize = 192 << 10;
 
 /// The memory for the keys of one list: a share of the budget, up to a limit in bytes. A list that fits is scanned once,
-/// and a longer list twice. The limit holds the keys of 150,000 pods.
+/// and a longer list twice. The limit fits the keys of 150,000 pods.
 const WINDOW_SHARE: usize = 8;
 const WINDOW_BYTES_MAX: usize = 48 << 20;
 
 /// Extra buffer space for the encoding overhead. Enough unless keys and values are tiny.
-const ROOM_BYTES: usize = 64 << 10;
+const OVERHEAD_BYTES: usize = 64 << 10;
 
 /// How long a reply keeps its snapshot of base. A snapshot prevents page reuse, so a stalled client must not hold it.
-/// Later pieces read the current base, and fail if the revision has been compacted.
-const AS_IT_WAS: Duration = Duration::from_secs(5);
-/// The delay before retrying a release while a piece is being read.
-const AGAIN: Duration = Duration::from_millis(20);
+/// Later chunks read the current base, and fail if the revision has been compacted.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before retrying a release while a chunk is being read.
+const RELEASE_RETRY: Duration = Duration::from_millis(20);
 
 /// The largest message that is sent, as in etcd.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The bytes to send, and the rest of the reply, if any.
-pub(crate) type AnswerStep = (Bytes, Option<LongAnswer>);
+pub(crate) type ReplyChunk = (Bytes, Option<LongReply>);
 
-/// An answer whose first piece is made.
-pub(crate) struct BegunAnswer {
-    pub(crate) first: AnswerStep,
+/// An answer whose first chunk is made.
+pub(crate) struct BegunReply {
+    pub(crate) first: ReplyChunk,
     pub(crate) reservation: Reservation,
 }
 
-impl BegunAnswer {
-    /// Waits for room, then runs `read` on a blocking thread.
+impl BegunReply {
+    /// Reserves memory, then runs `read` on a blocking thread.
     pub(crate) async fn read(
         context: &Arc<Context>,
-        read: impl FnOnce(&Context, &WhileAwaited) -> Result<AnswerStep, ReadError> + Send + 'static,
-    ) -> Result<BegunAnswer, Status> {
+        read: impl FnOnce(&Context, &BlockingReadPermit) -> Result<ReplyChunk, ReadError> + Send + 'static,
+    ) -> Result<BegunReply, Status> {
         let reservation = replies::reserve().await;
-        Ok(BegunAnswer { first: context.read(read).await?, reservation })
+        Ok(BegunReply { first: context.read(read).await?, reservation })
     }
 
-    /// All pieces of the answer.
-    pub(crate) fn pieces(self, context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    /// All chunks of the answer.
+    pub(crate) fn chunks(self, context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         let is_whole = self.first.1.is_none();
         let reservation = if is_whole { Reservation::default() } else { self.reservation };
-        reservation.until_end_of(pieces(context, self.first))
+        reservation.until_end_of(chunks(context, self.first))
     }
 }
 
@@ -141,16 +141,20 @@ impl Part {
 }
 
 /// An answer that is being sent.
-pub(crate) struct LongAnswer {
+pub(crate) struct LongReply {
     parts: Arc<Mutex<VecDeque<Part>>>,
     /// The encoded length of the remaining parts.
     left: usize,
-    /// The account of the reply's keys. Its pieces count as replies.
+    /// The account of the reply's keys. Its chunks count as replies.
     memory: Arc<MemoryAccount>,
 }
 
-/// Selects the keys of a range and encodes the first piece of the reply. Blocks on the disk.
-pub(crate) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
+/// Selects the keys of a range and encodes the first chunk of the reply. Blocks on the disk.
+pub(crate) fn range(
+    context: &Context,
+    request: &RangeRequest,
+    permit: &BlockingReadPermit,
+) -> Result<ReplyChunk, ReadError> {
     let window_bytes = (permit.memory().budget_bytes() / WINDOW_SHARE).min(WINDOW_BYTES_MAX);
     // A message begins with its length, so the keys that do not stay in memory are measured first.
     let mut rest_len = 0;
@@ -162,7 +166,7 @@ pub(crate) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwa
 }
 
 /// Like `range`, for a read-only transaction.
-pub(crate) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
+pub(crate) fn txn(context: &Context, txn: &Txn, permit: &BlockingReadPermit) -> Result<ReplyChunk, ReadError> {
     let mut parts = VecDeque::new();
     let mut len = 0;
     let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
@@ -187,42 +191,42 @@ pub(crate) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result
 pub(crate) fn message(
     keyspace: &Keyspace,
     message: &impl Message,
-    permit: &WhileAwaited,
-) -> Result<AnswerStep, ReadError> {
+    permit: &BlockingReadPermit,
+) -> Result<ReplyChunk, ReadError> {
     permit.go_on(message.encoded_len())?;
     begin(keyspace, Vec::new(), VecDeque::from([Part::encoded(message.encode_to_vec())]), permit)
 }
 
-/// Encodes the first piece, starting with `head`. Returns it with the rest of the reply, if any. Blocks on the disk.
+/// Encodes the first chunk, starting with `head`. Returns it with the rest of the reply, if any. Blocks on the disk.
 fn begin(
     keyspace: &Keyspace,
     mut head: Vec<u8>,
     parts: VecDeque<Part>,
-    permit: &WhileAwaited,
-) -> Result<AnswerStep, ReadError> {
+    permit: &BlockingReadPermit,
+) -> Result<ReplyChunk, ReadError> {
     let left = parts.iter().map(|part| part.len).sum::<usize>();
     let len = head.len() + left;
     let announced = u32::try_from(len).ok().filter(|_| len <= MESSAGE_BYTES_MAX);
     let Some(announced) = announced else { return Err(status::too_long(len, MESSAGE_BYTES_MAX).into()) };
     let prefix = raw_reply::prefix(announced);
-    let mut first = buffers::take(prefix.len() + len.min(FIRST_BYTES + ROOM_BYTES) + convert::FRAMING_BYTES);
+    let mut first = buffers::take(prefix.len() + len.min(FIRST_BYTES + OVERHEAD_BYTES) + convert::FRAMING_BYTES);
     first.extend(prefix);
     first.append(&mut head);
-    let answer = LongAnswer { parts: Arc::new(Mutex::new(parts)), left, memory: Arc::clone(permit.memory()) };
-    Ok(answer.piece(keyspace, FIRST_BYTES, first)?)
+    let long_reply = LongReply { parts: Arc::new(Mutex::new(parts)), left, memory: Arc::clone(permit.memory()) };
+    Ok(long_reply.chunk(keyspace, FIRST_BYTES, first)?)
 }
 
-impl LongAnswer {
-    /// Appends the next piece to `out`. Returns it with the rest of the reply, if any.
-    fn piece(mut self, keyspace: &Keyspace, bytes: usize, mut out: Vec<u8>) -> Result<AnswerStep, Error> {
+impl LongReply {
+    /// Appends the next chunk to `out`. Returns it with the rest of the reply, if any.
+    fn chunk(mut self, keyspace: &Keyspace, bytes: usize, mut out: Vec<u8>) -> Result<ReplyChunk, Error> {
         let before = out.len();
         let mut parts = lock(&self.parts);
         while let Some(part) = parts.front_mut() {
-            let room = bytes.saturating_sub(out.len() - before);
-            if room == 0 {
+            let capacity = bytes.saturating_sub(out.len() - before);
+            if capacity == 0 {
                 break;
             }
-            if part.take(keyspace, room, &mut out)? {
+            if part.take(keyspace, capacity, &mut out)? {
                 parts.pop_front();
             }
         }
@@ -232,25 +236,25 @@ impl LongAnswer {
         Ok((buffers::share(out), more.then_some(self)))
     }
 
-    /// Reads and encodes the next piece.
-    fn next(self, keyspace: &Keyspace) -> Result<AnswerStep, ReadError> {
+    /// Reads and encodes the next chunk.
+    fn next(self, keyspace: &Keyspace) -> Result<ReplyChunk, ReadError> {
         if self.memory.must_give_back() {
             return Err(ReadError::NoMemory);
         }
-        Ok(self.pooled_piece(keyspace, PIECE_BYTES)?)
+        Ok(self.pooled_chunk(keyspace, CHUNK_BYTES)?)
     }
 
     /// Like `next`, for an answer that `is_in_memory`. Does not block.
-    fn next_in_memory(self, context: &Context) -> Result<AnswerStep, Status> {
+    fn next_in_memory(self, context: &Context) -> Result<ReplyChunk, Status> {
         if self.memory.must_give_back() {
             return Err(status::no_memory());
         }
-        self.pooled_piece(&context.keyspace, IN_MEMORY_BYTES).map_err(|error| context.errors().report(&error))
+        self.pooled_chunk(&context.keyspace, IN_MEMORY_BYTES).map_err(|error| context.errors().report(&error))
     }
 
-    fn pooled_piece(self, keyspace: &Keyspace, bytes: usize) -> Result<AnswerStep, Error> {
-        let room = self.left.min(bytes + ROOM_BYTES) + convert::FRAMING_BYTES;
-        self.piece(keyspace, bytes, buffers::take(room))
+    fn pooled_chunk(self, keyspace: &Keyspace, bytes: usize) -> Result<ReplyChunk, Error> {
+        let capacity = self.left.min(bytes + OVERHEAD_BYTES) + convert::FRAMING_BYTES;
+        self.chunk(keyspace, bytes, buffers::take(capacity))
     }
 
     /// True if the rest needs no disk.
@@ -263,75 +267,75 @@ fn lock(parts: &Mutex<VecDeque<Part>>) -> MutexGuard<'_, VecDeque<Part>> {
     parts.lock()
 }
 
-/// Limits the resources that a stalled client holds. Releases the listings' snapshots after a timeout, and the whole
+/// Limits the resources that a stalled client holds. Releases the listings' views after a timeout, and the whole
 /// reply when its memory is reclaimed. Dropping this value cancels both tasks.
-struct Releasing([AbortHandle; 2]);
+struct ReleaseTasks([AbortHandle; 2]);
 
-impl Releasing {
-    fn after(time: Duration, answer: &LongAnswer) -> Releasing {
-        let parts = Arc::clone(&answer.parts);
+impl ReleaseTasks {
+    fn after(time: Duration, long_reply: &LongReply) -> ReleaseTasks {
+        let parts = Arc::clone(&long_reply.parts);
         let release = async move {
             tokio::time::sleep(time).await;
-            at_rest(&parts, |parts| parts.iter_mut().for_each(Part::release)).await;
+            when_idle(&parts, |parts| parts.iter_mut().for_each(Part::release)).await;
         };
-        let parts = Arc::clone(&answer.parts);
-        let memory = Arc::clone(&answer.memory);
+        let parts = Arc::clone(&long_reply.parts);
+        let memory = Arc::clone(&long_reply.memory);
         let clear = async move {
             poll_fn(|context| memory.poll_call(context)).await;
-            at_rest(&parts, VecDeque::clear).await;
+            when_idle(&parts, VecDeque::clear).await;
         };
-        Releasing([tokio::spawn(release).abort_handle(), tokio::spawn(clear).abort_handle()])
+        ReleaseTasks([tokio::spawn(release).abort_handle(), tokio::spawn(clear).abort_handle()])
     }
 }
 
-/// Changes the parts of an answer while no piece is being read.
-async fn at_rest(parts: &Mutex<VecDeque<Part>>, change: impl Fn(&mut VecDeque<Part>)) {
+/// Changes the parts of an answer while no chunk is being read.
+async fn when_idle(parts: &Mutex<VecDeque<Part>>, change: impl Fn(&mut VecDeque<Part>)) {
     loop {
         if let Some(mut parts) = parts.try_lock() {
             return change(&mut parts);
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RELEASE_RETRY).await;
     }
 }
 
-impl Drop for Releasing {
+impl Drop for ReleaseTasks {
     fn drop(&mut self) {
         self.0.iter().for_each(AbortHandle::abort);
     }
 }
 
 /// Encodes the rest of an answer that needs no disk on the task that sends it.
-fn pieces_in_memory(context: Arc<Context>, answer: LongAnswer) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    stream::unfold((context, Some(answer)), async |(context, answer)| {
-        let answer = answer?;
-        // Meanwhile the previous piece is sent, and other calls have their turn.
+fn chunks_in_memory(context: Arc<Context>, long_reply: LongReply) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    stream::unfold((context, Some(long_reply)), async |(context, long_reply)| {
+        let long_reply = long_reply?;
+        // Meanwhile the previous chunk is sent, and other calls have their turn.
         tokio::task::yield_now().await;
-        Some(match answer.next_in_memory(&context) {
-            Ok((piece, rest)) => (Ok(piece), (context, rest)),
+        Some(match long_reply.next_in_memory(&context) {
+            Ok((chunk, rest)) => (Ok(chunk), (context, rest)),
             Err(status) => (Err(status), (context, None)),
         })
     })
 }
 
-/// The pieces of an answer that has begun.
-fn pieces(context: Arc<Context>, (first, answer): AnswerStep) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
-    let read = |context: &Context, answer: LongAnswer, _: &WhileAwaited| answer.next(&context.keyspace);
-    let rest = match answer {
-        Some(answer) if answer.is_in_memory() => pieces_in_memory(context, answer).left_stream(),
-        answer => read_ahead::pieces(context, answer, read).right_stream(),
+/// The chunks of an answer that has begun.
+fn chunks(context: Arc<Context>, (first, long_reply): ReplyChunk) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    let releasing = long_reply.as_ref().map(|long_reply| ReleaseTasks::after(VIEW_TIMEOUT, long_reply));
+    let read = |context: &Context, long_reply: LongReply, _: &BlockingReadPermit| long_reply.next(&context.keyspace);
+    let rest = match long_reply {
+        Some(long_reply) if long_reply.is_in_memory() => chunks_in_memory(context, long_reply).left_stream(),
+        long_reply => read_ahead::chunks(context, long_reply, read).right_stream(),
     };
-    stream::iter([Ok(first)]).chain(rest).map(move |piece| {
+    stream::iter([Ok(first)]).chain(rest).map(move |chunk| {
         // Keep the release tasks alive as long as the stream.
         let _kept = &releasing;
-        piece
+        chunk
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::config::ServiceConfig;
-    use super::super::reading::Reading;
+    use super::super::reading::BlockingRead;
     use super::*;
     use futures_util::FutureExt;
     use rpc_auth::{Passwords, TokenSettings};
@@ -343,7 +347,7 @@ mod tests {
 
     const VALUE_BYTES: usize = 128 << 10;
 
-    /// A keyspace with more in memory than the first piece holds.
+    /// A keyspace with more in memory than the first chunk takes.
     fn filled(directory: &std::path::Path) -> Keyspace {
         let clock = Arc::new(SystemClock::new());
         let entropy = Arc::new(SystemEntropy);
@@ -361,7 +365,7 @@ mod tests {
         keyspace.list(&RangeRequest::new(KeyRange::all())).expect("it can be read")
     }
 
-    /// Like `filled`, but in base, with a listing of it.
+    /// Like `filled`, but in the database file, with a listing of it.
     fn listed(directory: &std::path::Path) -> (Keyspace, Listing) {
         let keyspace = filled(directory);
         keyspace.flush().expect("it is flushed");
@@ -399,38 +403,38 @@ mod tests {
         Context::new(keyspace.clone(), config)
     }
 
-    async fn begun(keyspace: &Keyspace, listing: Listing, memory: &Arc<MemoryBudget>) -> (Bytes, LongAnswer) {
+    async fn begun(keyspace: &Keyspace, listing: Listing, memory: &Arc<MemoryBudget>) -> (Bytes, LongReply) {
         let keyspace = keyspace.clone();
         let parts = VecDeque::from([Part::new(None, listing)]);
-        let read = move |permit: &WhileAwaited| {
+        let read = move |permit: &BlockingReadPermit| {
             // As much as the keys of a long list take.
             permit.go_on(1 << 20)?;
             begin(&keyspace, Vec::new(), parts, permit)
         };
-        let begun = Reading::begin(memory, state(), read).await;
-        let (first, answer) = begun.expect("it is read");
-        let answer = answer.expect("more than a piece");
-        assert!(first.len() >= FIRST_BYTES / 2 && answer.left > VALUE_BYTES);
-        (first, answer)
+        let begun = BlockingRead::begin(memory, state(), read).await;
+        let (first, long_reply) = begun.expect("it is read");
+        let long_reply = long_reply.expect("more than a piece");
+        assert!(first.len() >= FIRST_BYTES / 2 && long_reply.left > VALUE_BYTES);
+        (first, long_reply)
     }
 
-    async fn next(keyspace: &Keyspace, answer: LongAnswer) -> Result<AnswerStep, Status> {
+    async fn next(keyspace: &Keyspace, long_reply: LongReply) -> Result<ReplyChunk, Status> {
         let keyspace = keyspace.clone();
-        Reading::begin(&memory(), state(), move |_| answer.next(&keyspace)).await
+        BlockingRead::begin(&memory(), state(), move |_| long_reply.next(&keyspace)).await
     }
 
     #[tokio::test]
     async fn a_client_that_does_not_read_on_holds_nothing_for_long() {
         let directory = tempfile::tempdir().expect("a directory");
         let (keyspace, listing) = listed(directory.path());
-        let (_, answer) = begun(&keyspace, listing, &memory()).await;
-        let releasing = Releasing::after(Duration::ZERO, &answer);
+        let (_, long_reply) = begun(&keyspace, listing, &memory()).await;
+        let releasing = ReleaseTasks::after(Duration::ZERO, &long_reply);
         while !releasing.0.iter().any(AbortHandle::is_finished) {
             tokio::task::yield_now().await;
         }
         let newest = keyspace.delete_range(delete_all()).wait().expect("it is deleted").revision;
         keyspace.compact(newest.0).wait().expect("it is compacted");
-        let error = next(&keyspace, answer).await.map(|(piece, _)| piece.len()).expect_err("its revision is gone");
+        let error = next(&keyspace, long_reply).await.map(|(chunk, _)| chunk.len()).expect_err("its revision is gone");
         assert_eq!(error.code(), tonic::Code::OutOfRange, "{error}");
     }
 
@@ -439,15 +443,15 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let (keyspace, listing) = listed(directory.path());
         let memory = Memory::of(4 << 20).requests;
-        let (_, answer) = begun(&keyspace, listing, &memory).await;
-        let releasing = Releasing::after(AS_IT_WAS, &answer);
+        let (_, long_reply) = begun(&keyspace, listing, &memory).await;
+        let releasing = ReleaseTasks::after(VIEW_TIMEOUT, &long_reply);
         let others = [(); 3].map(|()| memory.open());
         others.iter().for_each(|other| other.take(800 << 10).expect("it has less"));
         while !releasing.0.iter().any(AbortHandle::is_finished) {
             tokio::task::yield_now().await;
         }
-        assert!(lock(&answer.parts).is_empty());
-        let error = next(&keyspace, answer).await.map(|(piece, _)| piece.len()).expect_err("nothing is left of it");
+        assert!(lock(&long_reply.parts).is_empty());
+        let error = next(&keyspace, long_reply).await.map(|(chunk, _)| chunk.len()).expect_err("nothing is left of it");
         assert_eq!(error.code(), tonic::Code::ResourceExhausted, "{error}");
     }
 
@@ -455,12 +459,12 @@ mod tests {
     async fn until_then_compaction_takes_nothing_from_it() {
         let directory = tempfile::tempdir().expect("a directory");
         let (keyspace, listing) = listed(directory.path());
-        let (first, answer) = begun(&keyspace, listing, &memory()).await;
-        let _releasing = Releasing::after(AS_IT_WAS, &answer);
+        let (first, long_reply) = begun(&keyspace, listing, &memory()).await;
+        let _releasing = ReleaseTasks::after(VIEW_TIMEOUT, &long_reply);
         let newest = keyspace.delete_range(delete_all()).wait().expect("it is deleted").revision;
         keyspace.compact(newest.0).wait().expect("it is compacted");
         keyspace.wait_swept(newest).expect("it is swept");
-        let (rest, end) = next(&keyspace, answer).await.expect("it is held");
+        let (rest, end) = next(&keyspace, long_reply).await.expect("it is held");
         assert!(end.is_none());
         // The prefix announces all of it.
         let announced = first.get(1..5).map(|len| len.iter().fold(0, |len, byte| len << 8 | usize::from(*byte)));
@@ -472,21 +476,21 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let keyspace = filled(directory.path());
         let after_the_first = async || {
-            let (first, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
-            let mut pieces = Box::pin(pieces(context(&keyspace), (first.clone(), Some(answer))));
-            assert!(pieces.next().await.is_some_and(|piece| piece.is_ok_and(|piece| piece == first)));
-            pieces
+            let (first, long_reply) = begun(&keyspace, list_all(&keyspace), &memory()).await;
+            let mut chunks = Box::pin(chunks(context(&keyspace), (first.clone(), Some(long_reply))));
+            assert!(chunks.next().await.is_some_and(|chunk| chunk.is_ok_and(|chunk| chunk == first)));
+            chunks
         };
         let mut rest = after_the_first().await;
         let mut from_memory = Vec::new();
-        // Each piece lets other tasks run first; only the end comes at once.
+        // Each chunk lets other tasks run first; only the end comes at once.
         while rest.next().now_or_never().is_none() {
             from_memory.push(rest.next().await.expect("a piece").expect("it is encoded"));
         }
-        assert!(from_memory.len() > 1 && from_memory.iter().all(|piece| piece.len() <= IN_MEMORY_BYTES + VALUE_BYTES));
+        assert!(from_memory.len() > 1 && from_memory.iter().all(|chunk| chunk.len() <= IN_MEMORY_BYTES + VALUE_BYTES));
 
         keyspace.flush().expect("it is flushed");
-        let from_disk: Vec<Bytes> = after_the_first().await.map(|piece| piece.expect("it is read")).collect().await;
+        let from_disk: Vec<Bytes> = after_the_first().await.map(|chunk| chunk.expect("it is read")).collect().await;
         assert!(from_disk == [from_memory.concat()]);
     }
 
@@ -495,10 +499,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let keyspace = filled(directory.path());
         let memory = Memory::of(4 << 20).requests;
-        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory).await;
+        let (_, long_reply) = begun(&keyspace, list_all(&keyspace), &memory).await;
         let others = [(); 3].map(|()| memory.open());
         others.iter().for_each(|other| other.take(800 << 10).expect("it has less"));
-        let codes = pieces_in_memory(keyspace, answer).map(|piece| piece.map(drop).map_err(|status| status.code()));
+        let codes = chunks_in_memory(keyspace, long_reply).map(|chunk| chunk.map(drop).map_err(|status| status.code()));
         assert_eq!(codes.collect::<Vec<_>>().await, [Err(tonic::Code::ResourceExhausted)]);
     }
 

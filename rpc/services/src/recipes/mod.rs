@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::context::{Answered, Context};
-use crate::recipes::queue::{Contender, KeyWatch, PlaceInLine, line, single};
+use crate::recipes::queue::{Contender, KeyWatch, QueueEntry, queue, single};
 
 /// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl RecipeService {
 
     /// Counts a call as one write of the keys that contend for a name.
     fn count_write<M>(&self, request: &Request<M>, name: &[u8], value: &[u8]) {
-        self.context.count(request).write(|| KeySpan::of(&line(name)), name.len() + value.len());
+        self.context.count(request).write(|| KeySpan::of(&queue(name)), name.len() + value.len());
     }
 
     async fn answer<M: Message, T, F>(&self, request: Request<M>, recipe: impl FnOnce(Contender, M) -> F) -> Answered<T>
@@ -50,7 +50,7 @@ impl RecipeService {
 
         // A client that is frozen or cut off cannot cancel its call, and must not get the lock after it has given up.
         let outcome =
-            timeout(patience(&request).unwrap_or(Duration::MAX), recipe(contender, request.into_inner())).await;
+            timeout(client_timeout(&request).unwrap_or(Duration::MAX), recipe(contender, request.into_inner())).await;
         outcome.map_err(|_| status::past_deadline())?.map(Response::new).map_err(status::of_recipe)
     }
 }
@@ -60,8 +60,8 @@ impl Lock for RecipeService {
     async fn lock(&self, request: Request<LockRequest>) -> Answered<LockResponse> {
         self.count_write(&request, &request.get_ref().name, &[]);
         self.answer(request, |contender, asked| async move {
-            let (place, _, leading) = contender.lead(asked.name, asked.lease, None).await?;
-            Ok(LockResponse { header: self.context.header(leading), key: place.key.bytes().clone() })
+            let (entry, _, leading) = contender.lead(asked.name, asked.lease, None).await?;
+            Ok(LockResponse { header: self.context.header(leading), key: entry.key.bytes().clone() })
         })
         .await
     }
@@ -84,9 +84,9 @@ impl Election for RecipeService {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Answered<pb::CampaignResponse> {
         self.count_write(&request, &request.get_ref().name, &request.get_ref().value);
         self.answer(request, |contender, pb::CampaignRequest { name, lease, value }| async move {
-            let (place, joined, _) = contender.lead(name.clone(), lease, Some(value)).await?;
+            let (entry, joined, _) = contender.lead(name.clone(), lease, Some(value)).await?;
             let leader =
-                pb::LeaderKey { name, key: place.key.bytes().clone(), rev: place.created, lease: place.lease.0 };
+                pb::LeaderKey { name, key: entry.key.bytes().clone(), rev: entry.created, lease: entry.lease.0 };
             Ok(pb::CampaignResponse { header: self.context.header(joined), leader: Some(leader) })
         })
         .await
@@ -95,17 +95,17 @@ impl Election for RecipeService {
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Answered<pb::ProclaimResponse> {
         self.count_write(&request, name_of(request.get_ref().leader.as_ref()), &request.get_ref().value);
         self.answer(request, |contender, asked| async move {
-            let mut place = place(asked.leader)?;
-            place.lease = contender.lease(place.lease.0).await?;
-            Ok(pb::ProclaimResponse { header: self.context.header(contender.proclaim(&place, asked.value).await?) })
+            let mut entry = entry(asked.leader)?;
+            entry.lease = contender.lease(entry.lease.0).await?;
+            Ok(pb::ProclaimResponse { header: self.context.header(contender.proclaim(&entry, asked.value).await?) })
         })
         .await
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Answered<pb::LeaderResponse> {
-        self.context.count(&request).read(|| KeySpan::of(&line(&request.get_ref().name)));
+        self.context.count(&request).read(|| KeySpan::of(&queue(&request.get_ref().name)));
         self.answer(request, |contender, asked| async move {
-            let (revision, leader) = contender.leader(&line(&asked.name)).await?;
+            let (revision, leader) = contender.leader(&queue(&asked.name)).await?;
             let kv = convert::key_value(leader.ok_or_else(status::no_leader)?);
             Ok(pb::LeaderResponse { header: self.context.header(revision), kv: Some(kv) })
         })
@@ -114,10 +114,10 @@ impl Election for RecipeService {
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answered<Self::ObserveStream> {
         let leaders = self.answer(request, |mut contender, asked| async move {
-            let line = line(&asked.name);
-            self.context.check(&contender.caller, |rights| rights.check_read(&line))?;
+            let queue = queue(&asked.name);
+            self.context.check(&contender.caller, |rights| rights.check_read(&queue))?;
             contender.caller = contender.caller.admitted();
-            let observer = LeaderObserver { contender, line, watch: None, is_vacant: false, changes: VecDeque::new() };
+            let observer = LeaderObserver { contender, queue, watch: None, is_vacant: false, changes: VecDeque::new() };
             let answers = stream::try_unfold(observer, |mut observer| async move {
                 let (revision, kv) = observer.next().await?;
                 let header = observer.contender.context.header(revision);
@@ -131,7 +131,7 @@ impl Election for RecipeService {
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Answered<pb::ResignResponse> {
         self.count_write(&request, name_of(request.get_ref().leader.as_ref()), &[]);
         self.answer(request, |contender, asked| async move {
-            let reply = contender.run(place(asked.leader)?.leave()).await?;
+            let reply = contender.run(entry(asked.leader)?.leave()).await?;
             Ok(pb::ResignResponse { header: self.context.header(reply.revision) })
         })
         .await
@@ -139,7 +139,7 @@ impl Election for RecipeService {
 }
 
 /// The time in the call's `grpc-timeout`.
-fn patience<M>(request: &Request<M>) -> Option<Duration> {
+fn client_timeout<M>(request: &Request<M>) -> Option<Duration> {
     let mut text = request.metadata().get("grpc-timeout")?.to_str().ok()?.chars();
     let unit = match text.next_back()? {
         'H' => Duration::from_secs(3600),
@@ -157,16 +157,16 @@ fn name_of(leader: Option<&pb::LeaderKey>) -> &[u8] {
     leader.map_or(&[], |leader| &leader.name)
 }
 
-fn place(leader: Option<pb::LeaderKey>) -> Result<PlaceInLine, Status> {
+fn entry(leader: Option<pb::LeaderKey>) -> Result<QueueEntry, Status> {
     let leader = leader.ok_or_else(status::leader_not_given)?;
-    Ok(PlaceInLine { key: single(leader.key)?.start, created: leader.rev, lease: LeaseId(leader.lease) })
+    Ok(QueueEntry { key: single(leader.key)?.start, created: leader.rev, lease: LeaseId(leader.lease) })
 }
 
 /// Follows the leaders of one election and their values.
 struct LeaderObserver {
     contender: Contender,
-    line: KeyRange,
-    /// On the leader's key, or on the whole line while it is vacant.
+    queue: KeyRange,
+    /// On the leader's key, or on the whole queue while it is vacant.
     watch: Option<KeyWatch>,
     is_vacant: bool,
     changes: VecDeque<Arc<Change>>,
@@ -176,9 +176,9 @@ impl LeaderObserver {
     async fn next(&mut self) -> Result<(Revision, KeyValue), Status> {
         loop {
             match (self.changes.pop_front(), &self.watch) {
-                (_, None) => match self.contender.leader(&self.line).await? {
+                (_, None) => match self.contender.leader(&self.queue).await? {
                     (revision, Some(leader)) => return self.follow(revision, convert::key_value(leader)),
-                    (revision, None) => self.watch(self.line.clone(), revision)?,
+                    (revision, None) => self.watch(self.queue.clone(), revision)?,
                 },
                 (Some(change), _) if change.is_tombstone() => self.watch = None,
                 (Some(change), _) if self.is_vacant => return self.follow(change.at.main, convert::record(&change)),
@@ -197,7 +197,7 @@ impl LeaderObserver {
     }
 
     fn watch(&mut self, range: KeyRange, after: Revision) -> Result<(), Status> {
-        self.is_vacant = range == self.line;
+        self.is_vacant = range == self.queue;
         self.changes.clear();
         self.watch = Some(self.contender.watch(range, after)?);
         Ok(())

@@ -33,14 +33,14 @@ pub(super) struct Contender {
 
 /// A contender's key.
 #[derive(Clone)]
-pub(super) struct PlaceInLine {
+pub(super) struct QueueEntry {
     pub(super) key: Key,
     pub(super) created: i64,
     pub(super) lease: LeaseId,
 }
 
-/// Gives a place up when its call fails or its client leaves.
-struct LeaveOnDrop(Contender, Option<PlaceInLine>);
+/// Deletes a queue entry when its call fails or its client leaves.
+struct LeaveOnDrop(Contender, Option<QueueEntry>);
 
 /// The changes of some keys.
 pub(super) struct KeyWatch {
@@ -50,7 +50,7 @@ pub(super) struct KeyWatch {
 }
 
 /// All keys of contenders for a name.
-pub(super) fn line(name: &[u8]) -> KeyRange {
+pub(super) fn queue(name: &[u8]) -> KeyRange {
     KeyRange::prefix(key_in(name, ""))
 }
 
@@ -59,25 +59,25 @@ fn key_in(name: &[u8], rest: &str) -> Key {
 }
 
 impl Contender {
-    /// Joins the line and waits until all older keys are gone. Answers the place, and the revisions of joining and of
+    /// Joins the queue and waits until all older keys are gone. Returns the entry, and the revisions of joining and of
     /// leading. `None` leaves the value of an existing key as it is.
     pub(super) async fn lead(
         &self,
         name: Bytes,
         lease: i64,
         value: Option<Bytes>,
-    ) -> Result<(PlaceInLine, Revision, Revision), Status> {
-        let line = line(&name);
-        self.notes.add(|facts| facts.range("put", &line));
+    ) -> Result<(QueueEntry, Revision, Revision), Status> {
+        let queue = queue(&name);
+        self.notes.add(|facts| facts.range("put", &queue));
         let lease = self.lease(lease).await?;
-        self.context.check(&self.caller, |rights| rights.check_read(&line))?;
+        self.context.check(&self.caller, |rights| rights.check_read(&queue))?;
         let key = key_in(&name, &format!("{}{:x}", if lease.0 < 0 { "-" } else { "" }, lease.0.unsigned_abs()));
         let admitted = Contender { caller: self.caller.clone().admitted(), ..self.clone() };
         // In a task: a client may leave while the put is queued, and the key must go then too.
-        let joining = tokio::spawn(admitted.clone().join(PlaceInLine { key, created: 0, lease }, value));
-        let (place, joined, mut leaving) = joining.await.map_err(|_| status::stopped())??;
-        let older = Filters { max_create_revision: place.created - 1, ..Filters::default() };
-        while let (revision, Some(ahead)) = admitted.first(&line, SortOrder::Descend, older).await? {
+        let joining = tokio::spawn(admitted.clone().join(QueueEntry { key, created: 0, lease }, value));
+        let (entry, joined, mut leaving) = joining.await.map_err(|_| status::stopped())??;
+        let older = Filters { max_create_revision: entry.created - 1, ..Filters::default() };
+        while let (revision, Some(ahead)) = admitted.first(&queue, SortOrder::Descend, older).await? {
             let watch = admitted.watch(single(ahead.key)?, revision)?;
             while admitted
                 .changes(&watch)
@@ -85,27 +85,27 @@ impl Contender {
                 .is_some_and(|changes| !changes.iter().any(|change| change.is_tombstone()))
             {}
         }
-        let (leading, first) = admitted.leader(&line).await?;
+        let (leading, first) = admitted.leader(&queue).await?;
         leaving.1 = None;
-        first.filter(|first| first.create_revision == place.created).ok_or_else(status::session_expired)?;
-        Ok((place, joined, leading))
+        first.filter(|first| first.create_revision == entry.created).ok_or_else(status::session_expired)?;
+        Ok((entry, joined, leading))
     }
 
     async fn join(
         self,
-        mut place: PlaceInLine,
+        mut entry: QueueEntry,
         value: Option<Bytes>,
-    ) -> Result<(PlaceInLine, Revision, LeaveOnDrop), Status> {
-        let read = Op::Range(RangeRequest::new(KeyRange::single(place.key.clone())));
-        let mut reply = self.run(Txn { failure: vec![read], ..place.put(value.clone().unwrap_or_default()) }).await?;
+    ) -> Result<(QueueEntry, Revision, LeaveOnDrop), Status> {
+        let read = Op::Range(RangeRequest::new(KeyRange::single(entry.key.clone())));
+        let mut reply = self.run(Txn { failure: vec![read], ..entry.put(value.clone().unwrap_or_default()) }).await?;
         let old = if let Some(OpReply::Range(mut read)) = reply.responses.pop() { read.kvs.pop() } else { None };
-        place.created = old.as_ref().map_or(reply.revision.0, |old| old.create_revision);
+        entry.created = old.as_ref().map_or(reply.revision.0, |old| old.create_revision);
         // A key that was there before may lead already, or belong to another waiting call.
-        let leaving = LeaveOnDrop(self.clone(), old.is_none().then(|| place.clone()));
+        let leaving = LeaveOnDrop(self.clone(), old.is_none().then(|| entry.clone()));
         if let Some(value) = value.filter(|value| old.is_some_and(|old| old.value != value)) {
-            self.proclaim(&place, value).await?;
+            self.proclaim(&entry, value).await?;
         }
-        Ok((place, reply.revision, leaving))
+        Ok((entry, reply.revision, leaving))
     }
 
     /// The lease with this id, or a new one for 0.
@@ -120,9 +120,9 @@ impl Contender {
             .id)
     }
 
-    /// Changes the value of a place that still exists.
-    pub(super) async fn proclaim(&self, place: &PlaceInLine, value: Bytes) -> Result<Revision, Status> {
-        let reply = self.run(place.put(value)).await?;
+    /// Changes the value of an entry that still exists.
+    pub(super) async fn proclaim(&self, entry: &QueueEntry, value: Bytes) -> Result<Revision, Status> {
+        let reply = self.run(entry.put(value)).await?;
         reply.succeeded.then_some(reply.revision).ok_or_else(status::not_leader)
     }
 
@@ -136,22 +136,22 @@ impl Contender {
         self.context.short(move |_| committed.read(&storage::ToTheEnd)).await
     }
 
-    /// The store's revision and the oldest key of a line.
-    pub(super) async fn leader(&self, line: &KeyRange) -> Result<(Revision, Option<KeyValue>), Status> {
-        self.first(line, SortOrder::Ascend, Filters::default()).await
+    /// The store's revision and the oldest key of a queue.
+    pub(super) async fn leader(&self, queue: &KeyRange) -> Result<(Revision, Option<KeyValue>), Status> {
+        self.first(queue, SortOrder::Ascend, Filters::default()).await
     }
 
     async fn first(
         &self,
-        line: &KeyRange,
+        queue: &KeyRange,
         order: SortOrder,
         filters: Filters,
     ) -> Result<(Revision, Option<KeyValue>), Status> {
         let request =
-            RangeRequest { limit: 1, order, target: SortTarget::Create, filters, ..RangeRequest::new(line.clone()) };
+            RangeRequest { limit: 1, order, target: SortTarget::Create, filters, ..RangeRequest::new(queue.clone()) };
         self.context.barrier().await?;
         let read = self.context.read(move |context, permit| Ok(context.keyspace.range_with(&request, permit)?));
-        let mut reply = self.context.permitted(&self.caller, |rights| rights.check_read(line), read).await?;
+        let mut reply = self.context.permitted(&self.caller, |rights| rights.check_read(queue), read).await?;
         Ok((reply.revision, reply.kvs.pop()))
     }
 
@@ -202,8 +202,8 @@ pub(super) fn single(key: Bytes) -> Result<KeyRange, Status> {
     Key::new(key).map(KeyRange::single).map_err(|error| status::of(&error))
 }
 
-impl PlaceInLine {
-    /// Deletes the key if it is still this place.
+impl QueueEntry {
+    /// Deletes the key if it is still this entry.
     pub(super) fn leave(&self) -> Txn {
         self.guarded(Op::DeleteRange(DeleteRange { range: KeyRange::single(self.key.clone()), prev_kv: false }))
     }
@@ -229,8 +229,8 @@ impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
         // The server takes its own put back, also for a caller who has lost the permission. If the keyspace refuses,
         // the key goes with its lease.
-        if let Some(place) = &self.1 {
-            drop(self.0.context.keyspace.txn(place.leave()));
+        if let Some(entry) = &self.1 {
+            drop(self.0.context.keyspace.txn(entry.leave()));
         }
     }
 }

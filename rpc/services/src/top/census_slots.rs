@@ -28,7 +28,7 @@ const FEW_VERSIONS: u64 = 50_000;
 const SHORT_REST: Duration = Duration::from_secs(1);
 const REST_AFTER_FAILURE: Duration = Duration::from_secs(10);
 /// A call that starts a count waits this long for it.
-const CALL_PATIENCE: Duration = Duration::from_millis(250);
+const CALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// A count stops if nobody has asked for it for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 
@@ -90,7 +90,7 @@ impl CensusSlots {
         let stamp = StoreStamp::now(context);
         if slot.begin_if_due(stamp) {
             tokio::spawn(slot.run(Arc::clone(context), stamp));
-            drop(timeout(CALL_PATIENCE, state.wait_for(|state| !state.is_counting)).await);
+            drop(timeout(CALL_TIMEOUT, state.wait_for(|state| !state.is_counting)).await);
         }
         state.borrow().clone()
     }

@@ -1,4 +1,4 @@
-//! Sends the events of a large revision with one piece of them in memory at a time.
+//! Sends the events of a large revision with one chunk of them in memory at a time.
 //!
 //! A watch that asked for fragments gets those. Any other gets one message, as from etcd: its events are read once for
 //! the length of the message, and again to send them.
@@ -15,14 +15,14 @@ use storage::{Error, LargeRevision, RevisionReader};
 use tokio::task::JoinSet;
 use tonic::Status;
 
-pub(super) type AnswerPart = MessagePart<pb::WatchResponse>;
+pub(super) type ReplyPart = MessagePart<pb::WatchResponse>;
 
 /// A read for a watch. It is a task of its own, because a stream rests while its client does not read. Dropping it ends
 /// the task.
 pub(super) struct WatchRead<T>(JoinSet<Result<(T, Reservation), Status>>);
 
 impl<T: Send + 'static> WatchRead<T> {
-    /// Waits for room for the result, then runs `read` on a blocking thread. The stream must hold no other reservation.
+    /// Reserves memory for the result, then runs `read` on a blocking thread. The stream must hold no other reservation.
     pub(super) fn begin(read: impl FnOnce() -> T + Send + 'static) -> WatchRead<T> {
         let reservation = replies::reserve();
         WatchRead(JoinSet::from_iter([async move {
@@ -38,19 +38,19 @@ impl<T: Send + 'static> WatchRead<T> {
 }
 
 /// The answer to one watch for one large revision. No other message of the stream may come between its parts.
-pub(super) struct LongAnswer {
+pub(super) struct LargeRevisionReply {
     large: LargeRevision,
     answer: Answer,
     reader: RevisionReader,
-    stage: LongAnswerStage,
-    ready: VecDeque<AnswerPart>,
+    stage: LargeReplyStage,
+    ready: VecDeque<ReplyPart>,
     /// The client has got a part.
     has_begun: bool,
-    /// The room of the last piece.
-    room: Option<Reservation>,
+    /// The memory reserved for the last chunk.
+    reservation: Option<Reservation>,
 }
 
-enum LongAnswerStage {
+enum LargeReplyStage {
     Fragments,
     /// Adds up the length of the one message.
     Measuring {
@@ -61,25 +61,25 @@ enum LongAnswerStage {
     },
 }
 
-impl LongAnswer {
-    pub(super) fn in_fragments(large: LargeRevision, answer: Answer) -> LongAnswer {
-        LongAnswer::new(large, answer, LongAnswerStage::Fragments)
+impl LargeRevisionReply {
+    pub(super) fn in_fragments(large: LargeRevision, answer: Answer) -> LargeRevisionReply {
+        LargeRevisionReply::new(large, answer, LargeReplyStage::Fragments)
     }
 
-    pub(super) fn whole(large: LargeRevision, answer: Answer) -> LongAnswer {
-        LongAnswer::new(large, answer, LongAnswerStage::Measuring { bytes: 0 })
+    pub(super) fn whole(large: LargeRevision, answer: Answer) -> LargeRevisionReply {
+        LargeRevisionReply::new(large, answer, LargeReplyStage::Measuring { bytes: 0 })
     }
 
-    fn new(large: LargeRevision, answer: Answer, stage: LongAnswerStage) -> LongAnswer {
+    fn new(large: LargeRevision, answer: Answer, stage: LargeReplyStage) -> LargeRevisionReply {
         let reader = large.reader();
-        LongAnswer { large, answer, reader, stage, ready: VecDeque::new(), has_begun: false, room: None }
+        LargeRevisionReply { large, answer, reader, stage, ready: VecDeque::new(), has_begun: false, reservation: None }
     }
 
     /// The next part, and the rest of the answer; `None` at the end.
     pub(super) async fn next(
         mut self: Box<Self>,
         errors: &RequestErrors,
-    ) -> Result<Option<(AnswerPart, Box<LongAnswer>)>, Status> {
+    ) -> Result<Option<(ReplyPart, Box<LargeRevisionReply>)>, Status> {
         loop {
             if let Some(part) = self.ready.pop_front() {
                 self.has_begun = true;
@@ -90,8 +90,8 @@ impl LongAnswer {
                 return Ok(None);
             }
 
-            match self.read_piece().await? {
-                Ok(piece) => self.accept(piece)?,
+            match self.read_chunk().await? {
+                Ok(chunk) => self.accept(chunk)?,
                 // The watch is still behind, and catching up tells it of the compaction.
                 Err(Error::Compacted { .. }) if !self.has_begun => return Ok(None),
                 Err(Error::Compacted { .. }) => return Err(status::compacted_while_sent()),
@@ -100,42 +100,42 @@ impl LongAnswer {
         }
     }
 
-    /// A response with the events of the next piece.
-    async fn read_piece(&mut self) -> Result<Result<pb::WatchResponse, Error>, Status> {
+    /// A response with the events of the next chunk.
+    async fn read_chunk(&mut self) -> Result<Result<pb::WatchResponse, Error>, Status> {
         let mut reader = self.reader.clone();
         let answer = self.answer;
         let id = self.large.id();
         let revision = self.large.revision();
         let read = move || (reader.next_piece().map(|events| answer.events(id, revision, &events)), reader);
 
-        self.room = None;
-        let ((piece, reader), room) = WatchRead::begin(read).finished().await?;
+        self.reservation = None;
+        let ((chunk, reader), reservation) = WatchRead::begin(read).finished().await?;
         self.reader = reader;
-        self.room = Some(room);
-        Ok(piece)
+        self.reservation = Some(reservation);
+        Ok(chunk)
     }
 
-    fn accept(&mut self, piece: pb::WatchResponse) -> Result<(), Status> {
+    fn accept(&mut self, chunk: pb::WatchResponse) -> Result<(), Status> {
         let is_last = self.reader.is_done();
         match &mut self.stage {
-            LongAnswerStage::Fragments => {
+            LargeReplyStage::Fragments => {
                 let marked = |one: pb::WatchResponse| pb::WatchResponse { fragment: one.fragment || !is_last, ..one };
-                self.ready.extend(self.answer.split(piece).into_iter().map(marked).map(MessagePart::Whole));
+                self.ready.extend(self.answer.split(chunk).into_iter().map(marked).map(MessagePart::Whole));
             }
-            LongAnswerStage::Measuring { bytes } => {
-                *bytes += event_bytes(&piece.events);
+            LargeReplyStage::Measuring { bytes } => {
+                *bytes += event_bytes(&chunk.events);
                 if is_last {
-                    let message = pb::WatchResponse { events: Vec::new(), ..piece };
+                    let message = pb::WatchResponse { events: Vec::new(), ..chunk };
                     self.ready.push_back(MessagePart::Head { message, event_bytes: *bytes });
-                    self.stage = LongAnswerStage::Sending { bytes_left: *bytes };
+                    self.stage = LargeReplyStage::Sending { bytes_left: *bytes };
                     self.reader = self.large.reader();
                 }
             }
-            LongAnswerStage::Sending { bytes_left } => {
-                let left = bytes_left.checked_sub(event_bytes(&piece.events)).filter(|left| is_last == (*left == 0));
+            LargeReplyStage::Sending { bytes_left } => {
+                let left = bytes_left.checked_sub(event_bytes(&chunk.events)).filter(|left| is_last == (*left == 0));
                 // Only a compaction can change the events. A message of another length would garble the stream.
                 *bytes_left = left.ok_or_else(status::compacted_while_sent)?;
-                self.ready.push_back(MessagePart::Events(piece.events));
+                self.ready.push_back(MessagePart::Events(chunk.events));
             }
         }
         Ok(())

@@ -13,7 +13,7 @@ use storage::access::{Access, AccessError, Caller, Judged};
 use storage::{KeyRange, LargeRevision, RangeEnd, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
-use crate::watch::large_revision::LongAnswer;
+use crate::watch::large_revision::LargeRevisionReply;
 
 /// The memory of a watch without its keys, in bytes.
 const WATCH_BYTES: usize = 1 << 10;
@@ -37,7 +37,7 @@ struct Asked {
     fragment: bool,
     /// The memory charged for the watch.
     bytes: usize,
-    /// The caller and the keys, to judge them again.
+    /// The caller and the keys, to check the permission again.
     admitted: Option<(Caller, KeyRange)>,
     /// Why the watch is refused.
     refusal: Option<AccessError>,
@@ -70,27 +70,27 @@ impl Session {
         Ok(())
     }
 
-    /// Judges an open watch again. The error ends the stream.
-    pub(super) fn judge(&self, id: WatchId, access: &Access) -> Result<(), Status> {
+    /// Checks the permission for an open watch again. The error ends the stream.
+    pub(super) fn authorize(&self, id: WatchId, access: &Access) -> Result<(), Status> {
         let Some((caller, range)) = self.open.get(&id).and_then(|asked| asked.admitted.as_ref()) else { return Ok(()) };
         access.rights(caller).and_then(|rights| rights.check_read(range)).map_err(status::watch_revoked)
     }
 
-    pub(super) fn judge_all(&self, access: &Access) -> Result<(), Status> {
-        self.open.keys().try_for_each(|id| self.judge(*id, access))
+    pub(super) fn authorize_all(&self, access: &Access) -> Result<(), Status> {
+        self.open.keys().try_for_each(|id| self.authorize(*id, access))
     }
 
     /// The answer for a large revision; `None` if its watch no longer waits for it.
-    pub(super) fn long_answer(&self, large: LargeRevision) -> Option<LongAnswer> {
+    pub(super) fn large_reply(&self, large: LargeRevision) -> Option<LargeRevisionReply> {
         if !large.is_awaited() {
             return None;
         }
 
         let asked = self.open.get(&large.id())?;
         Some(if asked.fragment {
-            LongAnswer::in_fragments(large, self.answer)
+            LargeRevisionReply::in_fragments(large, self.answer)
         } else {
-            LongAnswer::whole(large, self.answer)
+            LargeRevisionReply::whole(large, self.answer)
         })
     }
 
@@ -129,9 +129,9 @@ impl Session {
                 self.answer.canceled(id, revision)
             }
             // The id stays taken until the client cancels the watch, so keep its entry.
-            WatchMessage::Compacted { id, floor } => {
+            WatchMessage::Compacted { id, floor: compacted } => {
                 self.open.entry(id).and_modify(|asked| (asked.admitted, asked.counted) = (None, None));
-                self.answer.compacted(id, floor)
+                self.answer.compacted(id, compacted)
             }
             WatchMessage::Ended => return,
         };

@@ -42,11 +42,11 @@ fn events(id: i64) -> WatchMessage {
 #[test]
 fn each_message_has_its_own_shape() {
     let mut session = session();
-    let base = |revision, watch_id| pb::WatchResponse { header: header(revision), watch_id, ..Default::default() };
+    let response = |revision, watch_id| pb::WatchResponse { header: header(revision), watch_id, ..Default::default() };
     check(
         &mut session,
         WatchMessage::Created { id: WatchId(4), revision: Revision(9) },
-        pb::WatchResponse { created: true, ..base(9, 4) },
+        pb::WatchResponse { created: true, ..response(9, 4) },
     );
     check(
         &mut session,
@@ -55,20 +55,20 @@ fn each_message_has_its_own_shape() {
             created: true,
             canceled: true,
             cancel_reason: "mvcc: watcher range is empty".to_owned(),
-            ..base(9, -1)
+            ..response(9, -1)
         },
     );
-    check(&mut session, WatchMessage::Progress { id: None, revision: Revision(9) }, base(9, -1));
-    check(&mut session, WatchMessage::Progress { id: Some(WatchId(4)), revision: Revision(9) }, base(9, 4));
+    check(&mut session, WatchMessage::Progress { id: None, revision: Revision(9) }, response(9, -1));
+    check(&mut session, WatchMessage::Progress { id: Some(WatchId(4)), revision: Revision(9) }, response(9, 4));
     check(
         &mut session,
         WatchMessage::Canceled { id: WatchId(4), revision: Revision(9) },
-        pb::WatchResponse { canceled: true, ..base(9, 4) },
+        pb::WatchResponse { canceled: true, ..response(9, 4) },
     );
     check(
         &mut session,
         WatchMessage::Compacted { id: WatchId(4), floor: Revision(7) },
-        pb::WatchResponse { canceled: true, compact_revision: 7, ..base(0, 4) },
+        pb::WatchResponse { canceled: true, compact_revision: 7, ..response(0, 4) },
     );
     assert!(answers(&mut session, WatchMessage::Ended).is_empty());
 }
@@ -83,8 +83,8 @@ fn only_watches_that_asked_for_it_get_long_answers_in_pieces() {
     answers(&mut session, WatchMessage::Refused { error: Error::WatchRangeEmpty, revision: Revision(1) });
     answers(&mut session, WatchMessage::Created { id: WatchId(1), revision: Revision(1) });
     assert_eq!(answers(&mut session, events(0)).len(), 1);
-    let pieces: Vec<bool> = answers(&mut session, events(1)).iter().map(|piece| piece.fragment).collect();
-    assert_eq!(pieces, [true, false]);
+    let chunks: Vec<bool> = answers(&mut session, events(1)).iter().map(|chunk| chunk.fragment).collect();
+    assert_eq!(chunks, [true, false]);
     answers(&mut session, WatchMessage::Compacted { id: WatchId(1), floor: Revision(5) });
     assert_eq!(session.open.len(), 2);
     answers(&mut session, WatchMessage::Canceled { id: WatchId(1), revision: Revision(1) });

@@ -25,16 +25,16 @@ use storage::{Entropy, Error, LargeRevision, StartAt, SystemEntropy, WatchId, Wa
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
 
-use crate::watch::large_revision::{AnswerPart, LongAnswer, WatchRead};
+use crate::watch::large_revision::{LargeRevisionReply, ReplyPart, WatchRead};
 use crate::watch::session::Session;
 
 /// The commands accepted between two takes: each may queue an answer in the keyspace.
 const COMMANDS_WAITING_MAX: usize = 128;
 
-/// How often a stream looks for ready messages while a chunk of stored changes is being read for it.
-const LOOK: Duration = Duration::from_millis(2);
+/// How often a stream polls for ready messages while a chunk of stored changes is being read for it.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The same at most, for a read that waits long. Thousands of streams may wait for memory.
-const LOOK_MAX: Duration = Duration::from_millis(250);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The shortest period of progress answers.
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
@@ -48,14 +48,14 @@ struct CatchUp {
 }
 
 impl CatchUp {
-    /// Waits for room for the chunk, then reads it.
+    /// Reserves memory for the chunk, then reads it.
     fn begin(stream: Arc<impl Source>) -> CatchUp {
         CatchUp { read: WatchRead::begin(move || stream.catch_up()), begun: Instant::now() }
     }
 
-    /// The time until the next look for ready messages.
+    /// The time until the next poll for ready messages.
     fn pause(&self) -> Duration {
-        (self.begun.elapsed() / 4).clamp(LOOK, LOOK_MAX)
+        (self.begun.elapsed() / 4).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)
     }
 }
 
@@ -73,13 +73,13 @@ pub(super) struct WatchLoop<S, R, F> {
     /// True once the keyspace ended.
     ended: bool,
     catching_up: Option<CatchUp>,
-    /// The room of the last chunk, until its messages are answered.
+    /// The memory reserved for the last chunk, until its messages are answered.
     chunk: Option<Reservation>,
     /// The large revisions that the last chunk came to, and the one that is being sent.
     large: std::vec::IntoIter<LargeRevision>,
-    long_answer: Option<Box<LongAnswer>>,
+    large_reply: Option<Box<LargeRevisionReply>>,
     progress: Interval,
-    /// The users and roles that judged the open watches, and a future for their next change.
+    /// The users and roles that the open watches were checked against, and a future for their next change.
     access: Arc<Access>,
     access_changed: BoxFuture<'static, ()>,
     stopping: Pin<Box<F>>,
@@ -107,14 +107,14 @@ where
             catching_up: None,
             chunk: None,
             large: Vec::new().into_iter(),
-            long_answer: None,
+            large_reply: None,
             progress: progress_ticks(progress),
             stopping: Box::pin(stopping),
         }
     }
 
     /// The responses, until the server stops. The last item is always an error.
-    pub(super) fn answers(self) -> impl Stream<Item = Result<AnswerPart, Status>> + Send {
+    pub(super) fn answers(self) -> impl Stream<Item = Result<ReplyPart, Status>> + Send {
         stream::unfold(Some(Box::new(self)), async |running| {
             let mut running = running?;
             let reply = running.next().await;
@@ -124,10 +124,10 @@ where
     }
 
     /// The next answer.
-    async fn next(&mut self) -> Result<AnswerPart, Status> {
+    async fn next(&mut self) -> Result<ReplyPart, Status> {
         loop {
-            if let Some(long_answer) = self.long_answer.take()
-                && let Some(part) = Box::pin(self.next_part(long_answer)).await?
+            if let Some(large_reply) = self.large_reply.take()
+                && let Some(part) = Box::pin(self.next_part(large_reply)).await?
             {
                 return Ok(part);
             }
@@ -140,7 +140,7 @@ where
             }
             if let Some(large) = self.large.next() {
                 self.follow_access()?;
-                self.long_answer = self.session.long_answer(large).map(Box::new);
+                self.large_reply = self.session.large_reply(large).map(Box::new);
                 continue;
             }
 
@@ -154,14 +154,14 @@ where
     }
 
     /// The next part of a long answer; `None` at its end.
-    async fn next_part(&mut self, long_answer: Box<LongAnswer>) -> Result<Option<AnswerPart>, Status> {
+    async fn next_part(&mut self, large_reply: Box<LargeRevisionReply>) -> Result<Option<ReplyPart>, Status> {
         let next = tokio::select! {
             biased;
             () = &mut self.stopping => return Err(status::stopped()),
-            next = long_answer.next(self.stream.errors()) => next?,
+            next = large_reply.next(self.stream.errors()) => next?,
         };
         let (part, rest) = next.unzip();
-        self.long_answer = rest;
+        self.large_reply = rest;
         Ok(part)
     }
 
@@ -172,7 +172,7 @@ where
             self.ended |= matches!(message, WatchMessage::Ended);
             let created = if let WatchMessage::Created { id, .. } = message { Some(id) } else { None };
             self.session.answer(message, &mut self.outbox);
-            created.map_or(Ok(()), |id| self.session.judge(id, &self.access))?;
+            created.map_or(Ok(()), |id| self.session.authorize(id, &self.access))?;
         }
         Ok(self.outbox.pop_front())
     }
@@ -193,7 +193,7 @@ where
     async fn wait(&mut self) -> Result<(), Status> {
         let taken = self.taken.len() > 0 || !self.outbox.is_empty();
         let catching_up = self.catching_up.is_some();
-        let pause = self.catching_up.as_ref().map_or(LOOK, CatchUp::pause);
+        let pause = self.catching_up.as_ref().map_or(POLL_INTERVAL, CatchUp::pause);
         let mut commands = 0;
         loop {
             tokio::select! {
@@ -207,8 +207,8 @@ where
                     continue;
                 }
                 outcome = finished(&mut self.catching_up, self.stream.errors()), if catching_up => {
-                    let (large, room) = outcome?;
-                    self.accept_chunk(large, room)?;
+                    let (large, reservation) = outcome?;
+                    self.accept_chunk(large, reservation)?;
                 }
                 () = ready(()), if taken => {}
                 () = &mut self.access_changed => self.follow_access()?,
@@ -222,9 +222,9 @@ where
         }
     }
 
-    fn accept_chunk(&mut self, large: Vec<LargeRevision>, room: Reservation) -> Result<(), Status> {
+    fn accept_chunk(&mut self, large: Vec<LargeRevision>, reservation: Reservation) -> Result<(), Status> {
         self.catching_up = None;
-        self.chunk = Some(room);
+        self.chunk = Some(reservation);
         if !large.is_empty() {
             // The earlier messages of those watches go first, such as `Created`.
             self.taken = self.taken.by_ref().chain(self.stream.take()).collect::<Vec<_>>().into_iter();
@@ -261,13 +261,13 @@ where
         Ok(())
     }
 
-    /// Judges all open watches again if users or roles changed. Errors: one is no longer permitted.
+    /// Checks the permissions of all open watches again if users or roles changed. Errors: one is no longer permitted.
     fn follow_access(&mut self) -> Result<(), Status> {
         let access = self.stream.access();
         if !Arc::ptr_eq(&access, &self.access) {
             self.access_changed = self.stream.access_changed(Arc::clone(&access));
             self.access = access;
-            self.session.judge_all(&self.access)?;
+            self.session.authorize_all(&self.access)?;
         }
         Ok(())
     }
@@ -279,11 +279,11 @@ async fn finished(
     errors: &RequestErrors,
 ) -> Result<(Vec<LargeRevision>, Reservation), Status> {
     let Some(CatchUp { read, .. }) = catching_up else { return std::future::pending().await };
-    let (large, room) = read.finished().await?;
-    Ok((large.map_err(|error| errors.report(&error))?, room))
+    let (large, reservation) = read.finished().await?;
+    Ok((large.map_err(|error| errors.report(&error))?, reservation))
 }
 
-/// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick in step.
+/// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick together.
 fn progress_ticks(period: Duration) -> Interval {
     let thousandths = u32::try_from(SystemEntropy.next_u64() % 100).unwrap_or(0);
     let period = period.max(PROGRESS_MIN);

@@ -120,8 +120,8 @@ struct Bench {
     connection: JoinHandle<()>,
 }
 
-/// The room for replies on the bench.
-const ROOM: usize = 4;
+/// The capacity for replies on the bench.
+const CAPACITY: usize = 4;
 
 /// The period of progress where a test does not want any.
 const NEVER: Duration = Duration::from_secs(1 << 20);
@@ -129,7 +129,7 @@ const NEVER: Duration = Duration::from_secs(1 << 20);
 fn bench(progress: Duration) -> Bench {
     let source = Arc::new(Played::default());
     let (requests, receiver) = mpsc::channel(1);
-    let (sender, replies) = mpsc::channel(ROOM);
+    let (sender, replies) = mpsc::channel(CAPACITY);
     let (stop, stopped) = oneshot::channel::<()>();
     let answer = Answer { header: pb::ResponseHeader::default(), fragment_bytes: 1 << 20 };
     let session = Session::new(answer, Memory::of(1 << 30).watches.open());
@@ -143,20 +143,20 @@ fn bench(progress: Duration) -> Bench {
     Bench { source, requests, replies, stop, connection: tokio::spawn(connection(running.answers(), sender)) }
 }
 
-fn whole(part: Result<AnswerPart, Status>) -> Reply {
+fn whole(part: Result<ReplyPart, Status>) -> Reply {
     match part? {
         MessagePart::Whole(answer) => Ok(answer),
         part => panic!("these tests have no large revision: {part:?}"),
     }
 }
 
-/// As a connection does: asks for an answer while there is room for it, and drops the stream when the client leaves.
-async fn connection(answers: impl Stream<Item = Result<AnswerPart, Status>>, replies: mpsc::Sender<Reply>) {
+/// As a connection does: asks for an answer while there is capacity for it, and drops the stream when the client leaves.
+async fn connection(answers: impl Stream<Item = Result<ReplyPart, Status>>, replies: mpsc::Sender<Reply>) {
     let mut answers = std::pin::pin!(answers);
-    while let Ok(room) = replies.reserve().await {
+    while let Ok(reservation) = replies.reserve().await {
         tokio::select! {
             answer = answers.next() => match answer {
-                Some(answer) => room.send(whole(answer)),
+                Some(answer) => reservation.send(whole(answer)),
                 None => return,
             },
             () = replies.closed() => return,
@@ -251,7 +251,7 @@ async fn a_client_that_does_not_read_is_not_served_ahead() {
     }
     assert!(accepted < 10, "{accepted}");
     let taken = 100 - bench.source.waiting();
-    assert!(taken <= 2 * ROOM, "{taken} taken ahead");
+    assert!(taken <= 2 * CAPACITY, "{taken} taken ahead");
     // Reading sets everything free again, in order.
     let mut revisions = Vec::new();
     for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! Encodes ranges directly, without building a message, for replies that are sent in pieces.
+//! Encodes ranges directly, without building a message, for replies that are sent in chunks.
 
 use prost::Message;
 use prost::encoding::{WireType, encoded_len_varint, key_len};
@@ -19,7 +19,7 @@ const RANGE_RESPONSE: u32 = 1;
 const RESPONSES: u32 = 3;
 const RESPONSE_RANGE: u32 = 1;
 
-/// Room for the head of an entry and for the fields that follow the last one.
+/// The space for the head of an entry and for the fields that follow the last one.
 pub const FRAMING_BYTES: usize = 96;
 
 /// The bytes of keys and values that are read at once. They are encoded while they are still in the processor's cache.
@@ -44,9 +44,9 @@ pub fn take_entries(
 ) -> Result<(), Error> {
     let mut left = max_bytes;
     loop {
-        listing.take(keyspace, left.min(STEP_BYTES), &mut |entry, pieces| {
+        listing.take(keyspace, left.min(STEP_BYTES), &mut |entry, chunks| {
             left = left.saturating_sub(entry.key.len() + entry.value_len);
-            push_entry(&entry, pieces, out);
+            push_entry(&entry, chunks, out);
         })?;
         if listing.entries().next().is_none_or(|next| next.key.len() + next.value_len > left) {
             return Ok(());
@@ -65,7 +65,7 @@ pub fn range_tail(more: bool, count: i64) -> Vec<u8> {
 }
 
 /// The prefix of a range reply of `len` bytes within a `RangeStreamResponse`.
-pub fn piece_head(len: usize) -> Vec<u8> {
+pub fn chunk_head(len: usize) -> Vec<u8> {
     let mut out = Vec::new();
     push_nested(RANGE_RESPONSE, len, &mut out);
     out
@@ -120,7 +120,7 @@ fn entry_len(entry: &Entry<'_>) -> usize {
 fn push_entry(entry: &Entry<'_>, value: &[&[u8]], out: &mut Vec<u8>) {
     let len = entry_len(entry);
     if out.capacity() - out.len() < len + FRAMING_BYTES {
-        // Doubling would leave memory that an unsent piece holds and no budget counts.
+        // Doubling would leave memory that an unsent chunk holds and no budget counts.
         out.reserve_exact((len + FRAMING_BYTES).max(out.len() / 8));
     }
     push_nested(KVS, len, out);
@@ -135,11 +135,11 @@ fn push_entry(entry: &Entry<'_>, value: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-fn push_bytes(tag: u32, pieces: &[&[u8]], out: &mut Vec<u8>) {
-    let len = pieces.iter().map(|piece| piece.len()).sum();
+fn push_bytes(tag: u32, chunks: &[&[u8]], out: &mut Vec<u8>) {
+    let len = chunks.iter().map(|chunk| chunk.len()).sum();
     if len > 0 {
         push_nested(tag, len, out);
-        pieces.iter().for_each(|piece| out.extend_from_slice(piece));
+        chunks.iter().for_each(|chunk| out.extend_from_slice(chunk));
     }
 }
 
@@ -164,8 +164,8 @@ mod tests {
         let kv = mvccpb::KeyValue { key: key.clone(), create_revision, mod_revision, version, value, lease };
         let message = pb::RangeResponse { header: None, kvs: vec![kv], more: true, count: 7 };
         assert_eq!(out, message.encode_to_vec(), "{message:?}");
-        let piece = pb::RangeStreamResponse { range_response: Some(message.clone()) };
-        assert_eq!([piece_head(out.len()), out.clone()].concat(), piece.encode_to_vec());
+        let chunk = pb::RangeStreamResponse { range_response: Some(message.clone()) };
+        assert_eq!([chunk_head(out.len()), out.clone()].concat(), chunk.encode_to_vec());
         let header = Some(pb::ResponseHeader { revision: 9, ..pb::ResponseHeader::default() });
         let op = pb::ResponseOp { response: Some(pb::response_op::Response::ResponseRange(message)) };
         let txn = pb::TxnResponse { header, succeeded: true, responses: vec![op] };

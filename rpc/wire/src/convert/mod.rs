@@ -11,7 +11,7 @@ mod watch;
 
 pub use lease::{alarm, alarm_filter, alarm_member, alarm_text, lease_grant};
 pub use listing::{
-    FRAMING_BYTES, entries_len, listed_len, op_head, piece_head, range_head, range_tail, take_entries, txn_head,
+    FRAMING_BYTES, chunk_head, entries_len, listed_len, op_head, range_head, range_tail, take_entries, txn_head,
 };
 pub use operation::{delete_range, put};
 pub use range::{range, range_stream};

@@ -19,7 +19,7 @@ pub(super) fn range_in_txn(request: pb::RangeRequest) -> Result<RangeRequest, Er
     checked(request, at)
 }
 
-/// A read that is answered in pieces, without filters and without an explicit order but that of the keys.
+/// A read that is answered in chunks, without filters and without an explicit order but that of the keys.
 pub fn range_stream(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
     let request = range(request).map_err(|error| status::of(&error))?;
     match (request.order, request.target) {

@@ -29,7 +29,7 @@ pub fn delete_reply(header: Header, reply: DeleteRangeReply) -> pb::DeleteRangeR
     pb::DeleteRangeResponse { header, deleted: reply.deleted, prev_kvs }
 }
 
-/// The answer to a transaction. Inner headers carry only the revision; a nested transaction's header is empty.
+/// The answer to a transaction. Inner headers contain only the revision; a nested transaction's header is empty.
 pub fn txn_reply(header: Header, reply: TxnReply) -> pb::TxnResponse {
     let responses = reply.responses.into_iter().map(|op| pb::ResponseOp { response: Some(op_reply(op)) }).collect();
     pb::TxnResponse { header, succeeded: reply.succeeded, responses }

@@ -298,7 +298,7 @@ fn an_event_is_encoded_once_and_a_deletion_is_key_and_revision() {
     assert_eq!(decoded, mvccpb::Event { r#type: 1, kv: Some(kv), prev_kv: Some(prev) });
 }
 
-fn pieces(sizes: &[usize], limit: usize) -> Vec<pb::WatchResponse> {
+fn chunks(sizes: &[usize], limit: usize) -> Vec<pb::WatchResponse> {
     let header = Some(pb::ResponseHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 });
     let events = sizes.iter().map(|size| Bytes::from(vec![7; *size])).collect();
     split(pb::WatchResponse { header, watch_id: 5, events, ..Default::default() }, limit)
@@ -307,13 +307,13 @@ fn pieces(sizes: &[usize], limit: usize) -> Vec<pb::WatchResponse> {
 #[test]
 fn long_answers_are_cut_between_events() {
     let check = |sizes: &[usize], limit: usize, expected: &[&[usize]]| {
-        let pieces = pieces(sizes, limit);
-        let found: Vec<Vec<usize>> = pieces.iter().map(|piece| piece.events.iter().map(Bytes::len).collect()).collect();
+        let chunks = chunks(sizes, limit);
+        let found: Vec<Vec<usize>> = chunks.iter().map(|chunk| chunk.events.iter().map(Bytes::len).collect()).collect();
         assert_eq!(found, expected, "{sizes:?} by {limit}");
-        for (place, piece) in pieces.iter().enumerate() {
-            assert_eq!(piece.fragment, place + 1 < pieces.len(), "{sizes:?} by {limit}, piece {place}");
-            assert_eq!((piece.watch_id, piece.header.map(|header| header.revision)), (5, Some(3)));
-            assert!(piece.events.len() == 1 || piece.encoded_len() < limit, "{sizes:?} by {limit}, piece {place}");
+        for (index, chunk) in chunks.iter().enumerate() {
+            assert_eq!(chunk.fragment, index + 1 < chunks.len(), "{sizes:?} by {limit}, piece {index}");
+            assert_eq!((chunk.watch_id, chunk.header.map(|header| header.revision)), (5, Some(3)));
+            assert!(chunk.events.len() == 1 || chunk.encoded_len() < limit, "{sizes:?} by {limit}, piece {index}");
         }
     };
     check(&[10, 10, 10], 1000, &[&[10, 10, 10]]);
@@ -325,8 +325,8 @@ fn long_answers_are_cut_between_events() {
 
 #[test]
 fn an_answer_of_exactly_the_limit_is_cut() {
-    let whole = pieces(&[50, 50], usize::MAX);
+    let whole = chunks(&[50, 50], usize::MAX);
     let length = whole.iter().map(Message::encoded_len).sum();
-    assert_eq!(pieces(&[50, 50], length).len(), 2);
-    assert_eq!(pieces(&[50, 50], length + 1).len(), 1);
+    assert_eq!(chunks(&[50, 50], length).len(), 2);
+    assert_eq!(chunks(&[50, 50], length + 1).len(), 1);
 }

@@ -100,9 +100,9 @@ impl Answer {
     }
 
     /// A watch ended because of compaction. Clients expect revision 0 in this header.
-    pub fn compacted(&self, id: WatchId, floor: storage::Revision) -> pb::WatchResponse {
+    pub fn compacted(&self, id: WatchId, compacted: storage::Revision) -> pb::WatchResponse {
         let response = self.at(storage::Revision(0), id.0);
-        pb::WatchResponse { canceled: true, compact_revision: floor.0, ..response }
+        pb::WatchResponse { canceled: true, compact_revision: compacted.0, ..response }
     }
 
     /// Events, as one answer.
@@ -116,13 +116,13 @@ impl Answer {
         pb::WatchResponse { events, ..self.at(revision, id.0) }
     }
 
-    /// An answer, in pieces if it is long.
+    /// An answer, in chunks if it is long.
     pub fn split(&self, whole: pb::WatchResponse) -> Vec<pb::WatchResponse> {
         split(whole, self.fragment_bytes)
     }
 }
 
-/// Cuts an answer of `limit` bytes or more between its events; all pieces but the last say that more follows.
+/// Cuts an answer of `limit` bytes or more between its events; all chunks but the last say that more follows.
 pub(super) fn split(mut whole: pb::WatchResponse, limit: usize) -> Vec<pb::WatchResponse> {
     if whole.events.len() < 2 || whole.encoded_len() < limit {
         return vec![whole];
@@ -130,18 +130,18 @@ pub(super) fn split(mut whole: pb::WatchResponse, limit: usize) -> Vec<pb::Watch
     let events = std::mem::take(&mut whole.events);
     let head = pb::WatchResponse { fragment: true, ..whole };
     let head_bytes = head.encoded_len();
-    let mut pieces = Vec::new();
-    let mut piece = head.clone();
-    let mut piece_bytes = head_bytes;
+    let mut chunks = Vec::new();
+    let mut chunk = head.clone();
+    let mut chunk_bytes = head_bytes;
     for event in events {
         let bytes = key_len(EVENTS) + encoded_len_varint(event.len() as u64) + event.len();
-        if !piece.events.is_empty() && piece_bytes + bytes >= limit {
-            pieces.push(std::mem::replace(&mut piece, head.clone()));
-            piece_bytes = head_bytes;
+        if !chunk.events.is_empty() && chunk_bytes + bytes >= limit {
+            chunks.push(std::mem::replace(&mut chunk, head.clone()));
+            chunk_bytes = head_bytes;
         }
-        piece.events.push(event);
-        piece_bytes += bytes;
+        chunk.events.push(event);
+        chunk_bytes += bytes;
     }
-    pieces.push(pb::WatchResponse { fragment: false, ..piece });
-    pieces
+    chunks.push(pb::WatchResponse { fragment: false, ..chunk });
+    chunks
 }

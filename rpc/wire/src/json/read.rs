@@ -16,7 +16,7 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
 static STANDARD: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, LENIENT);
 static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SAFE, LENIENT);
 
-/// Encodes a JSON object. An error names the field and the place, never a value: it may be a password.
+/// Encodes a JSON object. An error names the field and its position, never a value: it may be a password.
 pub fn to_message(schema: &'static MessageSchema, json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(Error::custom("a request is a JSON object"));

@@ -76,8 +76,8 @@ fn objects_are_found_however_the_stream_is_cut() {
     let objects = [r#"{"a":"}\"{\\"}"#, "{}", TXN];
     for size in 1..40 {
         let (mut splitter, mut found) = (ValueSplitter::default(), Vec::new());
-        for piece in objects.join(" \r\n").as_bytes().chunks(size) {
-            splitter.push(piece);
+        for chunk in objects.join(" \r\n").as_bytes().chunks(size) {
+            splitter.push(chunk);
             found.extend(std::iter::from_fn(|| splitter.next_value()));
         }
         assert_eq!(found, objects);
@@ -89,9 +89,9 @@ fn altered_json_is_refused_or_becomes_a_message() {
     let (mut random, mut accepted) = (Prng::new(1), 0);
     for _ in 0..20_000 {
         let mut json = TXN.as_bytes().to_vec();
-        let mut place = || random.next_u64() as usize % TXN.len();
-        json.swap(place(), place());
-        json[place()] = place() as u8;
+        let mut index = || random.next_u64() as usize % TXN.len();
+        json.swap(index(), index());
+        json[index()] = index() as u8;
         let mut splitter = ValueSplitter::default();
         splitter.push(&json);
         if let Some(Ok(encoded)) = splitter.next_value().map(|value| to_message(request("/kv/txn"), &value)) {

@@ -139,21 +139,23 @@ fn deletion_too_large(keys: usize) -> Status {
     ))
 }
 
-/// The floor of the history as a `Moment`, so that a client can tell its time in the user's zone.
-const FLOOR: &str = "sternpost-floor-bin";
+/// The oldest retained revision as a `Moment`, so that a client can tell its time in the user's zone.
+const OLDEST_RETAINED: &str = "sternpost-floor-bin";
 
-/// A read of history below its floor.
-pub fn below_floor(floor: Moment) -> Status {
-    let time = jiff::Timestamp::from_millisecond(floor.time_ms.cast_signed()).ok().filter(|_| floor.time_ms > 0);
+/// A read below the oldest retained revision.
+pub fn below_floor(oldest_retained: Moment) -> Status {
+    let time = jiff::Timestamp::from_millisecond(oldest_retained.time_ms.cast_signed())
+        .ok()
+        .filter(|_| oldest_retained.time_ms > 0);
     let time = time.map(|time| time.strftime(", %F %R UTC").to_string()).unwrap_or_default();
-    let mut status = Status::out_of_range(format!("history begins at revision {}{time}", floor.revision));
-    status.metadata_mut().insert_bin(FLOOR, MetadataValue::from_bytes(&floor.encode_to_vec()));
+    let mut status = Status::out_of_range(format!("history begins at revision {}{time}", oldest_retained.revision));
+    status.metadata_mut().insert_bin(OLDEST_RETAINED, MetadataValue::from_bytes(&oldest_retained.encode_to_vec()));
     status
 }
 
-/// The floor that such a status names.
+/// The oldest retained revision that such a status names.
 pub fn floor_in(status: &Status) -> Option<Moment> {
-    Moment::decode(status.metadata().get_bin(FLOOR)?.to_bytes().ok()?).ok()
+    Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()
 }
 
 /// The lowest revision that an undated time may mean.
@@ -198,8 +200,8 @@ pub fn bad_top_request(why: &str) -> Status {
 }
 
 /// A server has left a command's call unanswered for so long.
-pub fn no_answer(patience: std::time::Duration) -> Status {
-    Status::deadline_exceeded(format!("no answer within {} seconds", patience.as_secs()))
+pub fn no_answer(timeout: std::time::Duration) -> Status {
+    Status::deadline_exceeded(format!("no answer within {} seconds", timeout.as_secs()))
 }
 
 /// The failure of a connection to a server.
@@ -493,7 +495,7 @@ pub fn unknown_service() -> Status {
     Status::not_found("unknown service")
 }
 
-/// History went on being compacted while it was being hashed.
+/// Compactions kept deleting versions while they were being hashed.
 pub fn hash_disturbed() -> Status {
     Status::unavailable("etcdserver: compaction overtook the hash, try again")
 }
@@ -564,8 +566,8 @@ mod tests {
     fn a_rewrite_that_is_given_up_says_so() {
         let needed = 2;
         let free = 1;
-        let no_room = "sternpost: no room to rewrite the database file: 2 bytes needed, 1 free";
-        check(Error::NoRoomToShrink { needed, free }, Code::ResourceExhausted, no_room);
+        let no_space = "sternpost: no room to rewrite the database file: 2 bytes needed, 1 free";
+        check(Error::NoRoomToShrink { needed, free }, Code::ResourceExhausted, no_space);
         let failed = Error::ShrinkFailed { reason: "gone".to_owned() };
         check(failed, Code::Internal, "sternpost: the database file was not rewritten: gone");
     }
