@@ -16,10 +16,10 @@ pub struct BackupService(pub Arc<Context>);
 #[tonic::async_trait]
 impl Backup for BackupService {
     async fn upload_now(&self, request: Request<UploadNowRequest>) -> Answered<UploadNowResponse> {
-        self.0.barrier().await?;
+        let (_, request) = self.0.begin(request).await?;
         let config = &self.0.config;
         let outcome = tokio::select! {
-            outcome = config.node.back_up_now(&config.state.backup, request.get_ref().full) => outcome,
+            outcome = config.node.back_up_now(&config.state.backup, request.full) => outcome,
             () = self.0.stopping() => return Err(status::stopped()),
         };
         Ok(Response::new(match outcome {

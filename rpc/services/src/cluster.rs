@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use cluster::{MemberChange, MemberRow, MemberTable, Publication};
 use rpc_members::Node;
-use rpc_net::audit::AuditNotes;
 use rpc_net::edge::ReachedAddress;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::cluster_server::Cluster;
@@ -13,6 +12,7 @@ use storage::{Entropy, MemberId, Revision, SystemEntropy};
 use tonic::{Request, Response, Status};
 
 use super::listed_urls::ClientRoute;
+use crate::call::Call;
 use crate::context::{Answered, Context};
 
 /// The service `etcdserverpb.Cluster`.
@@ -50,8 +50,8 @@ impl ClusterService {
     }
 
     /// Answers the members after the change.
-    async fn change(&self, notes: AuditNotes, id: u64, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
-        notes.add(|facts| {
+    async fn change(&self, call: &Call, id: u64, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
+        call.audit(|facts| {
             facts.member(id);
             if let MemberChange::Add(MemberRow { peer_urls, .. }) | MemberChange::Move(peer_urls) = &change {
                 facts.detail("peer_urls", peer_urls.join(","));
@@ -86,46 +86,45 @@ impl Cluster for ClusterService {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
-        if request.get_ref().linearizable {
-            self.context.barrier().await?;
-        }
-        let members = self.listed(self.context.config.node.listed_table().await, request.extensions().get());
+        let reached = request.extensions().get::<ReachedAddress>().cloned();
+        self.context.begin(request).await?;
+        let members = self.listed(self.context.config.node.listed_table().await, reached.as_ref());
         Ok(Response::new(pb::MemberListResponse { header: self.header(), members }))
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
-        let notes = AuditNotes::of(&request);
-        let request = request.into_inner();
+        let (call, request) = self.context.begin(request).await?;
         let id = SystemEntropy.next_u64().max(1);
         let row = MemberRow {
             peer_urls: checked_urls(&request.peer_ur_ls)?,
             is_learner: request.is_learner,
             published: None,
         };
-        let members = self.change(notes, id, MemberChange::Add(row)).await?;
+        let members = self.change(&call, id, MemberChange::Add(row)).await?;
         let member = members.iter().find(|member| member.id == id).cloned();
         Ok(Response::new(pb::MemberAddResponse { header: self.header(), member, members }))
     }
 
     async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Answered<pb::MemberRemoveResponse> {
-        let members = self.change(AuditNotes::of(&request), request.get_ref().id, MemberChange::Remove).await?;
+        let (call, request) = self.context.begin(request).await?;
+        let members = self.change(&call, request.id, MemberChange::Remove).await?;
         Ok(Response::new(pb::MemberRemoveResponse { header: self.header(), members }))
     }
 
     async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
-        let notes = AuditNotes::of(&request);
-        let pb::MemberUpdateRequest { id, peer_ur_ls: urls } = request.into_inner();
+        let (call, pb::MemberUpdateRequest { id, peer_ur_ls: urls }) = self.context.begin(request).await?;
         // Nobody dials the URLs of a single node, and etcd accepts any.
         let urls = match self.context.config.node {
             Node::Single(_) => urls,
             Node::Member(_) => checked_urls(&urls)?,
         };
-        let members = self.change(notes, id, MemberChange::Move(urls)).await?;
+        let members = self.change(&call, id, MemberChange::Move(urls)).await?;
         Ok(Response::new(pb::MemberUpdateResponse { header: self.header(), members }))
     }
 
     async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Answered<pb::MemberPromoteResponse> {
-        let members = self.change(AuditNotes::of(&request), request.get_ref().id, MemberChange::Promote).await?;
+        let (call, request) = self.context.begin(request).await?;
+        let members = self.change(&call, request.id, MemberChange::Promote).await?;
         Ok(Response::new(pb::MemberPromoteResponse { header: self.header(), members }))
     }
 }

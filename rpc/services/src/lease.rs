@@ -5,20 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use rpc_auth::{Credentials, caller};
+use rpc_auth::Credentials;
 use rpc_members::Node;
-use rpc_net::audit::AuditNotes;
-use rpc_net::memory::replies;
-use rpc_state::metrics::Timed;
-use rpc_wire::convert::{self, Envelope};
+use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::lease_server::Lease;
 use rpc_wire::status;
-use storage::access::Caller;
 use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::context::Context;
+use crate::call::Call;
+use crate::context::{Answered, Context};
 
 /// The service `etcdserverpb.Lease`.
 #[derive(Debug)]
@@ -43,39 +40,18 @@ const RENEWALS_AT_ONCE: usize = 32;
 impl Lease for LeaseService {
     type LeaseKeepAliveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
 
-    async fn lease_grant(
-        &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let caller = caller(&request);
-        let notes = AuditNotes::of(&request);
-        let request = request.into_inner();
-        self.context.check_size(Envelope::LeaseGrant, &request)?;
-        let ttl_min = self.context.config.min_lease_ttl_seconds;
-        let (id, ttl) = convert::lease_grant(&request, ttl_min);
-        let grant = self.context.keyspace.on_behalf_of(caller).lease_grant(id, ttl);
-        let reply = self.context.timed(Timed::LeaseGrant, self.context.judged(grant)).await?;
-        notes.add(|facts| {
-            facts.lease(reply.id.0);
-            facts.detail("ttl", reply.ttl);
-            facts.revision = Some(reply.revision);
-        });
+    async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Answered<pb::LeaseGrantResponse> {
+        let (call, request) = self.context.begin(request).await?;
+        let (id, ttl) = convert::lease_grant(&request, self.context.config.min_lease_ttl_seconds);
+        let reply = call.write(|keyspace| keyspace.lease_grant(id, ttl)).await?;
+
         let header = self.context.header(reply.revision);
         Ok(Response::new(pb::LeaseGrantResponse { header, id: reply.id.0, ttl: reply.ttl, error: String::new() }))
     }
 
-    async fn lease_revoke(
-        &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let caller = caller(&request);
-        let notes = AuditNotes::of(&request);
-        let request = request.into_inner();
-        notes.add(|facts| facts.lease(request.id));
-        self.context.check_size(Envelope::LeaseRevoke, &request)?;
-        let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
-        let revision = self.context.timed(Timed::LeaseRevoke, self.context.judged(revoke)).await?;
-        notes.add(|facts| facts.revision = Some(revision));
+    async fn lease_revoke(&self, request: Request<pb::LeaseRevokeRequest>) -> Answered<pb::LeaseRevokeResponse> {
+        let (call, request) = self.context.begin(request).await?;
+        let revision = call.write(|keyspace| keyspace.lease_revoke(LeaseId(request.id))).await?;
         Ok(Response::new(pb::LeaseRevokeResponse { header: self.context.header(revision) }))
     }
 
@@ -109,13 +85,14 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        let caller = caller(&request);
-        let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
-        self.context.barrier().await?;
-        let _reservation = if keys { Some(replies::reserve().await) } else { None };
-        let mut lease =
-            self.context.read(move |context, _| Ok(context.keyspace.lease_time_to_live(LeaseId(id), keys)?)).await?;
-        lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
+        let (call, pb::LeaseTimeToLiveRequest { id, keys }) = self.context.begin(request).await?;
+        let _reservation = if keys { Some(call.reserve_reply().await) } else { None };
+        let mut lease = self
+            .context
+            .read_blocking(move |context, _| Ok(context.keyspace.lease_time_to_live(LeaseId(id), keys)?))
+            .await?;
+        lease.iter().try_for_each(|lease| check_readable(&call, &lease.keys))?;
+
         if let Some(counted_here) = lease.as_ref().map(|lease| lease.ttl) {
             let ttl = self.context.config.node.time_to_live(LeaseId(id), counted_here).await?;
             lease = lease.zip(ttl).map(|(mut lease, ttl)| {
@@ -123,6 +100,7 @@ impl Lease for LeaseService {
                 lease
             });
         }
+
         let answer = match lease {
             Some(lease) => pb::LeaseTimeToLiveResponse {
                 header: self.context.header(lease.revision),
@@ -143,23 +121,23 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        self.context.barrier().await?;
-        let _reservation = replies::reserve().await;
+        let (call, _) = self.context.begin(request).await?;
+        let _reservation = call.reserve_reply().await;
         let header = self.context.header_now();
-        let caller = caller(&request);
         let mut leases = self.context.keyspace.leases();
         if !self.context.keyspace.keeps_time() {
             // Only the leader knows the order of expiry.
             leases.sort_unstable();
         }
-        if self.context.keyspace.access().check_root(&caller).is_err() {
+
+        if call.check_root().is_err() {
             let leases = leases.clone();
             self.context
-                .read(move |context, permit| {
+                .read_blocking(move |context, permit| {
                     for id in leases {
                         permit.go_on(0)?;
                         let keys = context.keyspace.lease_time_to_live(id, true)?.map(|lease| lease.keys);
-                        check_readable(context, &caller, &keys.unwrap_or_default())?;
+                        check_readable(&call, &keys.unwrap_or_default())?;
                     }
                     Ok(())
                 })
@@ -189,15 +167,15 @@ async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, i
     if access.is_enabled() {
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
-        context.short(check).await?.map_err(status::refused)?;
+        context.read_short(check).await?.map_err(status::refused)?;
     }
     Ok(context.config.node.renew(LeaseId(id), context.errors()).await?.unwrap_or(0))
 }
 
 /// Checks that the caller may read all keys of a lease.
-fn check_readable(context: &Context, caller: &Caller, keys: &[Bytes]) -> Result<(), Status> {
-    if keys.is_empty() || context.keyspace.access().check_root(caller).is_ok() {
+fn check_readable(call: &Call, keys: &[Bytes]) -> Result<(), Status> {
+    if keys.is_empty() || call.check_root().is_ok() {
         return Ok(());
     }
-    context.check(caller, |rights| keys.iter().try_for_each(|key| rights.check_readable(key, &RangeEnd::SingleKey)))
+    call.check(|rights| keys.iter().try_for_each(|key| rights.check_readable(key, &RangeEnd::SingleKey)))
 }

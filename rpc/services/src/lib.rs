@@ -1,4 +1,17 @@
-//! The services of the API: each method converts, asks the keyspace, converts back.
+//! The services of the etcd API, and Sternpost's own. A handler begins a call, asks the keyspace, and converts the reply.
+//!
+//! Start with `kv.rs`. `call/` does what all calls share, and lists what a new call must do.
+//!
+//! - `kv.rs`, `watch/`, `lease.rs`, `auth.rs`, `cluster.rs`, `maintenance.rs`: etcd's services.
+//! - `range/`: replies that are too long for memory, and are read and sent in chunks.
+//! - `recipes/`: locks and elections. They are built from ordinary reads, watches and transactions, as a client could
+//!   build them.
+//! - `history/`, `backup.rs`: Sternpost's services for kept history and for the backup.
+//! - `top/`: the table of `top`. `call/counting.rs` offers each request to a sample. `top/` collects the samples of all
+//!   members, drops what the caller may not read, and groups the rest. The sizes of keys come from a paced walk of the
+//!   index, which runs only while somebody asks.
+//! - `overview/`: the health of a cluster, as `status` and the web UI show it.
+//! - `http_endpoints/`: `/health`, `/livez`, `/readyz`, `/metrics` and `/version`.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -6,11 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures_util::Stream;
-use rpc_auth::caller;
-use rpc_net::audit::{AuditLevel, AuditNotes};
-use rpc_state::metrics::{Timed, data_limit};
+use rpc_state::metrics::data_limit;
 use rpc_upkeep::rewrite;
-use rpc_wire::convert::{self, Envelope};
+use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use rpc_wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
@@ -18,10 +16,11 @@ use rpc_wire::pb::etcdserverpb::maintenance_server::Maintenance;
 use rpc_wire::raw_reply;
 use rpc_wire::status;
 use storage::MemberId;
-use storage::access::{Access, Caller};
+use storage::access::Access;
 use tonic::{Request, Response, Status};
 
 use super::snapshot;
+use crate::call::Call;
 use crate::context::{Answered, Context};
 use crate::hash_kv;
 
@@ -77,16 +76,14 @@ impl MaintenanceService {
     /// Raises or clears one alarm; answers with it if it is, or was, raised.
     async fn set_alarm(
         &self,
-        caller: Caller,
+        call: &Call,
         request: &pb::AlarmRequest,
         raised: bool,
     ) -> Result<pb::AlarmResponse, Status> {
-        self.context.check_size(Envelope::Alarm, request)?;
         let Some(alarm) = convert::alarm(request) else {
             return Ok(pb::AlarmResponse { header: self.context.header_now(), alarms: Vec::new() });
         };
-        let pending = self.context.keyspace.on_behalf_of(caller).set_alarm(alarm, raised);
-        let (revision, touched) = self.context.timed(Timed::Alarm, self.context.judged(pending)).await?;
+        let (revision, touched) = call.write(|keyspace| keyspace.set_alarm(alarm, raised)).await?;
         self.context.config.state.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
@@ -94,8 +91,10 @@ impl MaintenanceService {
 
     async fn hash_at(&self, revision: i64) -> Result<pb::HashKvResponse, Status> {
         let begun = Instant::now();
-        let hashed =
-            self.context.read(move |context, permit| Ok(hash_kv::hash(&context.keyspace, revision, permit)?)).await?;
+        let hashed = self
+            .context
+            .read_blocking(move |context, permit| Ok(hash_kv::hash(&context.keyspace, revision, permit)?))
+            .await?;
         self.context.config.state.metrics.durations.hashed(begun.elapsed());
         let hashed = hashed.ok_or_else(status::hash_disturbed)?;
         Ok(pb::HashKvResponse {
@@ -127,57 +126,55 @@ fn signed(bytes: u64) -> i64 {
 impl Maintenance for MaintenanceService {
     type SnapshotStream = Pin<Box<dyn Stream<Item = Result<pb::SnapshotResponse, Status>> + Send>>;
 
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> Answered<pb::StatusResponse> {
+        self.context.begin(request).await?;
         Ok(Response::new(self.status_now()))
     }
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let caller = caller(&request);
-        let notes = AuditNotes::of(&request);
-        let request = request.into_inner();
-        if request.action == AlarmAction::Get as i32 {
-            notes.add(|facts| facts.level = AuditLevel::Read);
-        } else {
-            notes.add(|facts| {
-                facts.detail("change", format!("{} {}", request.action().as_str_name(), request.alarm().as_str_name()));
-                facts.member(request.member_id);
-            });
-            self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
+        let (call, request) = self.context.begin(request).await?;
+        if request.action != AlarmAction::Get as i32 {
+            call.check_root()?;
         }
+
         // `etcdctl endpoint health` lists the alarms. In etcd that needs the log, so it fails on a stalled disk.
         if let Some(wait) = self.context.keyspace.disk_stall() {
             return Err(status::stalled(&wait));
         }
         let answer = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => self.context.barrier().await.map(|()| self.alarms(&request))?,
-            Ok(AlarmAction::Activate) => self.set_alarm(caller, &request, true).await?,
-            Ok(AlarmAction::Deactivate) => self.set_alarm(caller, &request, false).await?,
+            Ok(AlarmAction::Activate) => self.set_alarm(&call, &request, true).await?,
+            Ok(AlarmAction::Deactivate) => self.set_alarm(&call, &request, false).await?,
             Err(_) => return Err(status::unknown_alarm_action()),
         };
         Ok(Response::new(answer))
     }
 
-    async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
+    async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Answered<pb::DefragmentResponse> {
+        let (call, _) = self.context.begin(request).await?;
         self.context.config.state.backup.give_way(self.context.keyspace.status().compacted).await;
         let defragmented =
             rewrite::rewrite(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
-        defragmented.map_err(|error| self.context.write_failure(&error))?;
+        defragmented.map_err(|error| call.write_failure(&error))?;
         // Like etcd's, this answer has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
-        Ok(Response::new(self.hash_at(request.into_inner().revision).await?))
+        let (_, request) = self.context.begin(request).await?;
+        Ok(Response::new(self.hash_at(request.revision).await?))
     }
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+        let (call, _) = self.context.begin(request).await?;
         let messages = snapshot::messages(Arc::clone(&self.context));
-        let messages = self.context.while_permitted(caller(&request), Access::check_root, messages);
+        let messages = call.while_permitted(Access::check_root, messages);
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), messages))
     }
 
     /// Hashes the keys' versions, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.
-    async fn hash(&self, _: Request<pb::HashRequest>) -> Answered<pb::HashResponse> {
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Answered<pb::HashResponse> {
+        self.context.begin(request).await?;
         let keys = self.hash_at(0).await?;
         let keyspace = &self.context.keyspace;
         let mut leases = keyspace.leases();
@@ -192,14 +189,14 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
-        AuditNotes::of(&request).add(|facts| facts.member(request.get_ref().target_id));
-        self.context.config.node.move_leader(MemberId(request.get_ref().target_id)).await?;
+        let (_, request) = self.context.begin(request).await?;
+        self.context.config.node.move_leader(MemberId(request.target_id)).await?;
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 
     /// No data needs preparing: a snapshot serves the older etcd as it is.
     async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Answered<pb::DowngradeResponse> {
-        let request = request.into_inner();
+        let (_, request) = self.context.begin(request).await?;
         match DowngradeAction::try_from(request.action).map_err(|_| status::unknown_downgrade_action())? {
             DowngradeAction::Cancel => self.downgrading.store(false, Ordering::Relaxed),
             action => {

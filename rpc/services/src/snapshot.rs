@@ -79,12 +79,13 @@ async fn next_of(stage: &mut mpsc::Receiver<StageOutput>) -> StageOutput {
 }
 
 async fn read_all(context: &Arc<Context>, out: &mpsc::Sender<StageOutput>) -> Result<(), Status> {
-    let mut stream: SnapshotStream = context.read(|context, _| Ok(context.keyspace.snapshot().without_hash())).await?;
+    let mut stream: SnapshotStream =
+        context.read_blocking(|context, _| Ok(context.keyspace.snapshot().without_hash())).await?;
     let mut unsent = Bytes::new();
     while let Ok(slot) = out.reserve().await {
         if unsent.is_empty() {
             let read;
-            (read, stream) = context.read(move |_, _| Ok((stream.next_piece()?, stream))).await?;
+            (read, stream) = context.read_blocking(move |_, _| Ok((stream.next_piece()?, stream))).await?;
             let Some(read) = read else { break };
             unsent = read;
         }
@@ -108,7 +109,7 @@ async fn hash_all(
         };
         slot.send(Ok(Some((chunk.clone(), behind))));
         hash = context
-            .read(move |_, _| {
+            .read_blocking(move |_, _| {
                 hash.update(&chunk);
                 Ok(hash)
             })

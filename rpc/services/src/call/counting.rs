@@ -39,8 +39,10 @@ pub(crate) struct CompareAndSwap(SampledRequest);
 impl CompareAndSwap {
     pub(crate) fn of(call: &Request<pb::TxnRequest>) -> Option<CompareAndSwap> {
         let txn = call.get_ref();
-        let condition =
-            txn.compare.first().filter(|_| can_change_keys(&txn.success) && !can_change_keys(&txn.failure))?;
+        let condition = txn.compare.first()?;
+        if !can_change_keys(&txn.success) || can_change_keys(&txn.failure) {
+            return None;
+        }
 
         let keys = KeySpan::from_wire(&condition.key, &condition.range_end);
         Some(CompareAndSwap(SampledRequest { keys, client: client_of(call), bytes: 0 }))
@@ -59,13 +61,11 @@ pub(crate) struct CallCounter<'a, T> {
     call: &'a Request<T>,
 }
 
-impl Context {
-    pub(crate) fn count<'a, T>(&'a self, call: &'a Request<T>) -> CallCounter<'a, T> {
-        CallCounter { context: self, call }
+impl<'a, T> CallCounter<'a, T> {
+    pub(super) fn new(context: &'a Context, call: &'a Request<T>) -> CallCounter<'a, T> {
+        CallCounter { context, call }
     }
-}
 
-impl<T> CallCounter<'_, T> {
     pub(crate) fn range(&self, range: &pb::RangeRequest) {
         self.read(|| KeySpan::from_wire(&range.key, &range.range_end));
     }
@@ -91,8 +91,11 @@ impl<T> CallCounter<'_, T> {
                 Operation::RequestTxn(nested) => self.txn(nested),
             }
         }
-        for compare in txn.compare.iter().filter(|_| branch.is_empty()) {
-            self.read(|| KeySpan::from_wire(&compare.key, &compare.range_end));
+
+        if branch.is_empty() {
+            for compare in &txn.compare {
+                self.read(|| KeySpan::from_wire(&compare.key, &compare.range_end));
+            }
         }
     }
 

@@ -16,7 +16,7 @@ const CONFIRMATION_READS: u32 = 32;
 /// The number of reads sent to blocking threads after a confirmed slow one.
 const BLOCKING_READS: u32 = 1000;
 
-/// Tracks whether an inline read was slow recently.
+/// Remembers whether inline reads were slow recently.
 #[derive(Debug, Default)]
 pub(crate) struct InlineReads {
     blocking_reads_left: AtomicU32,

@@ -21,7 +21,7 @@ impl UndoLog {
         Some(UndoLog { to, keys: request.get_ref().success.len(), caller: caller(request) })
     }
 
-    pub(crate) fn note(&self, facts: &mut CallFacts) {
+    pub(crate) fn audit(&self, facts: &mut CallFacts) {
         facts.level = AuditLevel::Administration;
         facts.detail("undo_to", self.to);
     }

@@ -1,149 +1,143 @@
-//! Builds the replies of write requests. A reply's data is read after the commit, so its memory is reserved before.
+//! Builds the reply of a write. The keys in a reply are read after the commit, so their memory is reserved before it.
 
 use std::sync::Arc;
 
 use prost::Message;
-use rpc_net::audit::AuditNotes;
 use rpc_net::memory::MemoryAccount;
 use rpc_net::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
+use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::{raw_reply, status};
-use storage::access::{Caller, Judged};
-use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
+use storage::{Committed, Content, DeleteRange, Op, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
 
+use super::Call;
+use super::write::HasRevision;
 use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
-use crate::context::Context;
-use crate::range::{self, reply::BegunReply};
+use crate::context::{Answered, Context};
+use crate::range;
+use crate::range::reply::BegunReply;
 
-/// The largest reply to a write request, in bytes.
+/// The largest reply to a write, in bytes.
 const REPLY_BYTES_MAX: usize = 64 << 20;
-/// Up to this many single-key reads need no size estimate.
+/// A reply with at most this many single keys needs no estimate of its size.
 const UNESTIMATED_KEYS_MAX: usize = 16;
 
-/// Memory for an answer that may be large.
-type ReplyMemory = Option<(Arc<MemoryAccount>, Reservation)>;
+/// The memory that is reserved for a large reply.
+pub(crate) struct ReplyMemory {
+    account: Arc<MemoryAccount>,
+    reservation: Reservation,
+}
 
-impl Context {
-    /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
-    /// memory is short.
-    pub(crate) async fn reserve_for_reply(
-        self: &Arc<Self>,
-        caller: &Caller,
-        txn: Txn,
-    ) -> Result<(Txn, ReplyMemory), Status> {
+impl Call {
+    /// Estimates the reply of a transaction that writes, and reserves that much memory. A small reply needs none.
+    pub(super) async fn reserve_for_txn(&self, txn: Txn) -> Result<(Txn, Option<ReplyMemory>), Status> {
         let mut keys = 0;
         let mut is_long = false;
         count_reads(&txn, &mut keys, &mut is_long);
         if !is_long && keys <= UNESTIMATED_KEYS_MAX {
             return Ok((txn, None));
         }
-        // The size of an answer tells about keys.
-        self.check(caller, |rights| rights.check_txn(&txn))?;
-        let reservation = replies::reserve().await;
-        let find = move |context: &Context, permit: &BlockingReadPermit| {
+
+        // A refusal for its size would tell the caller something about keys that the caller may not read.
+        self.check(|rights| rights.check_txn(&txn))?;
+
+        let reservation = self.reserve_reply().await;
+        let estimate = move |context: &Context, permit: &BlockingReadPermit| {
             let bytes = context.keyspace.answer_bytes(&txn, REPLY_BYTES_MAX, permit)?;
             if bytes > REPLY_BYTES_MAX {
                 return Err(status::answer_too_large(REPLY_BYTES_MAX).into());
             }
-            // Once as it is read, once as it is sent.
+
+            // The reply is in memory twice: as it was read, and encoded.
             permit.go_on(2 * bytes)?;
-            let memory = Arc::clone(permit.memory());
-            // Pin the memory: a committed write cannot be refused.
-            memory.pin(true).map_err(|_| ReadError::NoMemory)?;
-            Ok((txn, Some((memory, reservation))))
+            let account = Arc::clone(permit.memory());
+            // The budget must not take this memory back, because a committed write cannot be refused.
+            account.pin(true).map_err(|_| ReadError::NoMemory)?;
+            Ok((txn, Some(ReplyMemory { account, reservation })))
         };
-        Box::pin(self.read(find)).await
+        Box::pin(self.context.read_blocking(estimate)).await
     }
 
-    /// Like `reserve_for_reply`, for a deletion that returns the deleted keys.
-    pub(crate) async fn reserve_for_deleted(
-        self: &Arc<Self>,
-        caller: &Caller,
+    /// Like `reserve_for_txn`, for a deletion that returns the deleted keys.
+    pub(super) async fn reserve_for_deleted(
+        &self,
         delete: DeleteRange,
-    ) -> Result<(DeleteRange, ReplyMemory), Status> {
+    ) -> Result<(DeleteRange, Option<ReplyMemory>), Status> {
         if !delete.prev_kv {
             return Ok((delete, None));
         }
+
         let txn = Txn { success: vec![Op::DeleteRange(delete)], ..Txn::default() };
-        let (mut txn, memory) = self.reserve_for_reply(caller, txn).await?;
+        let (mut txn, memory) = self.reserve_for_txn(txn).await?;
         match txn.success.pop() {
             Some(Op::DeleteRange(delete)) => Ok((delete, memory)),
-            _ => unreachable!("it is the one that was put there"),
+            _ => unreachable!("the transaction was built from this deletion"),
         }
     }
 
-    /// Waits for a request to commit and builds its reply.
-    pub(crate) async fn carried_out<T, M>(
-        self: &Arc<Self>,
-        request: Pending<Judged<Committed<T>>>,
-        notes: &AuditNotes,
-        memory: ReplyMemory,
-        message: fn(&Context, T) -> M,
-    ) -> Result<Response<M>, Status>
-    where
-        T: Send + 'static,
-        M: Message + Default + 'static,
-    {
-        let committed = self.judged(request).await?;
-        notes.add(|facts| facts.revision = committed.revision());
-        self.answer_to(committed, memory, message).await
-    }
-
-    /// The reply to a write that was carried out.
-    pub(crate) async fn answer_to<T, M>(
-        self: &Arc<Self>,
+    /// Builds the reply to a committed write.
+    pub(super) async fn reply_to_write<T, M>(
+        &self,
         committed: Committed<T>,
-        memory: ReplyMemory,
-        message: fn(&Context, T) -> M,
-    ) -> Result<Response<M>, Status>
+        memory: Option<ReplyMemory>,
+        message: fn(Option<ResponseHeader>, T) -> M,
+    ) -> Answered<M>
     where
-        T: Send + 'static,
+        T: HasRevision + Send + 'static,
         M: Message + Default + 'static,
     {
+        let context = &self.context;
+
+        // The usual case: nothing is left to read.
         if committed.is_complete() {
-            let reply = committed.read(&ToTheEnd).map_err(|error| self.errors().report(&error))?;
-            let reply = message(self, reply);
-            // The reply shares its values with the keyspace until it is encoded.
+            let reply = committed.read(&ToTheEnd).map_err(|error| context.errors().report(&error))?;
+            let reply = message(context.header(reply.revision()), reply);
+            // Until it is encoded, the reply shares its values with the keyspace. So waiting here costs no memory.
             if memory.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
-                drop(replies::reserve().await);
+                drop(self.reserve_reply().await);
             }
             return Ok(Response::new(reply));
         }
+
+        // The other cases are boxed, so that they do not enlarge the future of every write.
         if memory.is_none() && committed.is_short() {
-            let reply = Box::pin(self.short_reply(move |_| committed.read(&ToTheEnd))).await?;
-            return Ok(Response::new(message(self, reply)));
+            let reply = Box::pin(context.read_short_reply(move |_| committed.read(&ToTheEnd))).await?;
+            return Ok(Response::new(message(context.header(reply.revision()), reply)));
         }
-        // Boxed, so that this rare path does not enlarge the future of every request.
-        Box::pin(self.read_answer(committed, memory, message)).await
+        Box::pin(self.long_reply_to_write(committed, memory, message)).await
     }
 
-    /// Performs the reply's deferred reads on a blocking thread, and sends the reply in chunks.
-    async fn read_answer<T, M>(
-        self: &Arc<Self>,
+    /// Runs the write's deferred reads on a blocking thread, and sends the reply in chunks.
+    async fn long_reply_to_write<T, M>(
+        &self,
         committed: Committed<T>,
-        memory: ReplyMemory,
-        message: fn(&Context, T) -> M,
-    ) -> Result<Response<M>, Status>
+        memory: Option<ReplyMemory>,
+        message: fn(Option<ResponseHeader>, T) -> M,
+    ) -> Answered<M>
     where
-        T: Send + 'static,
+        T: HasRevision + Send + 'static,
         M: Message + Default + 'static,
     {
-        let context = Arc::clone(self);
+        let context = Arc::clone(&self.context);
         let read = move |permit: &BlockingReadPermit| {
             let reply = committed.read(permit)?;
-            let first = range::reply::message(&context.keyspace, &message(&context, reply), permit);
-            // Unpin, so that a stalled client cannot keep the memory from others.
+            let reply = message(context.header(reply.revision()), reply);
+            let first = range::reply::message(&context.keyspace, &reply, permit);
+            drop(reply);
+
+            // From here on the budget may take the memory back, so that a stalled client cannot keep it from others.
             permit.memory().pin(false).map_err(|_| ReadError::NoMemory)?;
             first
         };
-        let begun = match memory {
-            Some((memory, reservation)) => BegunReply {
-                first: BlockingRead::within(memory, Arc::clone(&self.config.state), read).await?,
-                reservation,
-            },
-            None => BegunReply::read(self, |_, permit| read(permit)).await?,
+
+        let reply = match memory {
+            Some(ReplyMemory { account, reservation }) => {
+                let first = BlockingRead::within(account, Arc::clone(&self.context.config.state), read).await?;
+                BegunReply { first, reservation }
+            }
+            None => BegunReply::read(&self.context, |_, permit| read(permit)).await?,
         };
-        Ok(raw_reply::reply(M::default(), begun.chunks(Arc::clone(self))))
+        Ok(raw_reply::reply(M::default(), reply.chunks(Arc::clone(&self.context))))
     }
 }
 

@@ -20,9 +20,9 @@ const VERSIONS_MAX: usize = 20_000;
 const STEP_VERSIONS: usize = 4096;
 
 /// The keys of a request.
-pub(super) struct KeyFilter {
-    pub(super) range: KeyRange,
-    pub(super) contains: Bytes,
+pub(crate) struct KeyFilter {
+    pub(crate) range: KeyRange,
+    pub(crate) contains: Bytes,
 }
 
 impl KeyFilter {
@@ -192,7 +192,7 @@ impl VersionWalk {
         };
         let wanted_versions = if self.deletions_only { u64::MAX } else { self.left };
         let limit = usize::try_from(wanted_versions).unwrap_or(usize::MAX).clamp(CHUNK_KEYS, VERSIONS_MAX);
-        let found = view.versions(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
+        let found = view.places(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
         self.walk_cost = self.walk_cost.max(cost.get());
         self.credit = self.walk_cost;
         self.found = found.iter().map(|(at, _)| *at).collect::<Vec<_>>().into_iter();

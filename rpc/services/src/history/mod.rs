@@ -8,20 +8,18 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use rpc_auth::caller;
-use rpc_net::audit::AuditNotes;
-use rpc_net::memory::replies;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;
 use rpc_wire::{message_stream, status};
-use storage::access::{Access, Caller};
-use storage::{Error, HistoryView, Key, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
+use storage::{Error, HistoryView, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
+use crate::call::Call;
 use crate::context::{Answered, Context};
-use chunks::{ChangeChunks, KeyFilter, KeyWalk, VersionWalk, WalkKind};
+pub(crate) use chunks::KeyFilter;
+use chunks::{ChangeChunks, KeyWalk, VersionWalk, WalkKind};
 use values::OnCorruption;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
@@ -37,12 +35,12 @@ impl History for HistoryService {
     type DifferencesStream = ChangeStream;
 
     async fn resolve(&self, request: Request<pb::ResolveRequest>) -> Answered<pb::ResolveResponse> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let range = match &request.keys {
-            None => self.0.barrier().await.map(|()| None)?,
-            keys => Some(self.admit(&caller, keys.clone()).await?.range),
-        };
+        let (call, (keys, request)) = self.0.begin(request).await?;
+        let range = keys.map(|keys| keys.range);
+        if let Some(range) = &range {
+            call.check(|rights| rights.check_read(range))?;
+        }
+
         let now_ms = self.0.keyspace.wall_ms();
         // A caller that asks for no gaps must not be led below one.
         let view_of = if range.is_some() { Keyspace::uneven_history } else { Keyspace::history };
@@ -54,24 +52,19 @@ impl History for HistoryService {
     }
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let keys = self.admit(&caller, request.keys.clone()).await?;
-        Ok(self.stream(caller, keys, VersionWalk::new(&request, self.revision(request.upto))).await)
+        let (call, (keys, request)) = self.0.begin(request).await?;
+        self.stream(&call, keys, VersionWalk::new(&request, self.revision(request.upto))).await
     }
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
-        let caller = caller(&request);
-        let pb::RangeRequest { keys, revision, keys_only, with_deleted } = request.into_inner();
-        let keys = self.admit(&caller, keys).await?;
+        let (call, (keys, request)) = self.0.begin(request).await?;
+        let pb::RangeRequest { revision, keys_only, with_deleted, .. } = request;
         let walk = KeyWalk::new(&keys, self.revision(revision), WalkKind::Range { keys_only, with_deleted });
-        Ok(self.stream(caller, keys, walk).await)
+        self.stream(&call, keys, walk).await
     }
 
     async fn differences(&self, request: Request<pb::DifferencesRequest>) -> Answered<ChangeStream> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        let keys = self.admit(&caller, request.keys).await?;
+        let (call, (keys, request)) = self.0.begin(request).await?;
         let [from, to] = [request.from, request.to].map(|asked| self.revision(asked));
         let walk = KeyWalk::new(
             &keys,
@@ -82,32 +75,30 @@ impl History for HistoryService {
                 on_corruption: OnCorruption::asked(request.marks_corrupt),
             },
         );
-        Ok(self.stream(caller, keys, walk).await)
+        self.stream(&call, keys, walk).await
     }
 
     async fn level(&self, request: Request<pb::LevelRequest>) -> Answered<pb::LevelResponse> {
-        let caller = caller(&request);
-        let request = request.into_inner();
-        self.0.barrier().await?;
-        let _reservation = replies::reserve().await;
+        let (call, request) = self.0.begin(request).await?;
+        let _reservation = call.reserve_reply().await;
         let range = level::below(&request.prefix);
         let read = self.read_in(Keyspace::history, move |view, permit| level::names(view, &request, permit));
-        self.0.permitted(&caller, |rights| rights.check_read(&range), read).await.map(Response::new)
+        call.read(|rights| rights.check_read(&range), read).await.map(Response::new)
     }
 
     async fn forget(&self, request: Request<pb::ForgetRequest>) -> Answered<pb::ForgetResponse> {
-        let caller = caller(&request);
-        let notes = AuditNotes::of(&request);
-        let pb::ForgetRequest { key, range_end } = request.into_inner();
-        let range = self.admit(&caller, Some(pb::Keys { key, range_end, ..pb::Keys::default() })).await?.range;
-        notes.add(|facts| facts.range("forget", &range));
+        let (call, (range, _)) = self.0.begin(request).await?;
+        call.check(|rights| rights.check_read(&range))?;
+        call.audit(|facts| facts.range("forget", &range));
+
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
-        let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
-        notes.add(|facts| facts.revision = Some(keyspace.revision()));
+        let begins = call.write(|keyspace| keyspace.forget(range, last.unwrap_or(Revision(-1)))).await?;
+        call.audit(|facts| facts.revision = Some(keyspace.revision()));
         info!(revision = %begins, "forgot the old versions of a range");
-        // Also without a version here: free pages and the log outlive a compaction, and another member may keep more.
+
+        // Also without a version here: free pages and the WAL outlive a compaction, and another member may keep more.
         let remains = self.0.config.node.erase(&self.0.config.state).await;
         if !remains.is_empty() {
             return Err(status::not_erased(&remains));
@@ -118,15 +109,6 @@ impl History for HistoryService {
 }
 
 impl HistoryService {
-    /// Catches up with other members, and checks that the caller may read the keys.
-    async fn admit(&self, caller: &Caller, keys: Option<pb::Keys>) -> Result<KeyFilter, Status> {
-        let pb::Keys { key, range_end, contains } = keys.unwrap_or_default();
-        let range = KeyRange::from_wire(Key::new(key).map_err(|error| status::of(&error))?, range_end);
-        self.0.barrier().await?;
-        self.0.check(caller, |rights| rights.check_read(&range))?;
-        Ok(KeyFilter { range, contains })
-    }
-
     fn revision(&self, asked: i64) -> Revision {
         if asked == 0 { self.0.keyspace.revision() } else { Revision(asked) }
     }
@@ -143,7 +125,7 @@ impl HistoryService {
         view_of: fn(&Keyspace) -> HistoryView,
         read: impl FnOnce(&HistoryView, &dyn ReadPermit) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
-        let reading = self.0.read(move |context, permit| {
+        let reading = self.0.read_blocking(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
                 Err(Error::Compacted { .. }) => Err(status::below_floor(moment(&view, view.floor())?).into()),
@@ -153,8 +135,10 @@ impl HistoryService {
         reading.await
     }
 
-    async fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangeChunks) -> Response<ChangeStream> {
-        let reservation = replies::reserve().await;
+    /// Streams the changes that `walk` finds, if the caller may read the keys.
+    async fn stream(&self, call: &Call, keys: KeyFilter, walk: impl ChangeChunks) -> Answered<ChangeStream> {
+        call.check(|rights| rights.check_read(&keys.range))?;
+
         let range = keys.range.clone();
         let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
             let read = service.read(|view, permit| {
@@ -166,8 +150,7 @@ impl HistoryService {
             let (chunk, keys, walk) = read.await?;
             Ok(chunk.map(|chunk| (chunk, (service, keys, walk))))
         });
-        let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_read(&range);
-        message_stream::reply(reservation.until_end_of(self.0.while_permitted(caller, may_read, chunks)).boxed())
+        Ok(message_stream::reply(call.stream(range, chunks).await.boxed()))
     }
 }
 

@@ -21,8 +21,10 @@ use crate::blocking_read::{BlockingReadPermit, ReadError};
 use crate::context::Context;
 use crate::range::read_ahead;
 
-/// The target sizes of the first chunk and of later chunks from the disk, in bytes of keys and values. Each is handed to a
-/// blocking thread; for a small chunk that costs more than the encoding. The first fits a page of 500 objects of 1 KiB.
+/// The target sizes of the first chunk and of later chunks from the disk, in bytes of keys and values.
+///
+/// Each chunk is read on a blocking thread. For a small chunk, that handover would cost more than the encoding. The
+/// first chunk is large enough for a page of 500 objects of 1 KiB.
 const FIRST_BYTES: usize = 640 << 10;
 const CHUNK_BYTES: usize = 1536 << 10;
 
@@ -37,8 +39,8 @@ const WINDOW_BYTES_MAX: usize = 48 << 20;
 /// Extra buffer space for the encoding overhead. Enough unless keys and values are tiny.
 const OVERHEAD_BYTES: usize = 64 << 10;
 
-/// How long a reply keeps its snapshot of base. A snapshot prevents page reuse, so a stalled client must not hold it.
-/// Later chunks read the current base, and fail if the revision has been compacted.
+/// How long a reply keeps its view of the keyspace. A view keeps redb from reusing pages, so a stalled client must not
+/// keep it. Later chunks read the same revision from a new view, and fail if that revision has been compacted.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before retrying a release while a chunk is being read.
 const RELEASE_RETRY: Duration = Duration::from_millis(20);
@@ -46,10 +48,10 @@ const RELEASE_RETRY: Duration = Duration::from_millis(20);
 /// The largest message that is sent, as in etcd.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The bytes to send, and the rest of the reply, if any.
+/// The bytes to send now, and the rest of the reply, if there is a rest.
 pub(crate) type ReplyChunk = (Bytes, Option<LongReply>);
 
-/// An answer whose first chunk is made.
+/// A reply whose first chunk is encoded.
 pub(crate) struct BegunReply {
     pub(crate) first: ReplyChunk,
     pub(crate) reservation: Reservation,
@@ -62,7 +64,7 @@ impl BegunReply {
         read: impl FnOnce(&Context, &BlockingReadPermit) -> Result<ReplyChunk, ReadError> + Send + 'static,
     ) -> Result<BegunReply, Status> {
         let reservation = replies::reserve().await;
-        Ok(BegunReply { first: context.read(read).await?, reservation })
+        Ok(BegunReply { first: context.read_blocking(read).await?, reservation })
     }
 
     /// All chunks of the answer.
@@ -140,7 +142,7 @@ impl Part {
     }
 }
 
-/// An answer that is being sent.
+/// A reply that is being sent.
 pub(crate) struct LongReply {
     parts: Arc<Mutex<VecDeque<Part>>>,
     /// The encoded length of the remaining parts.

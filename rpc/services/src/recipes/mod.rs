@@ -7,11 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use prost::Message;
-use rpc_auth::caller;
-use rpc_net::audit::AuditNotes;
-use rpc_state::traffic::KeySpan;
-use rpc_wire::convert::{self, Envelope};
+use rpc_wire::convert;
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::pb::v3electionpb::{self as pb, election_server::Election};
 use rpc_wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
@@ -20,8 +16,11 @@ use storage::{Change, DeleteRange, KeyRange, LeaseId, Op, Revision, Txn};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
+use crate::call::ApiRequest;
+use crate::call::requests::ObserveRequest;
 use crate::context::{Answered, Context};
-use crate::recipes::queue::{Contender, KeyWatch, QueueEntry, queue, single};
+pub(crate) use crate::recipes::queue::contenders_for;
+use crate::recipes::queue::{Contender, KeyWatch, QueueEntry, single};
 
 /// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]
@@ -35,22 +34,17 @@ impl RecipeService {
         RecipeService { context }
     }
 
-    /// Counts a call as one write of the keys that contend for a name.
-    fn count_write<M>(&self, request: &Request<M>, name: &[u8], value: &[u8]) {
-        self.context.count(request).write(|| KeySpan::of(&queue(name)), name.len() + value.len());
-    }
-
-    async fn answer<M: Message, T, F>(&self, request: Request<M>, recipe: impl FnOnce(Contender, M) -> F) -> Answered<T>
+    /// Begins a call, and runs its recipe until the client's deadline.
+    async fn answer<R, T, F>(&self, request: Request<R>, recipe: impl FnOnce(Contender, R) -> F) -> Answered<T>
     where
+        R: ApiRequest<Converted = R>,
         F: Future<Output = Result<T, Status>>,
     {
-        self.context.check_size(Envelope::Txn, request.get_ref()).map_err(status::of_recipe)?;
-        let contender =
-            Contender { context: Arc::clone(&self.context), caller: caller(&request), notes: AuditNotes::of(&request) };
+        let time_limit = client_timeout(&request).unwrap_or(Duration::MAX);
+        let (call, request) = self.context.begin(request).await.map_err(status::of_recipe)?;
 
         // A client that is frozen or cut off cannot cancel its call, and must not get the lock after it has given up.
-        let outcome =
-            timeout(client_timeout(&request).unwrap_or(Duration::MAX), recipe(contender, request.into_inner())).await;
+        let outcome = timeout(time_limit, recipe(Contender { call }, request)).await;
         outcome.map_err(|_| status::past_deadline())?.map(Response::new).map_err(status::of_recipe)
     }
 }
@@ -58,7 +52,6 @@ impl RecipeService {
 #[tonic::async_trait]
 impl Lock for RecipeService {
     async fn lock(&self, request: Request<LockRequest>) -> Answered<LockResponse> {
-        self.count_write(&request, &request.get_ref().name, &[]);
         self.answer(request, |contender, asked| async move {
             let (entry, _, leading) = contender.lead(asked.name, asked.lease, None).await?;
             Ok(LockResponse { header: self.context.header(leading), key: entry.key.bytes().clone() })
@@ -67,7 +60,6 @@ impl Lock for RecipeService {
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Answered<UnlockResponse> {
-        self.context.count(&request).write(|| KeySpan::key(&request.get_ref().key), 0);
         self.answer(request, |contender, asked| async move {
             let delete = Op::DeleteRange(DeleteRange { range: single(asked.key)?, prev_kv: false });
             let reply = contender.run(Txn { success: vec![delete], ..Txn::default() }).await?;
@@ -82,7 +74,6 @@ impl Election for RecipeService {
     type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
 
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Answered<pb::CampaignResponse> {
-        self.count_write(&request, &request.get_ref().name, &request.get_ref().value);
         self.answer(request, |contender, pb::CampaignRequest { name, lease, value }| async move {
             let (entry, joined, _) = contender.lead(name.clone(), lease, Some(value)).await?;
             let leader =
@@ -93,7 +84,6 @@ impl Election for RecipeService {
     }
 
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Answered<pb::ProclaimResponse> {
-        self.count_write(&request, name_of(request.get_ref().leader.as_ref()), &request.get_ref().value);
         self.answer(request, |contender, asked| async move {
             let mut entry = entry(asked.leader)?;
             entry.lease = contender.lease(entry.lease.0).await?;
@@ -103,9 +93,8 @@ impl Election for RecipeService {
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Answered<pb::LeaderResponse> {
-        self.context.count(&request).read(|| KeySpan::of(&queue(&request.get_ref().name)));
         self.answer(request, |contender, asked| async move {
-            let (revision, leader) = contender.leader(&queue(&asked.name)).await?;
+            let (revision, leader) = contender.leader(&contenders_for(&asked.name)).await?;
             let kv = convert::key_value(leader.ok_or_else(status::no_leader)?);
             Ok(pb::LeaderResponse { header: self.context.header(revision), kv: Some(kv) })
         })
@@ -113,14 +102,14 @@ impl Election for RecipeService {
     }
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answered<Self::ObserveStream> {
-        let leaders = self.answer(request, |mut contender, asked| async move {
-            let queue = queue(&asked.name);
-            self.context.check(&contender.caller, |rights| rights.check_read(&queue))?;
-            contender.caller = contender.caller.admitted();
+        let leaders = self.answer(request.map(ObserveRequest), |contender, ObserveRequest(asked)| async move {
+            let queue = contenders_for(&asked.name);
+            contender.call.check(|rights| rights.check_read(&queue))?;
+            let contender = Contender { call: contender.call.admitted() };
             let observer = LeaderObserver { contender, queue, watch: None, is_vacant: false, changes: VecDeque::new() };
             let answers = stream::try_unfold(observer, |mut observer| async move {
                 let (revision, kv) = observer.next().await?;
-                let header = observer.contender.context.header(revision);
+                let header = observer.contender.call.context().header(revision);
                 Ok(Some((pb::LeaderResponse { header, kv: Some(kv) }, observer)))
             });
             Ok(answers.map_err(status::of_recipe).boxed())
@@ -129,7 +118,6 @@ impl Election for RecipeService {
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Answered<pb::ResignResponse> {
-        self.count_write(&request, name_of(request.get_ref().leader.as_ref()), &[]);
         self.answer(request, |contender, asked| async move {
             let reply = contender.run(entry(asked.leader)?.leave()).await?;
             Ok(pb::ResignResponse { header: self.context.header(reply.revision) })
@@ -151,10 +139,6 @@ fn client_timeout<M>(request: &Request<M>) -> Option<Duration> {
         _ => return None,
     };
     unit.checked_mul(text.as_str().parse().ok()?)
-}
-
-fn name_of(leader: Option<&pb::LeaderKey>) -> &[u8] {
-    leader.map_or(&[], |leader| &leader.name)
 }
 
 fn entry(leader: Option<pb::LeaderKey>) -> Result<QueueEntry, Status> {

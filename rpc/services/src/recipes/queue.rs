@@ -5,10 +5,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rpc_net::audit::AuditNotes;
 use rpc_net::memory::MemoryAccount;
 use rpc_wire::status;
-use storage::access::Caller;
 use storage::{
     Change, Compare, CompareResult, CompareTarget, DeleteRange, Filters, Key, KeyRange, KeyValue, LeaseId, Op, OpReply,
     Put, PutLease, PutValue, RangeRequest, Revision, SortOrder, SortTarget, StartAt, Txn, TxnReply, WatchMessage,
@@ -16,7 +14,7 @@ use storage::{
 };
 use tonic::Status;
 
-use crate::context::Context;
+use crate::call::Call;
 
 /// The TTL of the lease that a contender without one gets, in seconds.
 const OWN_LEASE_SECONDS: i64 = 60;
@@ -26,9 +24,7 @@ const WAITER_BYTES: usize = 4 << 10;
 /// The steps of the recipe, on behalf of one caller.
 #[derive(Clone)]
 pub(super) struct Contender {
-    pub(super) context: Arc<Context>,
-    pub(super) caller: Caller,
-    pub(super) notes: AuditNotes,
+    pub(super) call: Call,
 }
 
 /// A contender's key.
@@ -50,7 +46,7 @@ pub(super) struct KeyWatch {
 }
 
 /// All keys of contenders for a name.
-pub(super) fn queue(name: &[u8]) -> KeyRange {
+pub(crate) fn contenders_for(name: &[u8]) -> KeyRange {
     KeyRange::prefix(key_in(name, ""))
 }
 
@@ -67,12 +63,12 @@ impl Contender {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<(QueueEntry, Revision, Revision), Status> {
-        let queue = queue(&name);
-        self.notes.add(|facts| facts.range("put", &queue));
+        let queue = contenders_for(&name);
+        self.call.audit(|facts| facts.range("put", &queue));
         let lease = self.lease(lease).await?;
-        self.context.check(&self.caller, |rights| rights.check_read(&queue))?;
+        self.call.check(|rights| rights.check_read(&queue))?;
         let key = key_in(&name, &format!("{}{:x}", if lease.0 < 0 { "-" } else { "" }, lease.0.unsigned_abs()));
-        let admitted = Contender { caller: self.caller.clone().admitted(), ..self.clone() };
+        let admitted = Contender { call: self.call.admitted() };
         // In a task: a client may leave while the put is queued, and the key must go then too.
         let joining = tokio::spawn(admitted.clone().join(QueueEntry { key, created: 0, lease }, value));
         let (entry, joined, mut leaving) = joining.await.map_err(|_| status::stopped())??;
@@ -113,11 +109,7 @@ impl Contender {
         if id != 0 {
             return Ok(LeaseId(id));
         }
-        Ok(self
-            .context
-            .judged(self.context.keyspace.on_behalf_of(self.caller.clone()).lease_grant(None, OWN_LEASE_SECONDS))
-            .await?
-            .id)
+        Ok(self.call.commit(|keyspace| keyspace.lease_grant(None, OWN_LEASE_SECONDS)).await?.id)
     }
 
     /// Changes the value of an entry that still exists.
@@ -127,13 +119,7 @@ impl Contender {
     }
 
     pub(super) async fn run(&self, txn: Txn) -> Result<TxnReply, Status> {
-        let noted = self.notes.txn(&txn);
-        let committed = self
-            .context
-            .judged(self.context.keyspace.on_behalf_of(self.caller.clone()).commit_txn(txn, usize::MAX))
-            .await?;
-        noted.committed(&committed);
-        self.context.short(move |_| committed.read(&storage::ToTheEnd)).await
+        self.call.write_small_txn(txn).await
     }
 
     /// The store's revision and the oldest key of a queue.
@@ -149,16 +135,19 @@ impl Contender {
     ) -> Result<(Revision, Option<KeyValue>), Status> {
         let request =
             RangeRequest { limit: 1, order, target: SortTarget::Create, filters, ..RangeRequest::new(queue.clone()) };
-        self.context.barrier().await?;
-        let read = self.context.read(move |context, permit| Ok(context.keyspace.range_with(&request, permit)?));
-        let mut reply = self.context.permitted(&self.caller, |rights| rights.check_read(queue), read).await?;
+        self.call.context().barrier().await?;
+        let read = self
+            .call
+            .context()
+            .read_blocking(move |context, permit| Ok(context.keyspace.range_with(&request, permit)?));
+        let mut reply = self.call.read(|rights| rights.check_read(queue), read).await?;
         Ok((reply.revision, reply.kvs.pop()))
     }
 
     pub(super) fn watch(&self, range: KeyRange, after: Revision) -> Result<KeyWatch, Status> {
-        let memory = self.context.config.state.memory.watches.open();
+        let memory = self.call.context().config.state.memory.watches.open();
         memory.take(WAITER_BYTES + 4 * range.start.bytes().len()).map_err(|_| status::no_memory())?;
-        let stream = Arc::new(self.context.keyspace.watch_stream());
+        let stream = Arc::new(self.call.context().keyspace.watch_stream());
         stream.create(WatchSpec { start: StartAt::Revision(after.0 + 1), ..WatchSpec::new(range.clone()) });
         Ok(KeyWatch { stream, range, memory })
     }
@@ -177,21 +166,21 @@ impl Contender {
                     _ => {}
                 }
             }
-            let access = self.context.keyspace.access();
-            self.context.check(&self.caller, |rights| rights.check_read(&watch.range))?;
+            let access = self.call.context().keyspace.access();
+            self.call.check(|rights| rights.check_read(&watch.range))?;
             if !changes.is_empty() {
                 return Ok(Some(changes));
             }
             if watch.stream.is_behind() {
                 let stream = Arc::clone(&watch.stream);
-                self.context.read(move |_, _| Ok(stream.catch_up()?)).await?;
+                self.call.context().read_blocking(move |_, _| Ok(stream.catch_up()?)).await?;
                 continue;
             }
             tokio::select! {
                 () = watch.stream.changed() => {}
-                () = self.context.keyspace.access_changed(&access) => {}
+                () = self.call.context().keyspace.access_changed(&access) => {}
                 () = std::future::poll_fn(|task| watch.memory.poll_call(task)) => return Err(status::no_memory()),
-                () = self.context.stopping() => return Err(status::stopped()),
+                () = self.call.context().stopping() => return Err(status::stopped()),
             }
         }
     }
@@ -230,7 +219,7 @@ impl Drop for LeaveOnDrop {
         // The server takes its own put back, also for a caller who has lost the permission. If the keyspace refuses,
         // the key goes with its lease.
         if let Some(entry) = &self.1 {
-            drop(self.0.context.keyspace.txn(entry.leave()));
+            drop(self.0.call.context().keyspace.txn(entry.leave()));
         }
     }
 }

@@ -174,7 +174,7 @@ impl CensusSlot {
                 Ok((census, left, begun.elapsed()))
             };
             let took;
-            (census, left, took) = context.read(step).await?;
+            (census, left, took) = context.read_blocking(step).await?;
             work += took;
             sleep(took * PAUSE_PER_STEP).await;
         }

@@ -10,7 +10,6 @@ mod viewer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rpc_auth::caller;
 use rpc_members::{NoReport, TrafficReport};
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::activity_server::Activity;
@@ -62,11 +61,10 @@ impl ActivityService {
 #[tonic::async_trait]
 impl Activity for ActivityService {
     async fn top(&self, request: Request<pb::TopRequest>) -> Answered<pb::TopResponse> {
-        let caller = caller(&request);
-        let request = request.into_inner();
+        let (call, request) = self.context.begin(request).await?;
         let scope = TopScope::of(&request).map_err(status::bad_top_request)?;
         let revision = self.context.keyspace.revision();
-        let first_viewer = Viewer::of(&self.context, &caller)?;
+        let first_viewer = Viewer::of(&self.context, call.caller())?;
         let wants_sizes = !request.without_sizes && request.by() != pb::TopGrouping::Client;
         let sizes = async {
             if wants_sizes { Some(self.censuses.ask(&self.context, &scope, &first_viewer).await) } else { None }
@@ -74,7 +72,7 @@ impl Activity for ActivityService {
         let (reports, sizes) = tokio::join!(self.reports(), sizes);
         let turn = BUILDING.acquire().await.map_err(|_| status::stopped())?;
         // The caller may have lost rights meanwhile.
-        let viewer = Viewer::of(&self.context, &caller)?;
+        let viewer = Viewer::of(&self.context, call.caller())?;
         let sizes = match sizes {
             Some(_) if viewer != first_viewer => CensusState { is_counting: true, ..CensusState::default() },
             sizes => sizes.unwrap_or_default(),
@@ -95,12 +93,13 @@ impl Activity for ActivityService {
                 ..table.response(request.order(), request.limit)
             })
         };
-        self.context.read(build).await.map(Response::new)
+        self.context.read_blocking(build).await.map(Response::new)
     }
 
     async fn overview(&self, request: Request<pb::OverviewRequest>) -> Answered<pb::OverviewResponse> {
-        let may_see_keys = !Viewer::of(&self.context, &caller(&request))?.is_limited();
-        Ok(Response::new(self.overview.answer(request.get_ref(), may_see_keys).await))
+        let (call, request) = self.context.begin(request).await?;
+        let may_see_keys = !Viewer::of(&self.context, call.caller())?.is_limited();
+        Ok(Response::new(self.overview.answer(&request, may_see_keys).await))
     }
 }
 

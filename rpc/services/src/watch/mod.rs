@@ -1,4 +1,10 @@
-//! The service Watch.
+//! The service `etcdserverpb.Watch`. It connects one gRPC stream with one `WatchStream` of the keyspace.
+//!
+//! The keyspace decides which events a watch gets, and in which order. This module only moves them:
+//!
+//! - `stream_loop`: passes the client's commands in, and the keyspace's messages out.
+//! - `session`: knows the stream's watches, checks their permissions, and converts messages to responses.
+//! - `large_revision`: sends a revision whose events are too many to keep in memory.
 
 mod large_revision;
 mod session;
@@ -65,7 +71,7 @@ impl Watch for WatchService {
     }
 }
 
-/// The watches of one stream, with the credentials that it came with.
+/// The watches of one stream, with the credentials that the client sent when it opened the stream.
 struct ClientWatches {
     stream: WatchStream,
     context: Arc<Context>,

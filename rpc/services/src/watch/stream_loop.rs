@@ -28,12 +28,12 @@ use tonic::Status;
 use crate::watch::large_revision::{LargeRevisionReply, ReplyPart, WatchRead};
 use crate::watch::session::Session;
 
-/// The commands accepted between two takes: each may queue an answer in the keyspace.
+/// The most commands that are accepted before messages are taken again. Each may queue a reply in the keyspace.
 const COMMANDS_WAITING_MAX: usize = 128;
 
 /// How often a stream polls for ready messages while a chunk of stored changes is being read for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The same at most, for a read that waits long. Thousands of streams may wait for memory.
+/// The interval grows to this while the read waits, because thousands of streams may wait for memory at once.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The shortest period of progress answers.
@@ -75,8 +75,9 @@ pub(super) struct WatchLoop<S, R, F> {
     catching_up: Option<CatchUp>,
     /// The memory reserved for the last chunk, until its messages are answered.
     chunk: Option<Reservation>,
-    /// The large revisions that the last chunk came to, and the one that is being sent.
+    /// The large revisions at which the last chunk has stopped.
     large: std::vec::IntoIter<LargeRevision>,
+    /// The large revision that is being sent.
     large_reply: Option<Box<LargeRevisionReply>>,
     progress: Interval,
     /// The users and roles that the open watches were checked against, and a future for their next change.
@@ -146,7 +147,7 @@ where
 
             self.refill()?;
             self.wait().await?;
-            // The wait has just looked for commands, so what ended it is answered without another look.
+            // `wait` has just polled for commands. So take the messages that ended it at once, without polling again.
             if self.taken.len() == 0 {
                 self.refill()?;
             }
@@ -273,7 +274,7 @@ where
     }
 }
 
-/// Waits for a chunk to be read; for ever if none is.
+/// Waits until the chunk has been read. If no chunk is being read, it never resolves.
 async fn finished(
     catching_up: &mut Option<CatchUp>,
     errors: &RequestErrors,
@@ -314,6 +315,6 @@ pub(super) trait Source: Send + Sync + 'static {
     fn access(&self) -> Arc<Access>;
     /// Resolves when users or roles are no longer `known`.
     fn access_changed(&self, known: Arc<Access>) -> BoxFuture<'static, ()>;
-    /// The caller, if the credentials of the stream allow a new watch now.
+    /// Returns the caller, if the stream's credentials allow this new watch now.
     fn admit(&self, spec: &WatchSpec) -> Judged<Caller>;
 }

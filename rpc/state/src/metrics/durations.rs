@@ -1,6 +1,5 @@
 //! How long requests take, by kind and outcome.
 
-use std::future::Future;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -64,15 +63,8 @@ impl Durations {
         }
     }
 
-    /// Runs a request and records its duration.
-    pub async fn request<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        let begun = Instant::now();
-        let outcome = work.await;
-        self.observe(kind, outcome.is_ok(), begun.elapsed());
-        outcome
-    }
-
-    fn observe(&self, kind: Timed, success: bool, took: Duration) {
+    /// Records the duration of a request.
+    pub fn observe(&self, kind: Timed, success: bool, took: Duration) {
         let name = NAMES.get(kind as usize).copied().unwrap_or_default();
         let slot = self.by_kind.get(kind as usize).and_then(|by_success| by_success.get(usize::from(success)));
         let histogram = || self.requests.with_label_values(&[word(success), name]);
@@ -109,8 +101,8 @@ fn word(success: bool) -> &'static str {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_request_is_kept_under_its_name_and_its_outcome() {
+    #[test]
+    fn a_request_is_kept_under_its_name_and_its_outcome() {
         let durations = Durations::new(&Registry::new());
         let kinds = [
             Timed::Range,
@@ -125,8 +117,8 @@ mod tests {
         ];
         for (kind, name) in kinds.into_iter().zip(NAMES) {
             assert_eq!(format!("{kind:?}"), name);
-            assert_eq!(durations.request(kind, async { Ok::<_, ()>(7) }).await, Ok(7));
-            assert_eq!(durations.request(kind, async { Err::<(), _>(7) }).await, Err(7));
+            durations.observe(kind, true, Duration::ZERO);
+            durations.observe(kind, false, Duration::ZERO);
             for success in ["true", "false"] {
                 let histogram = durations.requests.with_label_values(&[success, name]);
                 assert_eq!(histogram.get_sample_count(), 1, "{name} {success}");

@@ -1,0 +1,250 @@
+//! The writes of a call.
+//!
+//! A write enters the keyspace with its caller's name. The keyspace checks the permissions at the write's position in
+//! the WAL, so no write can overtake a revocation.
+
+use std::time::Instant;
+
+use prost::Message;
+use rpc_members::Node;
+use rpc_net::audit::{AuditNotes, CallFacts};
+use rpc_wire::pb::etcdserverpb::ResponseHeader;
+use rpc_wire::status;
+use storage::access::Judged;
+use storage::log::DirectoryLoss;
+use storage::{
+    Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
+    ToTheEnd, Txn, TxnReply,
+};
+use tonic::Status;
+
+use super::Call;
+use super::write_reply::ReplyMemory;
+use crate::context::Answered;
+
+const DIRECTORY_MOVED: &str =
+    "the data directory of this server was moved; move it back, or restart the server on the new path";
+const DIRECTORY_LOST: &str = "the data directory of this server was deleted, moved or replaced; run \
+    `sternpost snapshot save FILE` before the server ends";
+
+impl Call {
+    /// Commits a put, a deletion or a transaction.
+    ///
+    /// Its reply may contain keys, which are read after the commit. A committed write cannot be refused any more, so
+    /// the memory for those keys is reserved first.
+    pub(crate) async fn write_keys<W: KeyWrite>(
+        &self,
+        write: W,
+        commit: impl FnOnce(OnBehalf<'_>, W) -> Pending<Judged<Committed<W::Reply>>>,
+    ) -> Result<WrittenKeys<'_, W::Reply>, Status> {
+        let begun = Instant::now();
+        let record_failure = |_: &Status| self.record_duration(begun, false);
+
+        let audit = write.audit_when_committed(&self.notes);
+        let (write, memory) = write.reserve_reply(self).await.inspect_err(record_failure)?;
+
+        let committed = self.commit(|keyspace| commit(keyspace, write)).await.inspect_err(record_failure)?;
+        audit(&committed);
+
+        Ok(WrittenKeys { call: self, begun, committed, memory })
+    }
+
+    /// Commits a write whose reply contains no keys, such as a lease grant.
+    pub(crate) async fn write<T: WriteOutcome>(
+        &self,
+        write: impl FnOnce(OnBehalf<'_>) -> Pending<Judged<T>>,
+    ) -> Result<T, Status> {
+        let begun = Instant::now();
+        let outcome = self.commit(write).await;
+        self.record_duration(begun, outcome.is_ok());
+
+        outcome.inspect(|outcome| self.audit(|facts| outcome.audit(facts)))
+    }
+
+    /// Like `write`, for a handler that must tell the keyspace's errors apart. It then passes the error to
+    /// [`Call::write_failure`].
+    pub(crate) async fn try_write<T: WriteOutcome>(
+        &self,
+        write: impl FnOnce(OnBehalf<'_>) -> Pending<Judged<T>>,
+    ) -> Result<Judged<T>, Error> {
+        let pending = self.submit(write);
+        let begun = Instant::now();
+        let outcome = self.context.config.node.in_time(pending).await;
+        self.record_duration(begun, outcome.is_ok());
+
+        if let Ok(Ok(outcome)) = &outcome {
+            self.audit(|facts| outcome.audit(facts));
+        }
+        outcome
+    }
+
+    /// Commits one of the small transactions that a lock or an election consists of.
+    pub(crate) async fn write_small_txn(&self, txn: Txn) -> Result<TxnReply, Status> {
+        let noted = self.notes.txn(&txn);
+        let committed = self.commit(|keyspace| keyspace.commit_txn(txn, usize::MAX)).await?;
+        noted.committed(&committed);
+
+        self.context.read_short(move |_| committed.read(&ToTheEnd)).await
+    }
+
+    /// Commits a write that only prepares the call's own. It is neither timed nor audited.
+    pub(crate) async fn commit<T>(&self, write: impl FnOnce(OnBehalf<'_>) -> Pending<Judged<T>>) -> Result<T, Status> {
+        let config = &self.context.config;
+        let outcome = config.node.in_time(self.submit(write)).await;
+        if matches!((&config.node, &outcome), (Node::Member(_), Err(Error::OutcomeUnknown))) {
+            config.state.metrics.peers.write_timed_out();
+        }
+
+        match outcome {
+            Ok(permitted) => permitted.map_err(status::refused),
+            // Boxed, so that the future of every write stays small.
+            Err(Error::NoSpace) => Err(Box::pin(self.context.no_space()).await),
+            Err(error) => Err(self.write_failure(&error)),
+        }
+    }
+
+    fn submit<T>(&self, write: impl FnOnce(OnBehalf<'_>) -> Pending<T>) -> Pending<T> {
+        write(self.context.keyspace.on_behalf_of(self.caller.clone()))
+    }
+
+    /// Reports the error of a write, and returns its status.
+    ///
+    /// If the data directory is gone, the status says so. A bare `server stopped` would invite a restart, and the
+    /// server's open files may be the last copy of the data.
+    pub(crate) fn write_failure(&self, error: &Error) -> Status {
+        let failure = self.context.errors().report(error);
+        match self.context.keyspace.server().kind_of_directory_loss() {
+            Some(DirectoryLoss::Back) | None => failure,
+            Some(DirectoryLoss::Moved) => status::with_cause(failure, DIRECTORY_MOVED),
+            Some(_) => status::with_cause(failure, DIRECTORY_LOST),
+        }
+    }
+}
+
+/// A committed write of keys, whose reply is still to be built.
+#[must_use]
+pub(crate) struct WrittenKeys<'a, T> {
+    call: &'a Call,
+    begun: Instant,
+    committed: Committed<T>,
+    memory: Option<ReplyMemory>,
+}
+
+impl<T: Send + 'static> WrittenKeys<'_, T> {
+    /// Reads the keys that the reply contains, and converts it with `message`.
+    pub(crate) async fn reply<M>(self, message: fn(Option<ResponseHeader>, T) -> M) -> Answered<M>
+    where
+        T: HasRevision,
+        M: Message + Default + 'static,
+    {
+        let reply = self.call.reply_to_write(self.committed, self.memory, message).await;
+        self.call.record_duration(self.begun, reply.is_ok());
+        reply
+    }
+}
+
+impl WrittenKeys<'_, TxnReply> {
+    /// True if the transaction's conditions held.
+    pub(crate) fn succeeded(&self) -> bool {
+        self.committed.succeeded()
+    }
+}
+
+/// A put, a deletion or a transaction.
+pub(crate) trait KeyWrite: Sized {
+    type Reply;
+
+    /// Reserves memory if the reply may be large. Errors, with nothing written: the reply is too large, or memory is
+    /// short.
+    fn reserve_reply(self, call: &Call) -> impl Future<Output = Result<(Self, Option<ReplyMemory>), Status>> + Send;
+
+    /// Returns what adds the outcome to the audit log.
+    fn audit_when_committed<'a>(
+        &self,
+        notes: &'a AuditNotes,
+    ) -> impl FnOnce(&Committed<Self::Reply>) + Send + use<'a, Self> {
+        |committed| drop(notes.add(|facts| facts.revision = committed.revision()))
+    }
+}
+
+impl KeyWrite for Put {
+    type Reply = PutReply;
+
+    /// The reply has one value at most.
+    async fn reserve_reply(self, _: &Call) -> Result<(Put, Option<ReplyMemory>), Status> {
+        Ok((self, None))
+    }
+}
+
+impl KeyWrite for DeleteRange {
+    type Reply = DeleteRangeReply;
+
+    async fn reserve_reply(self, call: &Call) -> Result<(DeleteRange, Option<ReplyMemory>), Status> {
+        call.reserve_for_deleted(self).await
+    }
+}
+
+impl KeyWrite for Txn {
+    type Reply = TxnReply;
+
+    async fn reserve_reply(self, call: &Call) -> Result<(Txn, Option<ReplyMemory>), Status> {
+        call.reserve_for_txn(self).await
+    }
+
+    /// Replaces the keys of both branches by those that were written.
+    fn audit_when_committed<'a>(&self, notes: &'a AuditNotes) -> impl FnOnce(&Committed<TxnReply>) + Send + use<'a> {
+        let noted = notes.txn(self);
+        move |committed| {
+            noted.committed(committed);
+            notes.add(|facts| facts.detail("succeeded", committed.succeeded()));
+        }
+    }
+}
+
+/// The keyspace's reply to a write of keys. The revision goes into the header of the message.
+pub(crate) trait HasRevision {
+    fn revision(&self) -> Revision;
+}
+
+impl HasRevision for PutReply {
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+}
+
+impl HasRevision for DeleteRangeReply {
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+}
+
+impl HasRevision for TxnReply {
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+}
+
+/// The keyspace's reply to any other write.
+pub(crate) trait WriteOutcome {
+    /// Describes the outcome for the audit log.
+    fn audit(&self, facts: &mut CallFacts);
+}
+
+impl WriteOutcome for Revision {
+    fn audit(&self, facts: &mut CallFacts) {
+        facts.revision = Some(*self);
+    }
+}
+
+impl WriteOutcome for LeaseGrantReply {
+    fn audit(&self, facts: &mut CallFacts) {
+        facts.lease(self.id.0);
+        facts.detail("ttl", self.ttl);
+        facts.revision = Some(self.revision);
+    }
+}
+
+/// The outcome of raising or clearing an alarm. The request says all that the audit log needs.
+impl WriteOutcome for (Revision, bool) {
+    fn audit(&self, _: &mut CallFacts) {}
+}
