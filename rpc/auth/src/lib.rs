@@ -4,7 +4,7 @@
 
 mod gate;
 mod jwt;
-mod login_turns;
+mod login_queues;
 mod passwords;
 mod root_password;
 mod tokens;

@@ -10,7 +10,7 @@ use storage::access::{Access, PasswordHash};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::login_turns::LoginTurns;
+use super::login_queues::LoginTurns;
 use super::tokens::Tokens;
 
 /// bcrypt reads no more of a password.

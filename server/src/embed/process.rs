@@ -20,8 +20,8 @@ use super::panic_watch::PanicWatch;
 use crate::flags::Settings;
 use crate::process::client_tls::ClientTls;
 use crate::process::last_copy::{KeyspaceEnd, end_of_keyspace};
-use crate::process::lobby::Entrance;
 use crate::process::serving::{ServingNode, WiredNode};
+use crate::process::startup_server::Entrance;
 use crate::process::{READERS_MAX, announce, opening};
 
 /// Without optimisation, deeply nested transactions need more than the default stack.

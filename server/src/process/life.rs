@@ -16,9 +16,9 @@ use tracing::{error, warn};
 
 use super::client_tls::ClientTls;
 use super::last_copy::{self, KeyspaceEnd, unless_directory_is_lost};
-use super::lobby::Lobby;
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
+use super::startup_server::Lobby;
 use super::{announce, logging, opening, ready, refuse, restart, root_user};
 use crate::flags::Settings;
 

@@ -11,7 +11,6 @@ mod json_lines;
 pub(crate) mod last_copy;
 mod life;
 mod line_queue;
-pub(crate) mod lobby;
 pub(crate) mod logging;
 mod logins;
 pub(crate) mod opening;
@@ -22,6 +21,7 @@ mod restoring;
 mod root_user;
 pub(crate) mod serving;
 mod signals;
+pub(crate) mod startup_server;
 mod stopped_backup;
 mod wiring;
 

@@ -20,8 +20,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
 
-use super::lobby::{Entrance, LobbyConnections, OpenServices};
 use super::signals::{Signal, Signals};
+use super::startup_server::{Entrance, LobbyConnections, OpenServices};
 use super::{ready, refuse, restart, wiring};
 use crate::flags::Settings;
 

@@ -23,13 +23,13 @@ use tracing::{debug, warn};
 
 use super::connection_memory::{ConnectionMemory, InputMeter};
 use super::connection_slots::ConnectionPlace;
-use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers, SameTask};
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::origins::authority;
 use super::reply_budget::UnsentReplies;
+use super::router::{self, ConnectionAccounts, Front};
 use super::sender::ReachedAddress;
 use super::tls::ClientName;
 use super::when_woken::WhenWoken;
@@ -296,7 +296,7 @@ fn answer(
     }
 
     let admitted = match connection.accounts.as_ref().map(|accounts| (accounts, accounts.calls.admit(&request))) {
-        Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(front::refuse(&request, status)))),
+        Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(router::refuse(&request, status)))),
         Some((accounts, Ok(call))) => Some((Arc::clone(&accounts.unsent), call)),
         None => None,
     };

@@ -15,10 +15,10 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use super::connection_slots::Occupant;
-use super::front::ConnectionAccounts;
 use super::http2::FrameCounts;
 use super::http2::reset_streams::ResetStreams;
 use super::limits::Limits;
+use super::router::ConnectionAccounts;
 use crate::memory::{MemoryAccount, MemoryBudget};
 
 /// The memory of a connection that each budget ignores.

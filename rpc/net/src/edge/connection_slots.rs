@@ -2,7 +2,7 @@
 //!
 //! All addresses share the process's connection limit. Idle connections must not lock other clients out, so one is evicted when its place
 //! is needed: first those that never sent a request, then the longest idle. A connection with a login and an open request or watch is never
-//! evicted. A connection without a login is idle unless the server is working on a whole request of it (`strangers.rs`).
+//! evicted. A connection without a login is idle unless the server is working on a whole request of it (`unauthenticated.rs`).
 //! Busy connections could still fill every place, so each client address has a reserved share. Each address also has one guest place beyond
 //! the limit. A guest may be a probe and gets pages at once; its gRPC calls wait for a regular place.
 

@@ -14,7 +14,7 @@ use hyper::rt::Executor;
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
-use super::turn::Turn;
+use super::poll_cycle::Turn;
 use super::when_woken::WakeFlag;
 use super::write_buffer::Gathered;
 

@@ -6,7 +6,6 @@ mod connection_memory;
 mod connection_slots;
 mod descriptors;
 mod endpoint;
-mod front;
 mod gateway;
 mod gzip;
 mod handlers;
@@ -17,15 +16,16 @@ mod message_size;
 mod meter;
 mod origins;
 pub mod peer_urls;
+mod poll_cycle;
 mod reply_budget;
 mod resolver;
+mod router;
 mod sender;
 mod serve;
-mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod turn;
+mod unauthenticated;
 mod unix;
 mod unknown;
 mod when_woken;
@@ -33,21 +33,21 @@ mod write_buffer;
 
 pub use descriptors::{connections_max, connections_max_of_guest};
 pub use endpoint::{Address, Endpoint, Serves};
-pub use front::{Admission, Grpc};
-pub use front::{ConnectionBudgets, Doors};
 pub use handlers::SameTask;
 pub use http2::Http2Ban;
 pub use limits::Limits;
 pub use listen::{Listener, bind};
 pub use origins::{WebSettings, authority, host_name};
+pub use poll_cycle::Turn;
 pub use resolver::connect;
+pub use router::{Admission, Grpc};
+pub use router::{ConnectionBudgets, Doors};
 pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
-pub use strangers::{LoginCheck, Logins};
 pub use tls::{
     Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage, HostCheck,
     LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites, with_public_point,
 };
-pub use turn::Turn;
+pub use unauthenticated::{LoginCheck, Logins};
 pub use unknown::Methods;
 pub use when_woken::WhenWoken;

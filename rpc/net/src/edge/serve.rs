@@ -15,9 +15,9 @@ use tracing::warn;
 use super::connection::{self, Protocol};
 use super::connection_slots::{self, AddressPlaces, ConnectionPlace};
 use super::endpoint::Endpoint;
-use super::front::Doors;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener};
+use super::router::Doors;
 use super::tls::{self, Tls};
 use super::when_woken::WhenWoken;
 

@@ -3,7 +3,7 @@
 //! The runtime has few blocking threads, and some reads hold one for seconds. A probe or a handshake queued behind them would make the
 //! server look dead.
 
-mod beat;
+mod aligned_ticks;
 mod spare;
 
 use std::io;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
-pub use self::beat::until_beat;
+pub use self::aligned_ticks::until_beat;
 use self::spare::SpareThreads;
 
 static THREADS: SpareThreads = SpareThreads::new();

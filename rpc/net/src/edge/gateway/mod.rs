@@ -25,7 +25,7 @@ use self::replies::JsonReplies;
 use self::requests::JsonRequests;
 pub(super) use self::websocket::WebsocketSlot;
 use super::connection_slots::Occupant;
-use super::front::Grpc;
+use super::router::Grpc;
 use super::sender::{PresentedName, ReachedAddress};
 use crate::memory::MemoryAccount;
 use rpc_wire::json::{JsonRoute, ROUTES};

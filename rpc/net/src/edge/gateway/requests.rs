@@ -9,7 +9,7 @@ use rpc_wire::json::{self, MessageSchema, ValueSplitter};
 use rpc_wire::{raw_reply, status};
 use tonic::Status;
 
-use crate::edge::front::Grpc;
+use crate::edge::router::Grpc;
 use crate::memory::MemoryAccount;
 
 /// The largest request as JSON. Base64 and the names of fields make it longer than its message.

@@ -23,7 +23,7 @@ use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
 use crate::edge::reply_budget::UnsentReplies;
 use crate::edge::sender::{ClientAddress, origin_of};
-use crate::edge::strangers::{self, Logins, WorkBegun};
+use crate::edge::unauthenticated::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
 use crate::edge::{gateway, meter, unknown};
 use crate::memory::MemoryBudget;
@@ -193,7 +193,7 @@ impl Grpc {
         from: &Arc<Occupant>,
     ) -> Response {
         from.settled().await;
-        strangers::answer_call(request, from, &*self.logins, |request| self.answer(request, client)).await
+        unauthenticated::answer_call(request, from, &*self.logins, |request| self.answer(request, client)).await
     }
 
     pub async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
