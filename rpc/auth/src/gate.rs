@@ -83,12 +83,12 @@ impl Admission for AccessGate {
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
         let path = request.uri().path();
         let refusal = if path.starts_with("/v3") { status::refused_recipe } else { status::refused };
-        self.judge(request).map_err(refusal)
+        self.authorize(request).map_err(refusal)
     }
 }
 
 impl AccessGate {
-    fn judge(&self, request: &mut Request<Body>) -> Judged<()> {
+    fn authorize(&self, request: &mut Request<Body>) -> Judged<()> {
         let rule = rule(request.uri().path()).ok_or(AccessError::Denied)?;
         let access = self.keyspace.access();
         if rule == GateRule::EachMessage {

@@ -21,7 +21,7 @@ const SHARED_MAX: usize = 3072;
 const WAITING_MAX: usize = 4096;
 
 /// The queues of one server, or of several in a process.
-pub(super) struct LoginTurns {
+pub(super) struct LoginQueues {
     /// The logins that pass one queue at once.
     width: usize,
     waiting: Semaphore,
@@ -38,21 +38,21 @@ enum QueueKey {
 }
 
 struct Queue {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     logins: usize,
 }
 
 /// A login's places in its queues, until it is dropped.
-pub(super) struct LoginTurn<'a> {
-    turns: &'a LoginTurns,
+pub(super) struct LoginPermit<'a> {
+    login_queues: &'a LoginQueues,
     joined: Vec<QueueKey>,
     passed: Vec<OwnedSemaphorePermit>,
     _waiting: SemaphorePermit<'a>,
 }
 
-impl LoginTurns {
-    pub(super) fn new(width: usize) -> LoginTurns {
-        LoginTurns { width, waiting: Semaphore::new(WAITING_MAX), queues: Mutex::default(), names: RandomState::new() }
+impl LoginQueues {
+    pub(super) fn new(width: usize) -> LoginQueues {
+        LoginQueues { width, waiting: Semaphore::new(WAITING_MAX), queues: Mutex::default(), names: RandomState::new() }
     }
 
     /// Errors: too many logins wait.
@@ -60,41 +60,42 @@ impl LoginTurns {
         &'a self,
         name: &str,
         host: Option<IpAddr>,
-    ) -> impl Future<Output = Result<LoginTurn<'a>, Status>> + use<'a> {
+    ) -> impl Future<Output = Result<LoginPermit<'a>, Status>> + use<'a> {
         let name = self.names.hash_one(name);
         async move {
             let waiting = self.waiting.try_acquire().map_err(|_| too_many())?;
-            let mut turn = LoginTurn { turns: self, joined: Vec::new(), passed: Vec::new(), _waiting: waiting };
+            let mut permit =
+                LoginPermit { login_queues: self, joined: Vec::new(), passed: Vec::new(), _waiting: waiting };
 
             let mut queues = Vec::new();
             for key in [QueueKey::NameAtHost(name, host), QueueKey::Name(name), QueueKey::Host(host)] {
                 queues.push(self.join(key)?);
-                turn.joined.push(key);
+                permit.joined.push(key);
             }
-            for turns in queues {
-                turn.passed.push(turns.acquire_owned().await.expect("no queue is closed"));
+            for permits in queues {
+                permit.passed.push(permits.acquire_owned().await.expect("no queue is closed"));
             }
-            Ok(turn)
+            Ok(permit)
         }
     }
 
     fn join(&self, key: QueueKey) -> Result<Arc<Semaphore>, Status> {
         let mut queues = self.queues.lock();
         let queue =
-            queues.entry(key).or_insert_with(|| Queue { turns: Arc::new(Semaphore::new(self.width)), logins: 0 });
+            queues.entry(key).or_insert_with(|| Queue { permits: Arc::new(Semaphore::new(self.width)), logins: 0 });
         let limit = if matches!(key, QueueKey::NameAtHost(..)) { QUEUED_MAX } else { SHARED_MAX };
         if queue.logins >= limit {
             return Err(too_many());
         }
 
         queue.logins += 1;
-        Ok(Arc::clone(&queue.turns))
+        Ok(Arc::clone(&queue.permits))
     }
 }
 
-impl Drop for LoginTurn<'_> {
+impl Drop for LoginPermit<'_> {
     fn drop(&mut self) {
-        let mut queues = self.turns.queues.lock();
+        let mut queues = self.login_queues.queues.lock();
         for key in &self.joined {
             let queue = queues.get_mut(key).expect("a queue lasts as long as its logins");
             queue.logins -= 1;
@@ -117,21 +118,21 @@ mod tests {
 
     /// The passwords that are checked before that of "app" at host 0, if each check takes a round.
     fn checks_before_app(flood: impl Fn(u32) -> (String, u32)) -> usize {
-        let turns = LoginTurns::new(1);
+        let login_queues = LoginQueues::new(1);
         let logins = (1..5000).map(flood).chain([("app".to_owned(), 0)]);
         let mut waiting: Vec<_> =
-            logins.map(|(name, host)| Box::pin(turns.wait(&name, Some(host.to_be_bytes().into())))).collect();
+            logins.map(|(name, host)| Box::pin(login_queues.wait(&name, Some(host.to_be_bytes().into())))).collect();
         let mut app = waiting.pop().expect("a turn");
         let task = &mut Context::from_waker(Waker::noop());
 
         let mut checks = 0;
         loop {
             let mut passed = Vec::new();
-            waiting.retain_mut(|login| login.as_mut().poll(task).map(|turn| passed.extend(turn)).is_pending());
+            waiting.retain_mut(|login| login.as_mut().poll(task).map(|permit| passed.extend(permit)).is_pending());
             checks += passed.len();
-            if let Poll::Ready(turn) = app.as_mut().poll(task) {
-                drop((turn.expect("a turn"), passed, waiting));
-                assert!(turns.queues.lock().is_empty());
+            if let Poll::Ready(permit) = app.as_mut().poll(task) {
+                drop((permit.expect("a turn"), passed, waiting));
+                assert!(login_queues.queues.lock().is_empty());
                 return checks;
             }
         }

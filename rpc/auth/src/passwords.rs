@@ -10,13 +10,13 @@ use storage::access::{Access, PasswordHash};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::login_queues::LoginTurns;
+use super::login_queues::LoginQueues;
 use super::tokens::Tokens;
 
 /// bcrypt reads no more of a password.
 pub(super) const PASSWORD_BYTES_MAX: usize = 72;
 
-static TURNS: LazyLock<LoginTurns> = LazyLock::new(|| LoginTurns::new(checks_at_once()));
+static LOGIN_QUEUES: LazyLock<LoginQueues> = LazyLock::new(|| LoginQueues::new(checks_at_once()));
 static CHECKING: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(checks_at_once()));
 /// New passwords do not wait behind logins.
 static HASHING: Semaphore = Semaphore::const_new(1);
@@ -33,7 +33,7 @@ impl Passwords {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(status::password_too_long());
         }
-        aside(&HASHING, move || {
+        run_blocking(&HASHING, move || {
             let salt = generate(&SystemRandom::new()).map_err(|_| status::stopped())?.expose();
             let hash = bcrypt::hash_with_salt(password, self.cost, salt).map_err(|_| status::stopped())?;
             Ok(PasswordHash(hash.format_for_version(bcrypt::Version::TwoA).into()))
@@ -62,15 +62,15 @@ impl Passwords {
         host: Option<IpAddr>,
         admit: impl FnOnce(&str, &Access) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let turn = TURNS.wait(&name, host);
+        let permit = LOGIN_QUEUES.wait(&name, host);
         // A waiting login keeps little of a large request.
         let name = Some(name).filter(|name| access.user(name).is_ok()).unwrap_or_default();
         let mut password = password.into_bytes();
         password.truncate(PASSWORD_BYTES_MAX);
         password.shrink_to_fit();
 
-        let _turn = turn.await?;
-        aside(&CHECKING, move || {
+        let _permit = permit.await?;
+        run_blocking(&CHECKING, move || {
             let matches =
                 |hash: &Option<PasswordHash>| bcrypt::verify(&password, str::from_utf8(&hash.as_ref()?.0).ok()?).ok();
             match access.user(&name).ok().and_then(|user| matches(&user.password)) {
@@ -91,9 +91,9 @@ fn checks_at_once() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }
 
-async fn aside<T: Send + 'static>(
-    places: &'static Semaphore,
+async fn run_blocking<T: Send + 'static>(
+    permits: &'static Semaphore,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    on_own_thread(places, work).await.map_err(|_| status::no_memory())?
+    on_own_thread(permits, work).await.map_err(|_| status::no_memory())?
 }

@@ -46,7 +46,7 @@ impl ServerBuilder {
         // The program may change its working directory later.
         let data_dir = std::path::absolute(&self.data_dir).unwrap_or(self.data_dir);
         let options = Options::for_directory(&RealFs, &data_dir);
-        let connections_max = rpc_net::edge::connections_max_of_guest();
+        let connections_max = rpc_net::edge::connections_max_embedded();
         let settings = single_node_settings(&data_dir, &self.flags, connections_max, &options)?;
         if settings.needs_others {
             let why =

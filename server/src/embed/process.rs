@@ -21,7 +21,7 @@ use crate::flags::Settings;
 use crate::process::client_tls::ClientTls;
 use crate::process::last_copy::{KeyspaceEnd, end_of_keyspace};
 use crate::process::serving::{ServingNode, WiredNode};
-use crate::process::startup_server::Entrance;
+use crate::process::startup_server::ClientSockets;
 use crate::process::{READERS_MAX, announce, opening};
 
 /// Without optimisation, deeply nested transactions need more than the default stack.
@@ -193,8 +193,8 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     listeners.iter().map(Listener::endpoint).for_each(announce::listening);
     announce::ready();
 
-    let entrance = Entrance::new(listeners, &settings, &state);
-    Ok((WiredNode::new(node, &settings, &state).serve(&settings, &state, entrance, tls, None), endpoint))
+    let sockets = ClientSockets::new(listeners, &settings, &state);
+    Ok((WiredNode::new(node, &settings, &state).serve(&settings, &state, sockets, tls, None), endpoint))
 }
 
 /// Serves until it is told to end, or until the keyspace fails. A panic fails the keyspace.

@@ -25,7 +25,7 @@ pub(super) fn tokens(matches: &ArgMatches, warnings: &mut Vec<String>, obstacles
         Some("jwt") => jwt(parts, warnings).map_err(|why| format!("--auth-token: {why}")),
         _ => Err("--auth-token must be simple, or jwt,sign-method=METHOD,priv-key=FILE".to_owned()),
     };
-    obstacles.note(chosen).unwrap_or(simple)
+    obstacles.record(chosen).unwrap_or(simple)
 }
 
 fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> Result<TokenSettings, String> {

@@ -37,13 +37,13 @@ pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, S
     if interval.min(full_interval) < INTERVAL_MIN {
         return Err(format!("--backup-interval and --backup-full must be {INTERVAL_MIN:?} at least"));
     }
-    let place = BucketSettings {
+    let location = BucketSettings {
         endpoint: text("backup-endpoint"),
         region: text("backup-region"),
         ca_file: text("backup-ca-file").map(PathBuf::from),
         ..bucket_settings(&url)
     };
-    let bucket = Bucket::open(&place).map_err(|why| format!("--backup-to: {why}"))?;
+    let bucket = Bucket::open(&location).map_err(|why| format!("--backup-to: {why}"))?;
     let keep = Some(duration(matches, "backup-keep")).filter(|keep| !keep.is_zero());
     let keys = recipients.as_ref().map_or(0, Recipients::fingerprint);
     let times = [interval, full_interval, keep.unwrap_or_default()].map(|time| time.as_secs());
@@ -52,7 +52,7 @@ pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, S
         restores_with: identities(matches, recipients.as_ref())?,
         lag_bytes_max: count(matches, "backup-max-lag-bytes"),
         bucket,
-        ca_file: place.ca_file,
+        ca_file: location.ca_file,
         recipients,
         interval,
         full_interval,

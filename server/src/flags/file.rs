@@ -125,29 +125,29 @@ impl FileContents {
         }
     }
 
-    fn add_block(&mut self, place: &str, flags: &'static [(&str, &str)], entries: Entries) {
+    fn add_block(&mut self, block_path: &str, flags: &'static [(&str, &str)], entries: Entries) {
         for (key, value) in entries {
             let key = key.to_ascii_lowercase();
             match flags.iter().find(|(known, _)| *known == key) {
                 Some((_, NO_FLAG)) => {}
-                Some((_, flag)) => self.set(&format!("{place}{key}"), flag, value),
-                None => self.add_unknown(place, &key, flags, value),
+                Some((_, flag)) => self.set(&format!("{block_path}{key}"), flag, value),
+                None => self.add_unknown(block_path, &key, flags, value),
             }
         }
     }
 
     /// The keys of an unknown block count one by one, so a misspelled block cannot hide a vital setting.
-    fn add_unknown(&mut self, place: &str, key: &str, siblings: &'static [(&str, &str)], value: Value) {
+    fn add_unknown(&mut self, block_path: &str, key: &str, siblings: &'static [(&str, &str)], value: Value) {
         if let Value::Block(entries) = value {
             if let Some((block, _)) =
                 BLOCKS.iter().find(|(block, _)| block.ends_with("security") && typing_errors(key, block).is_some())
             {
-                return self.faults.push(refusal(place, key, block));
+                return self.faults.push(refusal(block_path, key, block));
             }
-            return self.add_block(&format!("{place}{key}: "), &[], entries);
+            return self.add_block(&format!("{block_path}{key}: "), &[], entries);
         }
         let value = written(value, Kind::Text).unwrap_or_default();
-        self.unknown.push(UnknownKey { place: place.to_owned(), name: key.to_owned(), value, siblings });
+        self.unknown.push(UnknownKey { block_path: block_path.to_owned(), name: key.to_owned(), value, siblings });
     }
 
     /// Notes the value of a flag; nothing and the empty text count as not set.

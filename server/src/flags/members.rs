@@ -84,13 +84,13 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
     if let Some(url) = initial_cluster.values().flatten().find(|url| !is_peer_url(url) || !seen.insert(*url)) {
         obstacles.refuse(format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
     }
-    let listen = obstacles.note(url::listen(text(matches, "listen-peer-urls"), Serves::Pages));
+    let listen = obstacles.record(url::listen(text(matches, "listen-peer-urls"), Serves::Http));
     let tls = listen.as_ref().and_then(|listen| listener_tls(matches, data_dir, listen, &peer_urls, obstacles));
     let [heartbeat, election] =
         ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
     let compare_interval =
         duration::parse(text(matches, "corrupt-check-time")).map_err(|why| format!("--corrupt-check-time: {why}"));
-    let compare_interval = obstacles.note(compare_interval);
+    let compare_interval = obstacles.record(compare_interval);
     MemberSettings {
         bootstrap_refusal: None,
         tls,
@@ -167,7 +167,7 @@ fn listener_tls(
     }
 
     let allowed = tls::allowed(matches, ("peer-cert-allowed-cn", "peer-cert-allowed-hostname"));
-    let allowed = obstacles.note(allowed).unwrap_or(Allowed::Anyone);
+    let allowed = obstacles.record(allowed).unwrap_or(Allowed::Anyone);
     let trusted_ca_file = path(matches, "peer-trusted-ca-file");
     if let (None, Some(flag)) = (&trusted_ca_file, given(&needs_ca)) {
         obstacles.refuse(format!("--{flag} needs --peer-trusted-ca-file"));
@@ -191,7 +191,7 @@ fn listener_tls(
             Err("a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into())
         }
     };
-    let (cert_file, key_file, self_signed) = obstacles.note(certificate)?;
+    let (cert_file, key_file, self_signed) = obstacles.record(certificate)?;
     // Wrong ones are an obstacle of the whole server.
     let (versions, suites) = tls::versions_and_suites(matches, &mut Vec::new()).unwrap_or_else(|_| tls::all_versions());
     Some(TlsSettings {

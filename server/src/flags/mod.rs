@@ -116,10 +116,10 @@ fn survey(
     let matches = grammar::check(&given, file.as_deref(), &mut obstacles);
     let without_effect = without_effect(&given, &mut obstacles);
     warnings.extend(ignored::warnings(&given));
-    let connections_max = obstacles.note(connections_max()).unwrap_or_default();
+    let connections_max = obstacles.record(connections_max()).unwrap_or_default();
     let (mut settings, member) = settings::build(&matches, connections_max, warnings, own, &mut obstacles);
     settings.without_effect = without_effect;
-    settings.root_password = obstacles.note(root_password::read(variables)).flatten();
+    settings.root_password = obstacles.record(root_password::read(variables)).flatten();
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);
     Ok(Survey { settings, member, obstacles })
 }

@@ -18,7 +18,7 @@ impl Obstacles {
     }
 
     /// The value, or `None` after noting the error.
-    pub(super) fn note<T>(&mut self, result: Result<T, String>) -> Option<T> {
+    pub(super) fn record<T>(&mut self, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.refuse(why)).ok()
     }
 

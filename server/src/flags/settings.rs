@@ -113,11 +113,12 @@ pub(super) fn build(
     obstacles: &mut Obstacles,
 ) -> (Settings, MemberSettings) {
     let name = text(matches, "name").to_owned();
-    let data_dir = obstacles.note(adoption::data_dir(matches, &name)).unwrap_or_else(|| format!("{name}.etcd").into());
+    let data_dir =
+        obstacles.record(adoption::data_dir(matches, &name)).unwrap_or_else(|| format!("{name}.etcd").into());
     let listen = endpoints(matches, obstacles);
     // The listen URLs are advertised by default.
     let advertise_client_urls = match matches.get_one::<String>("advertise-client-urls") {
-        Some(urls) => obstacles.note(url::advertised(urls)).unwrap_or_default(),
+        Some(urls) => obstacles.record(url::advertised(urls)).unwrap_or_default(),
         None => url::advertised(text(matches, "listen-client-urls")).unwrap_or_default(),
     };
 
@@ -132,7 +133,7 @@ pub(super) fn build(
         recent_follows_data: matches.get_one::<u64>("recent-bytes").is_none(),
         compresses_values: *matches.get_one("compress-values").expect("the table gives this flag a default"),
         history: history::policy(matches),
-        backup: obstacles.note(super::backup::settings(matches)).flatten(),
+        backup: obstacles.record(super::backup::settings(matches)).flatten(),
         wants_no_backup: super::tls::is_given(matches, "no-backup"),
         ui: history::ui(matches, &listen, &advertise_client_urls, obstacles),
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings, obstacles),
@@ -148,14 +149,14 @@ pub(super) fn build(
         listen,
         advertise_client_urls,
         advertise_peer_urls: obstacles
-            .note(url::advertised(text(matches, "initial-advertise-peer-urls")))
+            .record(url::advertised(text(matches, "initial-advertise-peer-urls")))
             .unwrap_or_default(),
         limits,
         max_request_bytes,
-        max_txn_ops: obstacles.note(narrow("max-txn-ops", count(matches, "max-txn-ops"))).unwrap_or_default(),
-        min_lease_ttl_seconds: obstacles.note(min_lease_ttl_seconds(matches)).unwrap_or_default(),
+        max_txn_ops: obstacles.record(narrow("max-txn-ops", count(matches, "max-txn-ops"))).unwrap_or_default(),
+        min_lease_ttl_seconds: obstacles.record(min_lease_ttl_seconds(matches)).unwrap_or_default(),
         progress_interval: progress_interval(matches, &mut warnings),
-        retention: obstacles.note(retention(matches, &mut warnings)).unwrap_or(Policy::KeepAll),
+        retention: obstacles.record(retention(matches, &mut warnings)).unwrap_or(Policy::KeepAll),
         compacts_early: *matches.get_one("early-compaction").expect("the table gives this flag a default"),
         shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
@@ -191,10 +192,10 @@ fn narrow<N: TryFrom<u64>>(name: &str, value: u64) -> Result<N, String> {
 /// With `--listen-client-http-urls`, the client URLs serve only gRPC. Empty only if a URL is an obstacle.
 fn endpoints(matches: &ArgMatches, obstacles: &mut Obstacles) -> Vec<Endpoint> {
     let mut read = |name: &str, serves: Serves| {
-        obstacles.note(url::listen(matches.get_one::<String>(name).map_or("", String::as_str), serves))
+        obstacles.record(url::listen(matches.get_one::<String>(name).map_or("", String::as_str), serves))
     };
-    let pages = read("listen-client-http-urls", Serves::Pages);
-    let serves = if pages.as_ref().is_none_or(Vec::is_empty) { Serves::Everything } else { Serves::Grpc };
+    let http = read("listen-client-http-urls", Serves::Http);
+    let serves = if http.as_ref().is_none_or(Vec::is_empty) { Serves::Everything } else { Serves::Grpc };
     let clients = read("listen-client-urls", serves);
     let probes = read("listen-metrics-urls", Serves::Probes);
     let ui = read("listen-ui-urls", Serves::Ui);
@@ -202,15 +203,15 @@ fn endpoints(matches: &ArgMatches, obstacles: &mut Obstacles) -> Vec<Endpoint> {
         obstacles.refuse("--listen-client-urls names no address to listen on");
     }
 
-    let lists: Option<Vec<Vec<Endpoint>>> = [clients, pages, probes, ui].into_iter().collect();
+    let lists: Option<Vec<Vec<Endpoint>>> = [clients, http, probes, ui].into_iter().collect();
     let endpoints = lists.unwrap_or_default().concat();
-    obstacles.note(url::check_apart(&endpoints));
+    obstacles.record(url::check_apart(&endpoints));
     endpoints
 }
 
 fn storage_options(matches: &ArgMatches, mut options: storage::Options, obstacles: &mut Obstacles) -> storage::Options {
     let own = |name: &str| matches.get_one::<u64>(name).copied();
-    let mut size = |name: &str| obstacles.note(narrow::<usize>(name, own(name)?));
+    let mut size = |name: &str| obstacles.record(narrow::<usize>(name, own(name)?));
     if let Some(bytes) = size("cache-bytes") {
         options.cache_bytes = bytes;
     }
@@ -242,7 +243,7 @@ fn limits(matches: &ArgMatches, connections_max: usize, request_bytes: usize, ob
         head_timeout: Duration::from_secs(300),
         // The limit of Go's HTTP server, with its slack.
         header_bytes_max: (1 << 20) + 4096,
-        streams_max: obstacles.note(streams_max(matches)).unwrap_or_default(),
+        streams_max: obstacles.record(streams_max(matches)).unwrap_or_default(),
         // A burst of requests that time out together must not cost a client its connection, and all its watches.
         pending_resets_max: 16_384,
         local_resets_max: 1_024,

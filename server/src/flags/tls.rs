@@ -34,7 +34,7 @@ pub(super) fn build(
     warnings: &mut Vec<String>,
     obstacles: &mut Obstacles,
 ) -> Option<TlsSettings> {
-    let (versions, suites) = obstacles.note(versions_and_suites(matches, warnings)).unwrap_or_else(all_versions);
+    let (versions, suites) = obstacles.record(versions_and_suites(matches, warnings)).unwrap_or_else(all_versions);
     let Some(secure) = endpoints.iter().find(|endpoint| endpoint.tls) else {
         // Without endpoints, a URL is wrong, and it may be the one with TLS.
         if let Some(flag) = PROMISES.iter().find(|flag| is_given(matches, flag))
@@ -60,8 +60,8 @@ pub(super) fn build(
         (Some(_), None) => Err("--cert-file is given without --key-file".to_owned()),
         (None, Some(_)) => Err("--key-file is given without --cert-file".to_owned()),
     };
-    let certificate = obstacles.note(certificate);
-    let clients = obstacles.note(clients(matches)).flatten();
+    let certificate = obstacles.record(certificate);
+    let clients = obstacles.record(clients(matches)).flatten();
     for endpoint in endpoints.iter().filter(|endpoint| !endpoint.tls && endpoint.serves != Serves::Probes) {
         warnings.push(format!("connections to {endpoint} are in the clear, and no certificate is asked for there"));
     }

@@ -9,7 +9,7 @@ use super::tests::{accepted, read};
 
 /// The arguments, and a text expected in the printed settings.
 pub(super) const EFFECTS: &[(&str, &str)] = &[
-    ("--listen-client-http-urls=http://127.0.0.1:1", "127.0.0.1:1), tls: false, serves: Pages"),
+    ("--listen-client-http-urls=http://127.0.0.1:1", "127.0.0.1:1), tls: false, serves: Http"),
     ("--listen-client-http-urls=http://127.0.0.1:1", "127.0.0.1:2379), tls: false, serves: Grpc"),
     ("--listen-metrics-urls=http://127.0.0.1:1", "127.0.0.1:1), tls: false, serves: Probes"),
     ("SECURE", "127.0.0.1:1), tls: true, serves: Everything"),

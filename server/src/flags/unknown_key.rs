@@ -17,7 +17,7 @@ const LONG_NAME: usize = 10;
 /// A key that names no flag at its place.
 pub(super) struct UnknownKey {
     /// The blocks around it, each followed by a colon and a blank.
-    pub(super) place: String,
+    pub(super) block_path: String,
     pub(super) name: String,
     /// In command-line notation.
     pub(super) value: String,
@@ -34,13 +34,13 @@ pub(super) enum KeyVerdict {
 impl UnknownKey {
     /// `given` has the known keys of the whole file.
     pub(super) fn verdict(&self, given: &Given) -> KeyVerdict {
-        let UnknownKey { place, name, value, .. } = self;
-        let ignored = format!("{place}unknown key {name} has no effect, as in etcd");
+        let UnknownKey { block_path, name, value, .. } = self;
+        let ignored = format!("{block_path}unknown key {name} has no effect, as in etcd");
         let Some((similar, flag)) = self.most_similar() else { return KeyVerdict::Warning(ignored) };
 
         let is_lost = !given.contains_key(flag.name) && !value.is_empty() && value != flag.default;
         if is_lost && flag.is_vital() && name != OF_OLD_SAMPLE {
-            return KeyVerdict::Refusal(refusal(place, name, &similar));
+            return KeyVerdict::Refusal(refusal(block_path, name, &similar));
         }
         KeyVerdict::Warning(format!("{ignored}; {similar} is a similar one"))
     }
@@ -57,13 +57,13 @@ impl UnknownKey {
         let (_, (_, key, flag)) = similar.min_by_key(|(errors, _)| *errors)?;
 
         let flag = EFFECTIVE.iter().find(|known| known.name == flag)?;
-        let is_in_place = self.place.is_empty() || self.siblings.contains(&(key, flag.name));
-        Some((if is_in_place { key.to_owned() } else { format!("{key} at the top level") }, flag))
+        let is_in_its_block = self.block_path.is_empty() || self.siblings.contains(&(key, flag.name));
+        Some((if is_in_its_block { key.to_owned() } else { format!("{key} at the top level") }, flag))
     }
 }
 
-pub(super) fn refusal(place: &str, name: &str, similar: &str) -> String {
-    format!("{place}unknown key {name} is not safe to ignore: write {similar}, or remove it")
+pub(super) fn refusal(block_path: &str, name: &str, similar: &str) -> String {
+    format!("{block_path}unknown key {name} is not safe to ignore: write {similar}, or remove it")
 }
 
 /// The edits between two names, not counting separators; `None` if the names are not similar.

@@ -9,7 +9,7 @@ use storage::Error;
 use storage::log::DirectoryLoss;
 use tracing::{error, warn};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why a keyspace serves no longer.
 pub(crate) enum KeyspaceEnd {
@@ -49,7 +49,7 @@ pub(crate) async fn end_of_keyspace(node: &Node, errors: &RequestErrors) -> Keys
         if std::mem::replace(&mut logged, loss) != loss {
             log_loss(node, loss, store.directory_loss().as_ref().unwrap_or(&error));
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -18,7 +18,7 @@ use super::client_tls::ClientTls;
 use super::last_copy::{self, KeyspaceEnd, unless_directory_is_lost};
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
-use super::startup_server::Lobby;
+use super::startup_server::StartupServer;
 use super::{announce, logging, opening, ready, refuse, restart, root_user};
 use crate::flags::Settings;
 
@@ -145,14 +145,14 @@ impl BoundServer {
     async fn start(&mut self, inheritance: Option<Inheritance>) -> Result<ServingNode, NoStart> {
         let BoundServer { settings, listeners, tls, state, signals, announced } = self;
         let progress = StartProgress::default();
-        let lobby = Lobby::open(listeners, settings, tls.clone(), state, &progress);
+        let startup_server = StartupServer::open(listeners, settings, tls.clone(), state, &progress);
         let open = async {
             announce::older_formats(settings, announced).await;
             let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             let tls = tls.load_in_own_directory().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, state);
-            lobby.learn(wired.services.clone());
+            startup_server.learn(wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;
             arrived.map_err(|error| NoStart::of(error, settings, Some(&wired.node)))?;
             if let Some(password) = &settings.root_password {
@@ -168,19 +168,19 @@ impl BoundServer {
         let (wired, tls) = match opened {
             Ok(opened) => opened,
             Err(why) => {
-                lobby.close().await;
+                startup_server.close().await;
                 return Err(why);
             }
         };
         announced.call_once(|| announce::starting(settings));
         announce::opened(settings, wired.node.keyspace());
-        let (entrance, early) = lobby.admit_all();
-        let serving = wired.serve(settings, state, entrance, tls, Some(early));
+        let (sockets, early) = startup_server.admit_all();
+        let serving = wired.serve(settings, state, sockets, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
         announce::ready();
         announce::debug_build();
         announce::first_steps(settings, listeners.iter().map(Listener::endpoint));
-        if let Err(error) = ready::tell("READY=1") {
+        if let Err(error) = ready::notify("READY=1") {
             warn!(%error, "cannot tell the supervisor that the server is ready");
         }
         Ok(serving)

@@ -47,13 +47,13 @@ struct Waiting {
     /// When the output last accepted lines, or was idle.
     taken_at: Instant,
     /// Lines lost since the last notice.
-    unsaid: u64,
+    unreported: u64,
 }
 
 impl LineQueue {
     /// Writes to `output` from now on.
     pub(super) fn start(name: &str, output: impl Write + Send + 'static) -> LineQueue {
-        let waiting = Waiting { text: Vec::new(), writing: false, taken_at: Instant::now(), unsaid: 0 };
+        let waiting = Waiting { text: Vec::new(), writing: false, taken_at: Instant::now(), unreported: 0 };
         let queue = Arc::new(Queue { name: name.to_owned(), waiting: Mutex::new(waiting), changed: Condvar::new() });
         let writer = Arc::clone(&queue);
         // It ends with the process.
@@ -113,9 +113,9 @@ impl Queue {
     fn take(&self, text: &mut Vec<u8>, lost: u64) {
         let mut waiting = self.waiting.lock();
         waiting.lose(lost);
-        if lost == 0 && waiting.unsaid > 0 && waiting.text.is_empty() {
+        if lost == 0 && waiting.unreported > 0 && waiting.text.is_empty() {
             // The output works again and has caught up.
-            let lines = std::mem::take(&mut waiting.unsaid);
+            let lines = std::mem::take(&mut waiting.unreported);
             drop(waiting);
             warn!(output = self.name.as_str(), lines, "lines of the log were lost, as nobody took them");
             waiting = self.waiting.lock();
@@ -139,7 +139,7 @@ impl Waiting {
     }
 
     fn lose(&mut self, lines: u64) {
-        self.unsaid += lines;
+        self.unreported += lines;
         LOG_LINES_LOST.fetch_add(lines, Ordering::Relaxed);
     }
 
@@ -213,7 +213,7 @@ mod tests {
         has_finished.recv_timeout(LATE).expect("a blocked output is given up");
         let waiting = queue.queue.waiting.lock();
         assert!(waiting.text.len() <= WAITING_MAX && waiting.text.len() > WAITING_MAX / 4, "{}", waiting.text.len());
-        let lost = waiting.unsaid;
+        let lost = waiting.unreported;
         drop(waiting);
         let found: Vec<u64> = numbers(reader).take(usize::try_from(LINES - lost).expect("few")).collect();
         assert!(lost > 0 && found.is_sorted() && found.last() == Some(&(LINES - 1)), "{lost} lost, {:?}", found.last());
@@ -227,6 +227,6 @@ mod tests {
         add(&queue, 0..3);
         queue.finish(Instant::now() + LATE);
         let waiting = queue.queue.waiting.lock();
-        assert_eq!((waiting.is_done(), waiting.unsaid), (true, 3));
+        assert_eq!((waiting.is_done(), waiting.unreported), (true, 3));
     }
 }

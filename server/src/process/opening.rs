@@ -89,7 +89,7 @@ pub(crate) async fn report_while_slow(settings: &Settings, progress: &StartProgr
     info!(path = %settings.data_dir.display(), "opening the data directory; clients wait");
     loop {
         // Without this message the supervisor keeps its own timeout.
-        drop(ready::tell(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros())));
+        drop(ready::notify(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros())));
         tokio::time::sleep(EXTENSION_INTERVAL).await;
     }
 }

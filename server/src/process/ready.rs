@@ -8,7 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use rpc_net::system;
 
 /// Sends a state such as `READY=1` to the supervisor that asks for it in `NOTIFY_SOCKET`. The error is for the log.
-pub(super) fn tell(state: &str) -> io::Result<()> {
+pub(super) fn notify(state: &str) -> io::Result<()> {
     match std::env::var_os("NOTIFY_SOCKET") {
         Some(socket) if !socket.is_empty() => send(&socket, state),
         _ => Ok(()),

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use super::signals::{Signal, Signals};
-use super::startup_server::{Entrance, LobbyConnections, OpenServices};
+use super::startup_server::{ClientSockets, OpenServices, StartupConnections};
 use super::{ready, refuse, restart, wiring};
 use crate::flags::Settings;
 
@@ -62,14 +62,14 @@ impl WiredNode {
         WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
     }
 
-    /// Begins the upkeep and serves the addresses. The connections of the `lobby` end with the others.
+    /// Begins the upkeep and serves the addresses. The connections of the `startup_connections` end with the others.
     pub(crate) fn serve(
         self,
         settings: &Settings,
         state: &Arc<ServerState>,
-        entrance: Entrance,
+        sockets: ClientSockets,
         tls: Option<Arc<Tls>>,
-        lobby: Option<LobbyConnections>,
+        startup_connections: Option<StartupConnections>,
     ) -> ServingNode {
         let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
         let keyspace = node.keyspace();
@@ -100,20 +100,20 @@ impl WiredNode {
             settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.store_dir(), state));
         let ui =
             tools_web_ui::start(grpc.clone(), node.clone(), Arc::clone(state), settings.ui.clone(), stop.subscribe());
-        let doors = Doors::new(
+        let routes = Doors::new(
             grpc,
             http_endpoints::routes(Arc::clone(&view)),
             http_endpoints::probes(view),
             settings.web.clone(),
         );
-        let doors = doors.with_ui(ui).within(entrance.budgets);
+        let routes = routes.with_ui(ui).within(sockets.budgets);
         let ends = ServingEnds::at_once(stop.subscribe());
-        let later = edge::serve_placed(entrance.listeners, doors, tls, settings.limits.clone(), ends);
+        let later = edge::serve_shared(sockets.listeners, routes, tls, settings.limits.clone(), ends);
         let mut stopped = stop.subscribe();
         let early = async move {
             drop(stopped.wait_for(|stop| *stop).await);
-            if let Some(lobby) = lobby {
-                lobby.end().await;
+            if let Some(startup_connections) = startup_connections {
+                startup_connections.end().await;
             }
         };
         let connections = tokio::spawn(async move {
@@ -148,7 +148,7 @@ impl ServingNode {
     pub(crate) async fn end_in_order(&mut self, signal: Signal, signals: &mut Signals) -> ExitCode {
         info!(%signal, "stopping");
         // A supervisor that misses this message still waits for the exit.
-        let _ = ready::tell("STOPPING=1");
+        let _ = ready::notify("STOPPING=1");
         let keyspace = self.node.keyspace().clone();
         tokio::select! {
             code = self.drain_and_close() => code,

@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use http::Request;
 use rpc_members::{StartProgress, StartStage};
 use rpc_net::edge::{
-    self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, PlacedListener, Serves,
-    ServingEnds,
+    self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, Serves, ServingEnds,
+    SharedListener,
 };
 use rpc_services::http_endpoints::{self, ServerView};
 use rpc_state::metrics::Checks;
@@ -37,7 +37,7 @@ use crate::flags::Settings;
 /// Most starts end within this time. Their clients wait to be accepted, and their calls take no detour.
 const OPENS_AFTER: Duration = Duration::from_millis(250);
 /// How long a call waits for a server that is alone: as long as etcd gives a request.
-const CALL_PATIENCE: Duration = Duration::from_secs(7);
+const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 /// How long a failed start waits for the lobby's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -51,33 +51,33 @@ pub(crate) struct OpenServices {
 }
 
 /// The lobby of one start.
-pub(crate) struct Lobby {
-    desk: Arc<LobbyDesk>,
-    entrance: Entrance,
+pub(crate) struct StartupServer {
+    handler: Arc<StartupHandler>,
+    sockets: ClientSockets,
     stop_accepting: watch::Sender<bool>,
-    connections: LobbyConnections,
+    connections: StartupConnections,
 }
 
 /// The addresses of one start, and the limits that the connections of the lobby and of the node share.
-pub(crate) struct Entrance {
-    pub(crate) listeners: Vec<PlacedListener>,
+pub(crate) struct ClientSockets {
+    pub(crate) listeners: Vec<SharedListener>,
     pub(crate) budgets: ConnectionBudgets,
 }
 
-impl Entrance {
-    pub(crate) fn new(listeners: Vec<Listener>, settings: &Settings, state: &ServerState) -> Entrance {
-        let listeners = PlacedListener::share(listeners, &settings.limits);
-        Entrance { listeners, budgets: ConnectionBudgets::beside(&state.memory.requests) }
+impl ClientSockets {
+    pub(crate) fn new(listeners: Vec<Listener>, settings: &Settings, state: &ServerState) -> ClientSockets {
+        let listeners = SharedListener::share(listeners, &settings.limits);
+        ClientSockets { listeners, budgets: ConnectionBudgets::beside(&state.memory.requests) }
     }
 }
 
 /// The connections that were made during a start.
-pub(crate) struct LobbyConnections {
+pub(crate) struct StartupConnections {
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
-impl LobbyConnections {
+impl StartupConnections {
     /// Lets them finish their requests, and waits until they are closed.
     pub(crate) async fn end(self) {
         self.stop.send_replace(true);
@@ -87,7 +87,7 @@ impl LobbyConnections {
 
 /// What the lobby answers from.
 #[derive(Debug)]
-struct LobbyDesk {
+struct StartupHandler {
     progress: StartProgress,
     state: Arc<ServerState>,
     /// Set when the keyspace is open. A member's may still be behind.
@@ -95,7 +95,7 @@ struct LobbyDesk {
     is_ready: watch::Sender<bool>,
 }
 
-impl Lobby {
+impl StartupServer {
     /// Needs a runtime.
     pub(crate) fn open(
         listeners: &[Listener],
@@ -103,18 +103,18 @@ impl Lobby {
         tls: ClientTls,
         state: &Arc<ServerState>,
         progress: &StartProgress,
-    ) -> Lobby {
-        let desk = Arc::new(LobbyDesk {
+    ) -> StartupServer {
+        let handler = Arc::new(StartupHandler {
             progress: progress.clone(),
             state: Arc::clone(state),
             open: OnceLock::new(),
             is_ready: watch::Sender::new(false),
         });
-        let entrance = Entrance::new(listeners.to_vec(), settings, state);
-        let doors = Arc::clone(&desk).doors(settings).within(entrance.budgets.clone());
+        let sockets = ClientSockets::new(listeners.to_vec(), settings, state);
+        let routes = Arc::clone(&handler).routes(settings).within(sockets.budgets.clone());
         // Browsers wait.
         let listeners =
-            entrance.listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
+            sockets.listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
         let limits = settings.limits.clone();
         let progress = progress.clone();
         let stop_accepting = watch::Sender::new(false);
@@ -133,22 +133,22 @@ impl Lobby {
             }
             // The start reports certificates that cannot be loaded.
             if let Ok(tls) = tls.load() {
-                edge::serve_placed(listeners, doors, tls, limits, ends).await;
+                edge::serve_shared(listeners, routes, tls, limits, ends).await;
             }
         });
-        Lobby { desk, entrance, stop_accepting, connections: LobbyConnections { stop, task } }
+        StartupServer { handler, sockets, stop_accepting, connections: StartupConnections { stop, task } }
     }
 
     /// Lets the open keyspace answer `MemberList` and the pages.
     pub(crate) fn learn(&self, services: OpenServices) {
-        self.desk.open.get_or_init(|| services);
+        self.handler.open.get_or_init(|| services);
     }
 
     /// Lets all calls pass, and leaves further connections to the node.
-    pub(crate) fn admit_all(self) -> (Entrance, LobbyConnections) {
-        self.desk.is_ready.send_replace(true);
+    pub(crate) fn admit_all(self) -> (ClientSockets, StartupConnections) {
+        self.handler.is_ready.send_replace(true);
         self.stop_accepting.send_replace(true);
-        (self.entrance, self.connections)
+        (self.sockets, self.connections)
     }
 
     /// Lets go of the addresses after a failed start.
@@ -158,11 +158,11 @@ impl Lobby {
     }
 }
 
-impl LobbyDesk {
-    fn doors(self: Arc<Self>, settings: &Settings) -> Doors {
-        let desk = Arc::clone(&self);
+impl StartupHandler {
+    fn routes(self: Arc<Self>, settings: &Settings) -> Doors {
+        let handler = Arc::clone(&self);
         let grpc = Grpc {
-            routes: Router::new().fallback(move |request| Arc::clone(&desk).route(request)),
+            routes: Router::new().fallback(move |request| Arc::clone(&handler).route(request)),
             gate: self.clone(),
             logins: self.clone(),
             methods: METHODS,
@@ -197,7 +197,7 @@ impl LobbyDesk {
     }
 }
 
-impl Admission for LobbyDesk {
+impl Admission for StartupHandler {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.prepare(request);
@@ -207,7 +207,7 @@ impl Admission for LobbyDesk {
         }
         // A server that is alone is up to date when it is ready, so the call needs no further preparation.
         let mut is_ready = self.is_ready.subscribe();
-        Some(Box::pin(async move { drop(timeout(CALL_PATIENCE, is_ready.wait_for(|ready| *ready)).await) }))
+        Some(Box::pin(async move { drop(timeout(CALL_TIMEOUT, is_ready.wait_for(|ready| *ready)).await) }))
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
@@ -218,13 +218,13 @@ impl Admission for LobbyDesk {
     }
 }
 
-impl Logins for LobbyDesk {
+impl Logins for StartupHandler {
     fn check_of(&self, request: &Request<Body>) -> LoginCheck {
         self.open.get().map_or_else(|| Box::new(|| false) as LoginCheck, |open| open.grpc.logins.check_of(request))
     }
 }
 
-impl ServerView for LobbyDesk {
+impl ServerView for StartupHandler {
     fn alarms(&self) -> Vec<AlarmKind> {
         self.view().map(ServerView::alarms).unwrap_or_default()
     }

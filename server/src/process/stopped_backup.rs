@@ -19,5 +19,5 @@ pub(super) fn report(settings: &Settings, state: &ServerState) {
     };
 
     warn!(%line, "this store had a continuous backup, and now has none; give --backup-to again, or confirm with --no-backup");
-    state.backup.change(|desk| desk.is_stopped = true);
+    state.backup.change(|handler| handler.is_stopped = true);
 }

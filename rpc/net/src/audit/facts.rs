@@ -21,15 +21,15 @@ impl AuditNotes {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
-    /// Runs `note` only if the facts are wanted.
-    pub fn add<T>(&self, note: impl FnOnce(&mut CallFacts) -> T) -> Option<T> {
-        self.0.as_ref().map(|facts| note(&mut facts.lock()))
+    /// Runs `record` only if the facts are wanted.
+    pub fn add<T>(&self, record: impl FnOnce(&mut CallFacts) -> T) -> Option<T> {
+        self.0.as_ref().map(|facts| record(&mut facts.lock()))
     }
 
     /// Notes the keys of all conditions and branches, until it is known which are written.
-    pub fn txn(&self, txn: &Txn) -> NotedTxn<'_> {
+    pub fn txn(&self, txn: &Txn) -> AuditedTxn<'_> {
         self.add(|facts| facts.txn(txn));
-        NotedTxn(self, self.0.is_some().then(|| Box::new(txn.clone())))
+        AuditedTxn(self, self.0.is_some().then(|| Box::new(txn.clone())))
     }
 
     pub(super) fn take(&self) -> CallFacts {
@@ -39,9 +39,9 @@ impl AuditNotes {
 
 /// A transaction that is being committed.
 #[derive(Debug)]
-pub struct NotedTxn<'a>(&'a AuditNotes, Option<Box<Txn>>);
+pub struct AuditedTxn<'a>(&'a AuditNotes, Option<Box<Txn>>);
 
-impl NotedTxn<'_> {
+impl AuditedTxn<'_> {
     pub fn committed(self, committed: &Committed<TxnReply>) {
         if let Some((txn, reply)) = self.1.zip(committed.outline()) {
             self.0.add(|facts| facts.committed_txn(&txn, reply));

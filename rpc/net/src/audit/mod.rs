@@ -19,7 +19,7 @@ use rpc_wire::status::{self, Denial};
 use tonic::Status;
 
 use denials::DenialLog;
-pub use facts::{AuditNotes, CallFacts, NotedTxn};
+pub use facts::{AuditNotes, AuditedTxn, CallFacts};
 use file::AuditFile;
 
 /// The flags of the audit log.

@@ -22,22 +22,22 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::connection_memory::{ConnectionMemory, InputMeter};
-use super::connection_slots::ConnectionPlace;
-use super::gateway::{Farewell, WebsocketSlot};
-use super::handlers::{Begun, Handlers, SameTask};
+use super::connection_slots::ConnectionSlot;
+use super::gateway::{CloseReason, WebsocketSlot};
+use super::handlers::{Handlers, NewHandlers, SameTask};
 use super::http2::{FrameReader, Http2Ban, UnreadBodies};
 use super::limits::Limits;
 use super::origins::authority;
 use super::reply_budget::UnsentReplies;
-use super::router::{self, ConnectionAccounts, Front};
+use super::router::{self, ConnectionAccounts, EndpointRouter};
 use super::sender::ReachedAddress;
 use super::tls::ClientName;
 use super::when_woken::WhenWoken;
-use super::write_buffer::Gathered;
+use super::write_buffer::BufferedStream;
 use crate::meters::RareLine;
 
 /// Time for an evicted client to receive GOAWAY, which tells it which requests were not started.
-pub(super) const GOODBYE: Duration = Duration::from_millis(100);
+pub(super) const CLOSE_GRACE: Duration = Duration::from_millis(100);
 
 /// Header lines of an HTTP/1 request; a request with more gets status 431.
 const HTTP1_HEADERS_MAX: usize = 1000;
@@ -50,7 +50,7 @@ static NO_MEMORY: RareLine = RareLine::new();
 /// The state that all connections of an address share.
 #[derive(Clone)]
 pub(super) struct Protocol {
-    pub(super) front: Front,
+    pub(super) router: EndpointRouter,
     pub(super) http2_ban: Http2Ban,
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,
@@ -59,14 +59,19 @@ pub(super) struct Protocol {
 }
 
 impl Protocol {
-    /// Connections that are answered by `front` until `stop` turns true.
-    pub(super) fn new(front: Front, http2_ban: Http2Ban, limits: Arc<Limits>, stop: watch::Receiver<bool>) -> Protocol {
-        Protocol { front, http2_ban, limits, stop, reached: None }
+    /// Connections that are answered by `router` until `stop` turns true.
+    pub(super) fn new(
+        router: EndpointRouter,
+        http2_ban: Http2Ban,
+        limits: Arc<Limits>,
+        stop: watch::Receiver<bool>,
+    ) -> Protocol {
+        Protocol { router, http2_ban, limits, stop, reached: None }
     }
 }
 
-fn builder(limits: &Limits, begun: Begun) -> Builder<Begun> {
-    let mut builder = Builder::new(begun);
+fn builder(limits: &Limits, new_handlers: NewHandlers) -> Builder<NewHandlers> {
+    let mut builder = Builder::new(new_handlers);
     builder
         .http1()
         .timer(TokioTimer::new())
@@ -89,12 +94,12 @@ fn builder(limits: &Limits, begun: Begun) -> Builder<Begun> {
 }
 
 /// Serves one connection until it ends, or until it is idle and its place is needed. Requests carry the client's verified name, if any.
-pub(super) async fn serve<S>(stream: S, client: Option<ClientName>, place: &ConnectionPlace, protocol: Protocol)
+pub(super) async fn serve<S>(stream: S, client: Option<ClientName>, slot: &ConnectionSlot, protocol: Protocol)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let connection = Connection::new(client, place, protocol);
-    let builder = builder(&connection.protocol.limits, connection.begun.clone());
+    let connection = Connection::new(client, slot, protocol);
+    let builder = builder(&connection.protocol.limits, connection.new_handlers.clone());
     let mut task = ConnectionTask::new(&connection, stream);
     let service = service_fn(|request: Request<Incoming>| answer(&connection, request));
     let mut http = pin!(builder.serve_connection_with_upgrades(TokioIo::new(task.stream.clone()), service));
@@ -127,7 +132,7 @@ where
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Serving,
-    /// Its place is needed. It closes after `GOODBYE`, unless it is in use.
+    /// Its place is needed. It closes after `CLOSE_GRACE`, unless it is in use.
     Evicted,
     /// It takes no new request, and ends after the open ones.
     Finishing,
@@ -137,25 +142,25 @@ enum State {
 /// What a connection's requests and its task share.
 struct Connection<'a> {
     protocol: Protocol,
-    place: &'a ConnectionPlace,
+    slot: &'a ConnectionSlot,
     client: Option<ClientName>,
     accounts: Option<ConnectionAccounts>,
     input: Arc<InputMeter>,
     unread: Arc<UnreadBodies>,
     websocket: WebsocketSlot,
-    begun: Begun,
+    new_handlers: NewHandlers,
 }
 
 impl<'a> Connection<'a> {
-    fn new(client: Option<ClientName>, place: &'a ConnectionPlace, protocol: Protocol) -> Connection<'a> {
+    fn new(client: Option<ClientName>, slot: &'a ConnectionSlot, protocol: Protocol) -> Connection<'a> {
         Connection {
-            accounts: protocol.front.connection_accounts(),
+            accounts: protocol.router.connection_accounts(),
             input: Arc::new(InputMeter::new(protocol.limits.header_bytes_max as usize)),
             unread: Arc::new(UnreadBodies::new(&protocol.limits)),
             websocket: WebsocketSlot::default(),
-            begun: Begun::default(),
+            new_handlers: NewHandlers::default(),
             protocol,
-            place,
+            slot,
             client,
         }
     }
@@ -164,7 +169,7 @@ impl<'a> Connection<'a> {
     async fn failure(&self) {
         let late = async {
             tokio::time::sleep(self.protocol.limits.handshake_timeout).await;
-            !self.input.has_greeted()
+            !self.input.has_sent_preface()
         };
         let stalled = async {
             match &self.accounts {
@@ -175,7 +180,7 @@ impl<'a> Connection<'a> {
         tokio::select! {
             biased;
             true = late => debug!("connection closed: no greeting in time"),
-            () = self.place.is_cut_off() => debug!("connection closed: the memory of its unread reply is needed"),
+            () = self.slot.is_cut_off() => debug!("connection closed: the memory of its unread reply is needed"),
             () = stalled => {
                 warn!("a connection is closed: its client has stopped reading, and the memory of its replies is needed");
             }
@@ -189,17 +194,17 @@ impl<'a> Connection<'a> {
                 let mut stop = self.protocol.stop.clone();
                 tokio::select! {
                     biased;
-                    () = self.place.is_needed() => if self.place.is_unused() { State::Closed } else { State::Evicted },
+                    () = self.slot.is_needed() => if self.slot.is_unused() { State::Closed } else { State::Evicted },
                     _ = stop.wait_for(|stop| *stop) => State::Finishing,
                 }
             }
             State::Evicted => {
-                tokio::time::sleep(GOODBYE).await;
-                if !self.place.is_in_use() {
+                tokio::time::sleep(CLOSE_GRACE).await;
+                if !self.slot.is_in_use() {
                     return State::Closed;
                 }
                 // A request was in flight; the connection closes after answering it. A stranger's other requests may never end.
-                if self.place.occupant().is_known() { State::Finishing } else { State::Evicted }
+                if self.slot.occupant().is_authenticated() { State::Finishing } else { State::Evicted }
             }
             State::Finishing | State::Closed => std::future::pending().await,
         }
@@ -210,14 +215,14 @@ impl<'a> Connection<'a> {
 struct ConnectionTask<'a, S> {
     connection: &'a Connection<'a>,
     memory: Option<ConnectionMemory>,
-    stream: Gathered<MeteredStream<S>>,
+    stream: BufferedStream<MeteredStream<S>>,
     handlers: Handlers,
 }
 
 impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
     fn new(connection: &'a Connection<'a>, stream: S) -> ConnectionTask<'a, S> {
         let Connection { protocol, accounts, input, unread, .. } = connection;
-        let stream = Gathered::new(MeteredStream {
+        let stream = BufferedStream::new(MeteredStream {
             stream,
             reader: FrameReader::default(),
             unread: Arc::clone(unread),
@@ -227,7 +232,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
         });
         let memory =
             accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(input), &protocol.limits));
-        ConnectionTask { connection, memory, stream, handlers: Handlers::new(connection.begun.clone()) }
+        ConnectionTask { connection, memory, stream, handlers: Handlers::new(connection.new_handlers.clone()) }
     }
 
     /// One turn of the HTTP library and the requests.
@@ -235,20 +240,20 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        let Connection { place, accounts, unread, .. } = self.connection;
+        let Connection { slot, accounts, unread, .. } = self.connection;
         let mut poll = || self.handlers.poll_with(context, http.as_mut(), &self.stream);
         let polled = match accounts {
-            Some(accounts) => accounts.unsent.account.turn(poll),
+            Some(accounts) => accounts.unsent.account.in_scope(poll),
             None => poll(),
         };
 
-        if polled.is_ready() && self.connection.protocol.front.serves_members() {
+        if polled.is_ready() && self.connection.protocol.router.serves_members() {
             self.handlers.poll_last();
         }
 
         unread.drain_if_due(context);
-        place.count_calls(self.handlers.count());
-        if self.memory.as_mut().is_some_and(|memory| !memory.fits(place.occupant(), unread.backlog_bytes(), context)) {
+        slot.count_calls(self.handlers.count());
+        if self.memory.as_mut().is_some_and(|memory| !memory.fits(slot.occupant(), unread.backlog_bytes(), context)) {
             warn_of_no_memory();
             return Poll::Ready(Err("no memory for its requests".into()));
         }
@@ -257,17 +262,17 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
 
     /// Runs the websocket that the last request has opened, if any.
     async fn run_websocket(&mut self, state: State) {
-        let Connection { protocol, place, websocket, .. } = self.connection;
+        let Connection { protocol, slot, websocket, .. } = self.connection;
         let Some(call) = websocket.take() else { return };
-        let mut call = Box::pin(call.run(dismissal(place, protocol.stop.clone(), state)));
-        let turn = poll_fn(|context| {
+        let mut call = Box::pin(call.run(close_request(slot, protocol.stop.clone(), state)));
+        let polled = poll_fn(|context| {
             if self.memory.as_mut().is_some_and(|memory| !memory.head_fits(context)) {
                 warn_of_no_memory();
                 return Poll::Ready(());
             }
             self.handlers.poll_with(context, call.as_mut(), &self.stream)
         });
-        turn.await;
+        polled.await;
     }
 }
 
@@ -277,12 +282,12 @@ fn answer(
     connection: &Connection<'_>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
-    let mut request = connection.unread.register(connection.input.follow(request, connection.place.occupant()));
+    let mut request = connection.unread.register(connection.input.follow(request, connection.slot.occupant()));
     if let Some(client) = &connection.client {
         request.extensions_mut().insert(client.clone());
     }
-    if connection.protocol.front.serves_members() {
-        request.extensions_mut().insert(SameTask(connection.begun.clone()));
+    if connection.protocol.router.serves_members() {
+        request.extensions_mut().insert(SameTask(connection.new_handlers.clone()));
     }
     // Only this method needs the address, and an extension costs an allocation.
     if let Some(local) = connection.protocol.reached
@@ -300,12 +305,12 @@ fn answer(
         Some((accounts, Ok(call))) => Some((Arc::clone(&accounts.unsent), call)),
         None => None,
     };
-    let front = connection.protocol.front.clone();
-    let from = Arc::clone(connection.place.occupant());
+    let router = connection.protocol.router.clone();
+    let from = Arc::clone(connection.slot.occupant());
     Either::Right(async move {
         Ok(match admitted {
-            Some((unsent, call)) => unsent.answer(request, call, |request| front.answer(request, &from)).await,
-            None => front.answer(request, &from).await,
+            Some((unsent, call)) => unsent.answer(request, call, |request| router.answer(request, &from)).await,
+            None => router.answer(request, &from).await,
         })
     })
 }
@@ -320,15 +325,15 @@ fn warn_of_no_memory() {
 }
 
 /// Resolves when an idle websocket must end. A call that is being answered notices a stop itself.
-async fn dismissal(place: &ConnectionPlace, mut stop: watch::Receiver<bool>, state: State) -> Farewell {
+async fn close_request(slot: &ConnectionSlot, mut stop: watch::Receiver<bool>, state: State) -> CloseReason {
     let stopped = async {
         drop(stop.wait_for(|stop| *stop).await);
-        !place.is_in_use()
+        !slot.is_in_use()
     };
     tokio::select! {
-        () = std::future::ready(()), if state == State::Evicted => Farewell::place_is_needed(),
-        () = place.is_needed() => Farewell::place_is_needed(),
-        true = stopped => Farewell::server_stops(),
+        () = std::future::ready(()), if state == State::Evicted => CloseReason::slot_is_needed(),
+        () = slot.is_needed() => CloseReason::slot_is_needed(),
+        true = stopped => CloseReason::server_stops(),
     }
 }
 

@@ -27,7 +27,7 @@ const FREE_BYTES: usize = 64 << 10;
 const BODY_BUDGET_BYTES_MIN: usize = 64 << 20;
 
 /// HTTP/2's preface and the head of the SETTINGS frame after it.
-const GREETING_BYTES: usize = 24 + 9;
+const PREFACE_AND_SETTINGS_BYTES: usize = 24 + 9;
 
 /// The budget for bodies that wait behind unread replies, and for reset streams: a sixth of that of `requests`. It is separate, so that heavy requests close no connection.
 pub(super) fn body_budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
@@ -51,7 +51,7 @@ pub(super) struct InputMeter {
     /// Those among them that do not count as reset; `reset_streams.rs` has the rule.
     excused_streams: AtomicUsize,
     is_http1: AtomicBool,
-    has_asked: AtomicBool,
+    has_sent_request: AtomicBool,
 }
 
 impl InputMeter {
@@ -70,14 +70,15 @@ impl InputMeter {
     /// Records the head of `request`, and later the pieces of its body.
     pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>, from: &Occupant) -> Request<Body> {
         self.undelivered.store(0, Ordering::Relaxed);
-        self.has_asked.store(true, Ordering::Relaxed);
+        self.has_sent_request.store(true, Ordering::Relaxed);
         self.is_http1.store(request.version() < Version::HTTP_2, Ordering::Relaxed);
         let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
         let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         self.longest_head.fetch_max(target_bytes + header_bytes, Ordering::Relaxed);
 
         // hyper keeps the real body of a CONNECT to itself, so its end cannot be seen.
-        let is_excused = request.version() == Version::HTTP_2 && request.method() != Method::CONNECT && from.is_known();
+        let is_excused =
+            request.version() == Version::HTTP_2 && request.method() != Method::CONNECT && from.is_authenticated();
         if is_excused {
             self.excused_streams.fetch_add(1, Ordering::Relaxed);
         }
@@ -95,8 +96,9 @@ impl InputMeter {
     }
 
     /// Clients connect ahead of their first request, so demanding a request would close good connections.
-    pub(super) fn has_greeted(&self) -> bool {
-        self.has_asked.load(Ordering::Relaxed) || self.undelivered.load(Ordering::Relaxed) >= GREETING_BYTES
+    pub(super) fn has_sent_preface(&self) -> bool {
+        self.has_sent_request.load(Ordering::Relaxed)
+            || self.undelivered.load(Ordering::Relaxed) >= PREFACE_AND_SETTINGS_BYTES
     }
 
     pub(super) fn is_http1(&self) -> bool {
@@ -104,7 +106,7 @@ impl InputMeter {
     }
 
     /// The memory of heads. With `input_is_head`, all undelivered input counts as one, although it may be a body or pings.
-    fn held_bytes(&self, input_is_head: bool) -> usize {
+    fn head_bytes_in_memory(&self, input_is_head: bool) -> usize {
         let unfinished = if input_is_head { &self.undelivered } else { &self.unfinished_head };
         let head_bytes = unfinished.load(Ordering::Relaxed).max(self.longest_head.load(Ordering::Relaxed));
         // A buffer grows by doubling.
@@ -179,9 +181,9 @@ impl ConnectionMemory {
     pub(super) fn fits(&mut self, from: &Occupant, backlog_bytes: usize, task: &mut Context<'_>) -> bool {
         let ConnectionAccounts { calls, unsent, .. } = &self.accounts;
         // A stranger must not use up the budget of calls, which takes nothing back.
-        let call_bytes = if from.is_known() { calls.charge() } else { calls.bytes() };
+        let call_bytes = if from.is_authenticated() { calls.charge() } else { calls.bytes() };
         // Between two requests of HTTP/1, all input belongs to the next head.
-        let input_is_head = !from.is_known() || self.input.is_http1() && calls.bytes() == 0;
+        let input_is_head = !from.is_authenticated() || self.input.is_http1() && calls.bytes() == 0;
         // A stream stops reading its body while its reply waits. If no reply waits, the rest of the count is discarded bytes.
         if unsent.account.is_sent() {
             self.input.unread_bodies.store(0, Ordering::Relaxed);
@@ -189,13 +191,13 @@ impl ConnectionMemory {
 
         self.resets.update(self.input.reset_streams(), Instant::now);
         let body_bytes = self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes;
-        self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)
+        self.heads_and_calls.set(call_bytes + self.input.head_bytes_in_memory(input_is_head), task)
             && self.bodies.set(body_bytes + self.resets.peak_bytes(), task)
     }
 
     /// Like `fits`, after an upgrade to a websocket. That has its own accounts, but keeps the head of the upgrade.
     pub(super) fn head_fits(&mut self, task: &mut Context<'_>) -> bool {
-        self.heads_and_calls.set(self.input.held_bytes(false), task)
+        self.heads_and_calls.set(self.input.head_bytes_in_memory(false), task)
     }
 }
 

@@ -20,59 +20,59 @@ use super::endpoint::{Endpoint, Serves};
 use crate::meters::RareLine;
 
 /// One place in this many is reserved for the client addresses, in equal shares.
-const KEPT_PART: usize = 4;
+const RESERVED_PART: usize = 4;
 /// Idle time before a connection may be evicted; until then it may be greeting, or between two requests.
-const SILENT: Duration = Duration::from_secs(1);
+const IDLE_MIN: Duration = Duration::from_secs(1);
 /// The pause between two attempts to find a place.
-const LOOK: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 static CLOSED: RareLine = RareLine::new();
 static FULL: RareLine = RareLine::new();
 
 /// The places of all addresses.
 #[derive(Debug)]
-struct ConnectionPlaces {
-    most: usize,
+struct ConnectionSlots {
+    slots_max: usize,
     began: Instant,
-    taken: Mutex<TakenPlaces>,
+    taken: Mutex<TakenSlots>,
     freed: Notify,
 }
 
 #[derive(Debug)]
-struct TakenPlaces {
+struct TakenSlots {
     addresses: Vec<AddressShare>,
     /// In order of arrival.
     occupants: BTreeMap<u64, Arc<Occupant>>,
-    came: u64,
+    last_number: u64,
 }
 
 #[derive(Debug)]
 struct AddressShare {
     endpoint: Endpoint,
     /// Places that no other address gets.
-    kept: usize,
+    reserved: usize,
     taken: usize,
-    has_guest: bool,
+    has_overflow: bool,
 }
 
 /// The state of a connection that eviction depends on.
 #[derive(Debug)]
 pub(super) struct Occupant {
-    places: Arc<ConnectionPlaces>,
+    slots: Arc<ConnectionSlots>,
     number: u64,
     address: usize,
-    is_guest: AtomicBool,
+    is_overflow: AtomicBool,
     /// Calls that are not answered yet, open streams included.
     calls: AtomicUsize,
     /// The same for calls of the gateway.
     gateway_calls: AtomicUsize,
     /// Whole requests that the server is working on. They keep the place without a login.
-    pages: AtomicUsize,
+    busy_guards: AtomicUsize,
     /// True once a call with a valid login was answered.
-    is_known: AtomicBool,
-    has_asked: AtomicBool,
+    is_authenticated: AtomicBool,
+    has_sent_request: AtomicBool,
     /// The time of its arrival or last reply, in milliseconds.
-    silent_since: AtomicU64,
+    idle_since: AtomicU64,
     is_leaving: AtomicBool,
     leave: Notify,
     cut: Notify,
@@ -80,131 +80,138 @@ pub(super) struct Occupant {
 
 /// The places of one address.
 #[derive(Debug)]
-pub(super) struct AddressPlaces {
-    all: Arc<ConnectionPlaces>,
+pub(super) struct AddressSlots {
+    all: Arc<ConnectionSlots>,
     address: usize,
 }
 
 /// A place; dropping it frees it.
 #[derive(Debug)]
-pub(super) struct ConnectionPlace(Arc<Occupant>);
+pub(super) struct ConnectionSlot(Arc<Occupant>);
 
 /// A page, or a stranger's call, that is being answered.
 #[derive(Debug)]
-pub(super) struct PageAnswer(Arc<Occupant>);
+pub(super) struct BusyGuard(Arc<Occupant>);
 
 /// An open call of the gateway.
 #[derive(Debug)]
 pub(super) struct GatewayCall(Arc<Occupant>);
 
-/// Divides `most` places among the endpoints.
-pub(super) fn share<'a>(most: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressPlaces> {
-    let all = Arc::new(ConnectionPlaces::new(most, endpoints));
+/// Divides `slots_max` places among the endpoints.
+pub(super) fn share<'a>(slots_max: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressSlots> {
+    let all = Arc::new(ConnectionSlots::new(slots_max, endpoints));
     let count = all.taken.lock().addresses.len();
-    (0..count).map(|address| AddressPlaces { all: Arc::clone(&all), address }).collect()
+    (0..count).map(|address| AddressSlots { all: Arc::clone(&all), address }).collect()
 }
 
-impl AddressPlaces {
+impl AddressSlots {
     /// Waits for a place.
-    pub(super) async fn find(&self) -> ConnectionPlace {
+    pub(super) async fn find(&self) -> ConnectionSlot {
         loop {
             let freed = self.all.freed.notified();
-            if let Some(place) = self.all.look(self.address) {
-                return place;
+            if let Some(slot) = self.all.try_acquire(self.address) {
+                return slot;
             }
-            let _ = timeout(LOOK, freed).await;
+            let _ = timeout(RETRY_INTERVAL, freed).await;
         }
     }
 }
 
-impl ConnectionPlaces {
-    fn new<'a>(most: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> ConnectionPlaces {
-        let share =
-            |endpoint: &Endpoint| AddressShare { endpoint: endpoint.clone(), kept: 0, taken: 0, has_guest: false };
+impl ConnectionSlots {
+    fn new<'a>(slots_max: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> ConnectionSlots {
+        let share = |endpoint: &Endpoint| AddressShare {
+            endpoint: endpoint.clone(),
+            reserved: 0,
+            taken: 0,
+            has_overflow: false,
+        };
         let mut addresses: Vec<AddressShare> = endpoints.map(share).collect();
         let mut used_by_clients: Vec<&mut AddressShare> = addresses
             .iter_mut()
             .filter(|share| matches!(share.endpoint.serves, Serves::Everything | Serves::Grpc))
             .collect();
-        let kept = most / KEPT_PART / used_by_clients.len().max(1);
-        used_by_clients.iter_mut().for_each(|share| share.kept = kept);
-        let taken = TakenPlaces { addresses, occupants: BTreeMap::new(), came: 0 };
-        ConnectionPlaces { most, began: Instant::now(), taken: Mutex::new(taken), freed: Notify::new() }
+        let reserved = slots_max / RESERVED_PART / used_by_clients.len().max(1);
+        used_by_clients.iter_mut().for_each(|share| share.reserved = reserved);
+        let taken = TakenSlots { addresses, occupants: BTreeMap::new(), last_number: 0 };
+        ConnectionSlots { slots_max, began: Instant::now(), taken: Mutex::new(taken), freed: Notify::new() }
     }
 
-    fn look(self: &Arc<Self>, address: usize) -> Option<ConnectionPlace> {
+    fn try_acquire(self: &Arc<Self>, address: usize) -> Option<ConnectionSlot> {
         let mut taken = self.taken.lock();
-        let is_guest = !taken.take(self.most, address);
-        if is_guest {
+        let is_overflow = !taken.take(self.slots_max, address);
+        if is_overflow {
             if self.evict_one(&taken, address) {
                 return None;
             }
             if let Some(unsaid) = FULL.is_due() {
                 warn!(
-                    places = self.most,
+                    places = self.slots_max,
                     unsaid,
                     "all places for connections are in use, and more clients want one; the limit follows ulimit -n"
                 );
             }
-            if taken.share(address).has_guest {
-                self.dismiss_guest(&taken, address);
+            if taken.share(address).has_overflow {
+                self.evict_overflow(&taken, address);
                 return None;
             }
-            taken.share(address).has_guest = true;
+            taken.share(address).has_overflow = true;
         }
-        taken.came += 1;
+        taken.last_number += 1;
         let occupant = Arc::new(Occupant {
-            places: Arc::clone(self),
-            number: taken.came,
+            slots: Arc::clone(self),
+            number: taken.last_number,
             address,
-            is_guest: AtomicBool::new(is_guest),
+            is_overflow: AtomicBool::new(is_overflow),
             calls: AtomicUsize::new(0),
             gateway_calls: AtomicUsize::new(0),
-            pages: AtomicUsize::new(0),
-            is_known: AtomicBool::new(false),
-            has_asked: AtomicBool::new(false),
-            silent_since: AtomicU64::new(self.now()),
+            busy_guards: AtomicUsize::new(0),
+            is_authenticated: AtomicBool::new(false),
+            has_sent_request: AtomicBool::new(false),
+            idle_since: AtomicU64::new(self.now()),
             is_leaving: AtomicBool::new(false),
             leave: Notify::new(),
             cut: Notify::new(),
         });
         taken.occupants.insert(occupant.number, Arc::clone(&occupant));
-        Some(ConnectionPlace(occupant))
+        Some(ConnectionSlot(occupant))
     }
 
     /// Evicts the longest idle connection that frees a place for `address`; false if none is idle.
-    fn evict_one(&self, taken: &TakenPlaces, address: usize) -> bool {
-        let above_share = |other: usize| taken.addresses.get(other).is_some_and(|share| share.taken > share.kept);
+    fn evict_one(&self, taken: &TakenSlots, address: usize) -> bool {
+        let above_share = |other: usize| taken.addresses.get(other).is_some_and(|share| share.taken > share.reserved);
         let may_leave =
-            |other: &&Arc<Occupant>| !other.is_guest() && (other.address == address || above_share(other.address));
-        let silent = taken.occupants.values().filter(may_leave).filter_map(|other| Some((other.silent_for()?, other)));
-        let first = silent.max_by_key(|(silent_for, other)| (!other.has_asked(), other.has_calls(), *silent_for));
-        let Some((silent_for, occupant)) = first else { return false };
+            |other: &&Arc<Occupant>| !other.is_overflow() && (other.address == address || above_share(other.address));
+        let idle = taken.occupants.values().filter(may_leave).filter_map(|other| Some((other.idle_for()?, other)));
+        let first = idle.max_by_key(|(idle_for, other)| (!other.has_sent_request(), other.has_calls(), *idle_for));
+        let Some((idle_for, occupant)) = first else { return false };
         occupant.ask_to_leave();
         if let Some(unsaid) = CLOSED.is_due() {
             let endpoint = taken.addresses.get(occupant.address).map(|share| share.endpoint.to_string());
             let endpoint = endpoint.unwrap_or_default();
-            let places = self.most;
-            warn!(endpoint, ?silent_for, places, unsaid, "a silent connection is closed: another one needs its place");
+            let places = self.slots_max;
+            warn!(endpoint, silent_for = ?idle_for, places, unsaid, "a silent connection is closed: another one needs its place");
         }
         true
     }
 
     /// Evicts the guest of an address, unless it is being answered.
-    fn dismiss_guest(&self, taken: &TakenPlaces, address: usize) {
-        let guest = taken.occupants.values().find(|other| other.is_guest() && other.address == address);
-        guest.filter(|guest| guest.silent_for().is_some()).into_iter().for_each(|guest| guest.ask_to_leave());
+    fn evict_overflow(&self, taken: &TakenSlots, address: usize) {
+        let overflow = taken.occupants.values().find(|other| other.is_overflow() && other.address == address);
+        overflow
+            .filter(|overflow| overflow.idle_for().is_some())
+            .into_iter()
+            .for_each(|overflow| overflow.ask_to_leave());
     }
 
     /// Gives a guest a regular place, if one is free now.
-    fn settle(&self, guest: &Occupant) {
+    fn promote(&self, overflow: &Occupant) {
         let mut taken = self.taken.lock();
-        if guest.is_guest() && taken.take(self.most, guest.address) {
-            taken.share(guest.address).has_guest = false;
-            guest.is_guest.store(false, Ordering::Relaxed);
+        if overflow.is_overflow() && taken.take(self.slots_max, overflow.address) {
+            taken.share(overflow.address).has_overflow = false;
+            overflow.is_overflow.store(false, Ordering::Relaxed);
             self.freed.notify_waiters();
-        } else if guest.is_guest() {
-            self.evict_one(&taken, guest.address);
+        } else if overflow.is_overflow() {
+            self.evict_one(&taken, overflow.address);
         }
     }
 
@@ -212,8 +219,8 @@ impl ConnectionPlaces {
         let mut taken = self.taken.lock();
         taken.occupants.remove(&occupant.number);
         let share = taken.share(occupant.address);
-        if occupant.is_guest() {
-            share.has_guest = false;
+        if occupant.is_overflow() {
+            share.has_overflow = false;
         } else {
             share.taken -= 1;
         }
@@ -226,38 +233,38 @@ impl ConnectionPlaces {
     }
 }
 
-impl TakenPlaces {
+impl TakenSlots {
     fn share(&mut self, address: usize) -> &mut AddressShare {
         self.addresses.get_mut(address).expect("a number that an endpoint was given")
     }
 
     /// Takes a place if there is one that is not kept for another address.
-    fn take(&mut self, most: usize, address: usize) -> bool {
-        let spoken_for: usize = self.addresses.iter().map(|share| share.taken.max(share.kept)).sum();
+    fn take(&mut self, slots_max: usize, address: usize) -> bool {
+        let committed: usize = self.addresses.iter().map(|share| share.taken.max(share.reserved)).sum();
         let share = self.share(address);
-        let is_free = share.taken < share.kept || spoken_for < most;
+        let is_free = share.taken < share.reserved || committed < slots_max;
         share.taken += usize::from(is_free);
         is_free
     }
 }
 
 impl Occupant {
-    pub(super) fn is_guest(&self) -> bool {
-        self.is_guest.load(Ordering::Relaxed)
+    pub(super) fn is_overflow(&self) -> bool {
+        self.is_overflow.load(Ordering::Relaxed)
     }
 
-    fn has_asked(&self) -> bool {
-        self.has_asked.load(Ordering::Relaxed)
+    fn has_sent_request(&self) -> bool {
+        self.has_sent_request.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_known(&self) -> bool {
-        self.is_known.load(Ordering::Relaxed)
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.is_authenticated.load(Ordering::Relaxed)
     }
 
     /// Records whether the connection has a login.
-    pub(super) fn set_known(&self, is_known: bool) {
-        self.is_known.store(is_known, Ordering::Relaxed);
-        self.has_asked.fetch_or(is_known, Ordering::Relaxed);
+    pub(super) fn set_authenticated(&self, is_authenticated: bool) {
+        self.is_authenticated.store(is_authenticated, Ordering::Relaxed);
+        self.has_sent_request.fetch_or(is_authenticated, Ordering::Relaxed);
     }
 
     fn has_calls(&self) -> bool {
@@ -266,15 +273,16 @@ impl Occupant {
 
     /// True while a request is being answered. The open calls of a guest or a stranger do not count.
     fn is_in_use(&self) -> bool {
-        self.pages.load(Ordering::Relaxed) > 0 || self.has_calls() && self.is_known() && !self.is_guest()
+        self.busy_guards.load(Ordering::Relaxed) > 0
+            || self.has_calls() && self.is_authenticated() && !self.is_overflow()
     }
 
     /// The idle time, if the connection may be evicted and is not leaving yet.
-    fn silent_for(&self) -> Option<Duration> {
-        let since = self.silent_since.load(Ordering::Relaxed);
-        let silent_for = Duration::from_millis(self.places.now().saturating_sub(since));
+    fn idle_for(&self) -> Option<Duration> {
+        let since = self.idle_since.load(Ordering::Relaxed);
+        let idle_for = Duration::from_millis(self.slots.now().saturating_sub(since));
         let may_leave = !self.is_in_use() && !self.is_leaving.load(Ordering::Relaxed);
-        (may_leave && silent_for >= SILENT).then_some(silent_for)
+        (may_leave && idle_for >= IDLE_MIN).then_some(idle_for)
     }
 
     fn ask_to_leave(&self) {
@@ -283,14 +291,14 @@ impl Occupant {
     }
 
     fn was_answered(&self) {
-        self.silent_since.store(self.places.now(), Ordering::Relaxed);
+        self.idle_since.store(self.slots.now(), Ordering::Relaxed);
     }
 
     /// Marks the connection busy with a page until the result is dropped.
-    pub(super) fn begin_page(self: &Arc<Self>) -> PageAnswer {
-        self.has_asked.store(true, Ordering::Relaxed);
-        self.pages.fetch_add(1, Ordering::Relaxed);
-        PageAnswer(Arc::clone(self))
+    pub(super) fn mark_busy(self: &Arc<Self>) -> BusyGuard {
+        self.has_sent_request.store(true, Ordering::Relaxed);
+        self.busy_guards.fetch_add(1, Ordering::Relaxed);
+        BusyGuard(Arc::clone(self))
     }
 
     /// Counts a call of the gateway until the result is dropped.
@@ -305,18 +313,18 @@ impl Occupant {
     }
 
     /// Waits until the connection has a regular place.
-    pub(super) async fn settled(&self) {
-        while self.is_guest() {
-            let freed = self.places.freed.notified();
-            self.places.settle(self);
-            if self.is_guest() {
-                let _ = timeout(LOOK, freed).await;
+    pub(super) async fn await_regular_slot(&self) {
+        while self.is_overflow() {
+            let freed = self.slots.freed.notified();
+            self.slots.promote(self);
+            if self.is_overflow() {
+                let _ = timeout(RETRY_INTERVAL, freed).await;
             }
         }
     }
 }
 
-impl ConnectionPlace {
+impl ConnectionSlot {
     /// The connection in this place.
     pub(super) fn occupant(&self) -> &Arc<Occupant> {
         &self.0
@@ -332,7 +340,7 @@ impl ConnectionPlace {
         if calls == 0 {
             self.0.was_answered();
         } else if before == 0 {
-            self.0.has_asked.store(true, Ordering::Relaxed);
+            self.0.has_sent_request.store(true, Ordering::Relaxed);
         }
     }
 
@@ -354,7 +362,7 @@ impl ConnectionPlace {
 
     /// True if the client never sent a request, and so needs no GOAWAY.
     pub(super) fn is_unused(&self) -> bool {
-        !self.0.has_asked()
+        !self.0.has_sent_request()
     }
 
     /// True while something is being answered.
@@ -363,15 +371,15 @@ impl ConnectionPlace {
     }
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.0.places.free(&self.0);
+        self.0.slots.free(&self.0);
     }
 }
 
-impl Drop for PageAnswer {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
-        self.0.pages.fetch_sub(1, Ordering::Relaxed);
+        self.0.busy_guards.fetch_sub(1, Ordering::Relaxed);
         self.0.was_answered();
     }
 }

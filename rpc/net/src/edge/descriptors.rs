@@ -27,7 +27,7 @@ pub fn connections_max() -> Result<usize, String> {
 }
 
 /// The number of connections allowed within another program, which keeps its limit and half of its descriptors.
-pub fn connections_max_of_guest() -> usize {
+pub fn connections_max_embedded() -> usize {
     let half = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2;
     usize::try_from(half).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
 }

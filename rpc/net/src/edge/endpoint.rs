@@ -34,7 +34,7 @@ pub enum Serves {
     /// gRPC alone.
     Grpc,
     /// The pages alone.
-    Pages,
+    Http,
     /// The health and metrics pages alone.
     Probes,
     /// The page for browsers.
@@ -64,7 +64,7 @@ impl fmt::Display for Serves {
         f.write_str(match self {
             Serves::Everything => "everything",
             Serves::Grpc => "grpc",
-            Serves::Pages => "http",
+            Serves::Http => "http",
             Serves::Probes => "metrics",
             Serves::Ui => "ui",
         })

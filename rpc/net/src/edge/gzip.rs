@@ -26,7 +26,7 @@ pub(super) struct InflatedBody {
     bytes_max: usize,
     memory: Arc<MemoryBudget>,
     /// Pays for the last message: a few bytes on the wire can make a service hold megabytes.
-    held: MemoryAccount,
+    message_memory: MemoryAccount,
     /// True after a large message, so that a run of them does not keep the thread.
     must_yield: bool,
 }
@@ -34,7 +34,14 @@ pub(super) struct InflatedBody {
 impl InflatedBody {
     /// An inflated message may have `bytes_max` bytes.
     pub(super) fn new(body: Checked, bytes_max: usize, memory: Arc<MemoryBudget>) -> InflatedBody {
-        InflatedBody { body, received: BytesMut::new(), bytes_max, held: memory.open(), memory, must_yield: false }
+        InflatedBody {
+            body,
+            received: BytesMut::new(),
+            bytes_max,
+            message_memory: memory.open(),
+            memory,
+            must_yield: false,
+        }
     }
 
     /// The next complete message, with its prefix.
@@ -47,7 +54,7 @@ impl InflatedBody {
     }
 
     fn inflate(&mut self, message: Bytes) -> Result<Bytes, Status> {
-        self.held = self.memory.open();
+        self.message_memory = self.memory.open();
         let [1, _, _, _, _, compressed @ ..] = &*message else { return Ok(message) };
         let mut decoder = MultiGzDecoder::new(compressed);
         let mut plain = vec![0; PREFIX_BYTES];
@@ -61,7 +68,7 @@ impl InflatedBody {
                 plain.splice(1..PREFIX_BYTES, length.to_be_bytes());
                 return Ok(plain.into());
             }
-            self.held.take(read).map_err(|_| status::no_memory())?;
+            self.message_memory.take(read).map_err(|_| status::no_memory())?;
         }
     }
 }
@@ -71,7 +78,7 @@ impl HttpBody for InflatedBody {
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        if self.held.poll_call(context).is_ready() {
+        if self.message_memory.poll_call(context).is_ready() {
             return Poll::Ready(Some(Err(status::no_memory().into())));
         }
         if std::mem::take(&mut self.must_yield) {

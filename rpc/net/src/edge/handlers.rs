@@ -16,7 +16,7 @@ use tokio::io::AsyncWrite;
 
 use super::poll_cycle::Turn;
 use super::when_woken::WakeFlag;
-use super::write_buffer::Gathered;
+use super::write_buffer::BufferedStream;
 
 /// How many times wake-ups may extend a turn before the task yields.
 const ROUNDS_MAX: usize = 16;
@@ -25,9 +25,9 @@ type Handler = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Collects the new requests of a connection; clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Begun(Arc<Mutex<Vec<Handler>>>);
+pub(super) struct NewHandlers(Arc<Mutex<Vec<Handler>>>);
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for NewHandlers {
     fn execute(&self, handler: F) {
         self.0.lock().push(Box::pin(handler));
     }
@@ -35,7 +35,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
 
 /// An extension of a request at a peer URL. Its handler can give the connection's task further work.
 #[derive(Clone)]
-pub struct SameTask(pub(super) Begun);
+pub struct SameTask(pub(super) NewHandlers);
 
 impl SameTask {
     /// Call this within the handler. The work ends with the connection, after a last poll.
@@ -46,23 +46,23 @@ impl SameTask {
 
 /// The requests of a connection that are not answered yet. Dropping it ends them.
 pub(super) struct Handlers {
-    begun: Begun,
+    new_handlers: NewHandlers,
     running: FuturesUnordered<Handler>,
-    turn: Arc<Turn>,
+    cycle: Arc<Turn>,
     waker: Waker,
     /// The wake-ups of the HTTP library and its socket.
     of_connection: WakeFlag,
 }
 
 impl Handlers {
-    /// Runs the requests that `begun` collects.
-    pub(super) fn new(begun: Begun) -> Handlers {
-        let turn = Arc::new(Turn::default());
+    /// Runs the requests that `new_handlers` collects.
+    pub(super) fn new(new_handlers: NewHandlers) -> Handlers {
+        let cycle = Arc::new(Turn::default());
         Handlers {
-            begun,
+            new_handlers,
             running: FuturesUnordered::new(),
-            waker: Waker::from(Arc::clone(&turn)),
-            turn,
+            waker: Waker::from(Arc::clone(&cycle)),
+            cycle,
             of_connection: WakeFlag::new(),
         }
     }
@@ -82,14 +82,14 @@ impl Handlers {
         &mut self,
         task: &mut Context<'_>,
         mut connection: Pin<&mut C>,
-        written: &Gathered<S>,
+        written: &BufferedStream<S>,
     ) -> Poll<C::Output> {
-        self.turn.begin(task.waker());
+        self.cycle.begin(task.waker());
         let context = &mut Context::from_waker(&self.waker);
         // The caller may have changed the connection, which wakes nobody.
         let mut must_poll = true;
         for _ in 0..ROUNDS_MAX {
-            self.turn.go_on();
+            self.cycle.go_on();
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
 
             must_poll |= self.of_connection.take(&self.waker);
@@ -101,12 +101,12 @@ impl Handlers {
                 let _ = written.send(context);
                 return Poll::Ready(ended);
             }
-            let begun = std::mem::take(&mut *self.begun.0.lock());
-            if !begun.is_empty() {
-                self.running.extend(begun);
+            let new_handlers = std::mem::take(&mut *self.new_handlers.0.lock());
+            if !new_handlers.is_empty() {
+                self.running.extend(new_handlers);
                 continue;
             }
-            if self.turn.rest() {
+            if self.cycle.rest() {
                 if written.send(context) {
                     return Poll::Pending;
                 }
@@ -116,7 +116,7 @@ impl Handlers {
         }
         // Send the buffer and yield to other tasks.
         let _ = written.send(&mut self.of_connection.context());
-        self.turn.pause();
+        self.cycle.pause();
         Poll::Pending
     }
 }

@@ -236,11 +236,11 @@ mod tests {
     /// Scans `data` in pieces of every size; each must come to the same end.
     #[track_caller]
     fn check(data: &[u8], expected: Option<(Code, &str)>) {
-        for piece in 1..=data.len() {
+        for chunk in 1..=data.len() {
             let mut messages = Messages::new(10);
-            let end = data.chunks(piece).try_for_each(|piece| messages.scan(piece));
+            let end = data.chunks(chunk).try_for_each(|chunk| messages.scan(chunk));
             let status = end.as_ref().err().map(|(_, status)| (status.code(), status.message()));
-            assert_eq!(status, expected, "in pieces of {piece}");
+            assert_eq!(status, expected, "in pieces of {chunk}");
         }
     }
 

@@ -31,7 +31,7 @@ mod unknown;
 mod when_woken;
 mod write_buffer;
 
-pub use descriptors::{connections_max, connections_max_of_guest};
+pub use descriptors::{connections_max, connections_max_embedded};
 pub use endpoint::{Address, Endpoint, Serves};
 pub use handlers::SameTask;
 pub use http2::Http2Ban;
@@ -43,7 +43,7 @@ pub use resolver::connect;
 pub use router::{Admission, Grpc};
 pub use router::{ConnectionBudgets, Doors};
 pub use sender::{ClientAddress, ReachedAddress, origin_of};
-pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
+pub use serve::{ServingEnds, SharedListener, serve, serve_shared};
 pub use tls::{
     Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage, HostCheck,
     LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites, with_public_point,

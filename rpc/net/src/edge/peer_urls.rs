@@ -10,14 +10,14 @@ const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
 
 /// True if each URL of one list has a URL with the same scheme and a common address in the other. Blocks to look names
 /// up, unless the lists are spelt alike. The error names the URL that did not resolve in time.
-pub fn are_same(these: &[String], those: &[String], patience: Duration) -> Result<bool, String> {
+pub fn are_same(these: &[String], those: &[String], timeout: Duration) -> Result<bool, String> {
     if these == those {
         return Ok(true);
     }
     if outline(these) != outline(those) {
         return Ok(false);
     }
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let resolve_all = |urls: &[String]| urls.iter().map(|url| resolve(url, deadline)).collect::<Result<Vec<_>, _>>();
     let these = resolve_all(these)?;
     let those = resolve_all(those)?;

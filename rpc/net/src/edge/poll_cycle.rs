@@ -85,32 +85,32 @@ mod tests {
     #[test]
     fn the_runtime_hears_of_what_comes_between_turns_and_only_once() {
         let task = Arc::new(Task::default());
-        let turn = Arc::new(Turn::default());
+        let cycle = Arc::new(Turn::default());
         let outer = Waker::from(Arc::clone(&task));
-        let inner = Waker::from(Arc::clone(&turn));
+        let inner = Waker::from(Arc::clone(&cycle));
         let woken = || task.0.load(Ordering::SeqCst);
-        turn.begin(&outer);
-        turn.go_on();
-        assert!(turn.rest());
+        cycle.begin(&outer);
+        cycle.go_on();
+        assert!(cycle.rest());
         inner.wake_by_ref();
         inner.wake_by_ref();
         assert_eq!(woken(), 1);
         // A wake-up during a turn extends it.
-        turn.begin(&outer);
-        turn.go_on();
+        cycle.begin(&outer);
+        cycle.go_on();
         inner.wake_by_ref();
-        assert!(!turn.rest());
-        turn.go_on();
-        assert!(turn.rest());
+        assert!(!cycle.rest());
+        cycle.go_on();
+        assert!(cycle.rest());
         assert_eq!(woken(), 1);
         inner.wake_by_ref();
         assert_eq!(woken(), 2);
         // A turn that is too long is followed by another.
-        turn.begin(&outer);
-        turn.go_on();
+        cycle.begin(&outer);
+        cycle.go_on();
         inner.wake_by_ref();
-        assert!(!turn.rest());
-        turn.pause();
+        assert!(!cycle.rest());
+        cycle.pause();
         assert_eq!(woken(), 3);
         inner.wake_by_ref();
         assert_eq!(woken(), 3, "its turn comes anyway");

@@ -22,7 +22,7 @@ use super::call_budget::OpenCall;
 use crate::memory::replies::ReplyAccount;
 
 /// The memory of a piece beside its bytes: the rest of its buffer, and its entries in the library's queues.
-const PIECE_OVERHEAD_BYTES: usize = 1 << 10;
+const CHUNK_OVERHEAD_BYTES: usize = 1 << 10;
 /// The reads of one connection that are worked on at once. Pages and small replies count only when they are made.
 const READS_MAX: usize = 256;
 /// How often a connection with unsent replies is checked.
@@ -61,7 +61,7 @@ impl UnsentReplies {
         let path = request.uri().path();
         let is_read = request.method() == Method::GET || path.ends_with("/Range") || path.ends_with("/range");
         let permit = if is_read { self.reads.acquire().await.ok() } else { None };
-        poll_fn(|task| self.poll_room(task)).await;
+        poll_fn(|task| self.poll_budget(task)).await;
         let response = answer(request).await;
         drop(permit);
         response.map(|body| Body::new(CountedReply { body, unsent: self, has_begun: false, call: Arc::new(call) }))
@@ -88,7 +88,7 @@ impl UnsentReplies {
                 if checks >= CHECKS_MAX && self.account.is_needed() {
                     return;
                 }
-                if !self.account.pieces_must_wait() {
+                if !self.account.chunks_must_wait() {
                     // Other connections may have made room.
                     self.wake_waiting();
                 }
@@ -97,8 +97,8 @@ impl UnsentReplies {
     }
 
     /// Needs no lock around the check: the calls, the pieces and `stalled` all belong to the connection's task.
-    fn poll_room(&self, task: &Context<'_>) -> Poll<()> {
-        if !self.account.pieces_must_wait() {
+    fn poll_budget(&self, task: &Context<'_>) -> Poll<()> {
+        if !self.account.chunks_must_wait() {
             return Poll::Ready(());
         }
         self.waiting.lock().push(task.waker().clone());
@@ -110,29 +110,29 @@ impl UnsentReplies {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    fn hold(self: &Arc<Self>, data: Bytes, call: &Arc<OpenCall>) -> Bytes {
-        self.account.hold(data.len() + PIECE_OVERHEAD_BYTES);
-        Bytes::from_owner(HeldPiece { data, unsent: Arc::clone(self), _call: Arc::clone(call) })
+    fn count_chunk(self: &Arc<Self>, data: Bytes, call: &Arc<OpenCall>) -> Bytes {
+        self.account.add_unsent(data.len() + CHUNK_OVERHEAD_BYTES);
+        Bytes::from_owner(UnsentChunk { data, unsent: Arc::clone(self), _call: Arc::clone(call) })
     }
 }
 
 /// Counts until the library drops it.
-struct HeldPiece {
+struct UnsentChunk {
     data: Bytes,
     unsent: Arc<UnsentReplies>,
     /// The library keeps the stream for an unsent piece, also after the reply's end.
     _call: Arc<OpenCall>,
 }
 
-impl AsRef<[u8]> for HeldPiece {
+impl AsRef<[u8]> for UnsentChunk {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
 }
 
-impl Drop for HeldPiece {
+impl Drop for UnsentChunk {
     fn drop(&mut self) {
-        if self.unsent.account.release(self.data.len() + PIECE_OVERHEAD_BYTES) {
+        if self.unsent.account.remove_unsent(self.data.len() + CHUNK_OVERHEAD_BYTES) {
             self.unsent.wake_waiting();
         }
     }
@@ -152,10 +152,10 @@ impl HttpBody for CountedReply {
 
     fn poll_frame(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         if std::mem::replace(&mut self.has_begun, true) {
-            ready!(self.unsent.poll_room(task));
+            ready!(self.unsent.poll_budget(task));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(task)?);
-        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|data| self.unsent.hold(data, &self.call)))))
+        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|data| self.unsent.count_chunk(data, &self.call)))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -32,7 +32,7 @@ use crate::meters::Calls;
 
 /// The router of one endpoint; clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Front {
+pub(super) struct EndpointRouter {
     routers: Arc<Routers>,
     /// The address of a TCP client, for the log.
     client: Option<SocketAddr>,
@@ -112,10 +112,10 @@ pub struct Grpc {
     pub memory: Arc<MemoryBudget>,
 }
 
-impl Front {
+impl EndpointRouter {
     /// The router for one TCP client.
-    pub(super) fn for_client(self, client: SocketAddr) -> Front {
-        Front { client: Some(client), ..self }
+    pub(super) fn for_client(self, client: SocketAddr) -> EndpointRouter {
+        EndpointRouter { client: Some(client), ..self }
     }
 
     pub(super) fn serves_members(&self) -> bool {
@@ -137,9 +137,9 @@ impl Front {
         debug!(method = %request.method(), path = request.uri().path(), "request");
         match &self.routers.grpc {
             Some(grpc) if is_grpc(&request) => {
-                if from.is_guest() || !from.is_known() {
+                if from.is_overflow() || !from.is_authenticated() {
                     // Boxed, so that this rare case does not enlarge the future of every request.
-                    return Box::pin(grpc.answer_newcomer(request, self.client, from)).await;
+                    return Box::pin(grpc.answer_first_calls(request, self.client, from)).await;
                 }
                 grpc.answer(request, self.client).await
             }
@@ -151,10 +151,10 @@ impl Front {
     async fn answer_web(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
         let Routers { web, plain, gateway, serves_members, .. } = &*self.routers;
         if *serves_members {
-            from.set_known(true);
+            from.set_authenticated(true);
         } else if request.version() < Version::HTTP_2 {
             // The previous request has ended, and its login with it.
-            from.set_known(false);
+            from.set_authenticated(false);
         }
         if let Some(refusal) = web.refuse_host(&request) {
             return refusal;
@@ -167,7 +167,7 @@ impl Front {
                 if let Some(refusal) = web.refuse_origin(&request) {
                     return refusal;
                 }
-                from.settled().await;
+                from.await_regular_slot().await;
                 gateway::answer(grpc, request, self.client, from).await
             }
             _ => {
@@ -186,13 +186,13 @@ impl Front {
 
 impl Grpc {
     /// Answers a call of a connection that may lack a regular place or a login.
-    pub(super) async fn answer_newcomer(
+    pub(super) async fn answer_first_calls(
         &self,
         request: Request<Body>,
         client: Option<SocketAddr>,
         from: &Arc<Occupant>,
     ) -> Response {
-        from.settled().await;
+        from.await_regular_slot().await;
         unauthenticated::answer_call(request, from, &*self.logins, |request| self.answer(request, client)).await
     }
 
@@ -256,7 +256,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 #[derive(Debug)]
 pub struct Doors {
     grpc: Option<Grpc>,
-    pages: Router,
+    http_routes: Router,
     probes: Router,
     ui: Router,
     budgets: Option<ConnectionBudgets>,
@@ -265,10 +265,10 @@ pub struct Doors {
 }
 
 impl Doors {
-    /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
-    pub fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
+    /// `grpc` answers calls and `http_routes` everything else; `probes` has only the health and metrics pages.
+    pub fn new(grpc: Grpc, http_routes: Router, probes: Router, web: WebSettings) -> Doors {
         let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
-        Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web, http2_ban: Http2Ban::default() }
+        Doors { budgets, grpc: Some(grpc), http_routes, probes, ui: Router::new(), web, http2_ban: Http2Ban::default() }
     }
 
     /// Draws on `budgets`, which other doors may share.
@@ -282,11 +282,11 @@ impl Doors {
     }
 
     /// Peer URLs serve these routes and nothing else.
-    pub fn for_members(pages: Router) -> Doors {
+    pub fn for_members(http_routes: Router) -> Doors {
         Doors {
             budgets: None,
             grpc: None,
-            pages,
+            http_routes,
             probes: Router::new(),
             ui: Router::new(),
             web: WebSettings::default(),
@@ -305,11 +305,11 @@ impl Doors {
     }
 
     /// The router for an endpoint of this kind.
-    pub(super) fn front(&self, endpoint: &Endpoint) -> Front {
+    pub(super) fn router(&self, endpoint: &Endpoint) -> EndpointRouter {
         let (grpc, plain, mut web) = match endpoint.serves {
-            Serves::Everything => (true, self.pages.clone(), self.web.clone()),
+            Serves::Everything => (true, self.http_routes.clone(), self.web.clone()),
             Serves::Grpc => (true, Router::new(), WebSettings::default()),
-            Serves::Pages => (false, self.pages.clone(), self.web.clone()),
+            Serves::Http => (false, self.http_routes.clone(), self.web.clone()),
             Serves::Ui => (false, self.ui.clone(), WebSettings::default()),
             Serves::Probes => (false, self.probes.clone(), WebSettings::default()),
         };
@@ -320,6 +320,9 @@ impl Doors {
         let [grpc, gateway] = [grpc, web.gateway].map(|served| self.grpc.clone().filter(|_| served));
         let serves_members = self.grpc.is_none();
         let budgets = self.budgets.clone();
-        Front { routers: Arc::new(Routers { grpc, gateway, plain, web, serves_members, budgets }), client: None }
+        EndpointRouter {
+            routers: Arc::new(Routers { grpc, gateway, plain, web, serves_members, budgets }),
+            client: None,
+        }
     }
 }

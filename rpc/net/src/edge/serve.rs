@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::connection::{self, Protocol};
-use super::connection_slots::{self, AddressPlaces, ConnectionPlace};
+use super::connection_slots::{self, AddressSlots, ConnectionSlot};
 use super::endpoint::Endpoint;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener};
@@ -31,17 +31,17 @@ const PEER_READ_BYTES: usize = 64 << 10;
 
 /// A listener with its share of the places for connections. Clones share both.
 #[derive(Clone)]
-pub struct PlacedListener {
+pub struct SharedListener {
     listener: Listener,
-    places: Arc<AddressPlaces>,
+    slots: Arc<AddressSlots>,
 }
 
-impl PlacedListener {
+impl SharedListener {
     /// Divides the places among the listeners.
-    pub fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<PlacedListener> {
-        let places = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
-        let placed = |(listener, places)| PlacedListener { listener, places: Arc::new(places) };
-        listeners.into_iter().zip(places).map(placed).collect()
+    pub fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<SharedListener> {
+        let slots = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
+        let shared = |(listener, slots)| SharedListener { listener, slots: Arc::new(slots) };
+        listeners.into_iter().zip(slots).map(shared).collect()
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -67,30 +67,30 @@ impl ServingEnds {
 /// connections. Endpoints with TLS need `tls`.
 pub async fn serve(
     listeners: Vec<Listener>,
-    doors: Doors,
+    routes: Doors,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     stop: watch::Receiver<bool>,
 ) {
-    serve_placed(PlacedListener::share(listeners, &limits), doors, tls, limits, ServingEnds::at_once(stop)).await;
+    serve_shared(SharedListener::share(listeners, &limits), routes, tls, limits, ServingEnds::at_once(stop)).await;
 }
 
 /// Like `serve`, for listeners that another call may go on with while the connections of this one stay open.
 ///
 /// The future is boxed, so that the HTTP server is compiled here, and not again in each crate that awaits it.
-pub fn serve_placed(
-    listeners: Vec<PlacedListener>,
-    doors: Doors,
+pub fn serve_shared(
+    listeners: Vec<SharedListener>,
+    routes: Doors,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     ends: ServingEnds,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(serve_addresses(listeners, doors, tls, limits, ends))
+    Box::pin(serve_addresses(listeners, routes, tls, limits, ends))
 }
 
 async fn serve_addresses(
-    listeners: Vec<PlacedListener>,
-    doors: Doors,
+    listeners: Vec<SharedListener>,
+    routes: Doors,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     mut ends: ServingEnds,
@@ -101,8 +101,8 @@ async fn serve_addresses(
         let endpoint = listener.endpoint();
         let tls = endpoint.tls.then(|| tls.clone().expect("without certificates no endpoint has TLS"));
         let protocol = Protocol::new(
-            doors.front(endpoint),
-            doors.http2_ban(endpoint),
+            routes.router(endpoint),
+            routes.http2_ban(endpoint),
             Arc::clone(&limits),
             ends.connections.clone(),
         );
@@ -117,17 +117,17 @@ async fn serve_addresses(
 }
 
 async fn serve_address(
-    placed: PlacedListener,
+    shared: SharedListener,
     tls: Option<Arc<Tls>>,
     protocol: Protocol,
     mut stop: watch::Receiver<bool>,
 ) {
-    let PlacedListener { listener, places } = placed;
+    let SharedListener { listener, slots } = shared;
     let mut connections = JoinSet::new();
-    let serve = |accepted, place| serve_accepted(accepted, place, tls.clone(), protocol.clone());
+    let serve = |accepted, slot| serve_accepted(accepted, slot, tls.clone(), protocol.clone());
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
-        () = accept_all(&listener, serve, &places, &mut connections) => {}
+        () = accept_all(&listener, serve, &slots, &mut connections) => {}
     }
     // From here on a connection attempt is refused; a socket file is gone.
     drop(listener);
@@ -137,8 +137,8 @@ async fn serve_address(
 /// Accepts first and then waits for a place, so that a quiet address reserves none. Each address may thus hold one unserved connection.
 async fn accept_all<F>(
     listener: &Listener,
-    serve: impl Fn(Accepted, ConnectionPlace) -> F,
-    places: &AddressPlaces,
+    serve: impl Fn(Accepted, ConnectionSlot) -> F,
+    slots: &AddressSlots,
     connections: &mut JoinSet<()>,
 ) where
     F: Future<Output = ()> + Send + 'static,
@@ -150,7 +150,7 @@ async fn accept_all<F>(
         match listener.accept().await {
             Ok(accepted) => {
                 pause = PAUSE_MIN;
-                connections.spawn(serve(accepted, places.find().await));
+                connections.spawn(serve(accepted, slots.find().await));
             }
             Err(error) if concerns_one_connection(&error) => {}
             Err(error) => {
@@ -163,7 +163,7 @@ async fn accept_all<F>(
 }
 
 /// The connection is closed before its place is free.
-async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<Arc<Tls>>, protocol: Protocol) {
+async fn serve_accepted(accepted: Accepted, slot: ConnectionSlot, tls: Option<Arc<Tls>>, protocol: Protocol) {
     match accepted {
         Accepted::Tcp(stream, from) => {
             let reached = stream.local_addr().ok();
@@ -171,13 +171,13 @@ async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<
                 stream,
                 from,
                 Some(from),
-                &place,
+                &slot,
                 tls,
-                Protocol { reached, front: protocol.front.for_client(from), ..protocol },
+                Protocol { reached, router: protocol.router.for_client(from), ..protocol },
             )
             .await;
         }
-        Accepted::Unix(stream) => serve_stream(stream, "a unix socket", None, &place, tls, protocol).await,
+        Accepted::Unix(stream) => serve_stream(stream, "a unix socket", None, &slot, tls, protocol).await,
     }
 }
 
@@ -185,19 +185,19 @@ async fn serve_stream<S>(
     stream: S,
     from: impl Display,
     address: Option<SocketAddr>,
-    place: &ConnectionPlace,
+    slot: &ConnectionSlot,
     tls: Option<Arc<Tls>>,
     mut protocol: Protocol,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
-    let stream = BufReader::with_capacity(if protocol.front.serves_members() { PEER_READ_BYTES } else { 1 }, stream);
+    let Some(tls) = tls else { return connection::serve(stream, None, slot, protocol).await };
+    let stream = BufReader::with_capacity(if protocol.router.serves_members() { PEER_READ_BYTES } else { 1 }, stream);
     let accepted = tokio::select! {
         accepted = Arc::clone(&tls).accept(stream, address, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
         // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
-        () = place.is_needed() => return,
+        () = slot.is_needed() => return,
     };
     match accepted {
         Ok((stream, client)) => {
@@ -205,10 +205,10 @@ async fn serve_stream<S>(
             tokio::select! {
                 biased;
                 why = WhenWoken::new(tls.until_refused(chain)) => warn!(%from, why, "an open connection is closed"),
-                () = connection::serve(stream, client, place, protocol) => {}
+                () = connection::serve(stream, client, slot, protocol) => {}
             }
         }
-        Err(error) => tls::tell(&error, from),
+        Err(error) => tls::log_failure(&error, from),
     }
 }
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 
-use super::connection_slots::{Occupant, PageAnswer};
+use super::connection_slots::{BusyGuard, Occupant};
 
 /// Tells whether the credentials of a call are valid at the moment of asking.
 pub type LoginCheck = Box<dyn FnOnce() -> bool + Send>;
@@ -24,21 +24,21 @@ pub trait Logins: std::fmt::Debug + Send + Sync {
 }
 
 /// Keeps the place from the end of a request's body until it is dropped.
-pub(super) struct WorkBegun(Arc<OnceLock<PageAnswer>>);
+pub(super) struct WorkBegun(Arc<OnceLock<BusyGuard>>);
 
 impl WorkBegun {
     /// Watches the body of `request`.
     pub(super) fn after_body(request: Request<Body>, from: &Arc<Occupant>) -> (WorkBegun, Request<Body>) {
         let begun = Arc::new(OnceLock::new());
         if request.body().is_end_stream() {
-            begun.get_or_init(|| from.begin_page());
+            begun.get_or_init(|| from.mark_busy());
             return (WorkBegun(begun), request);
         }
         let waiting = Arc::downgrade(&begun);
         let from = Arc::clone(from);
         let begin = move || {
             if let Some(begun) = waiting.upgrade() {
-                begun.get_or_init(|| from.begin_page());
+                begun.get_or_init(|| from.mark_busy());
             }
         };
         (WorkBegun(begun), request.map(|body| Observed::wrap(body, Mark::End, begin)))
@@ -58,7 +58,7 @@ pub(super) async fn answer_call<F: Future<Output = Response>>(
     let from = Arc::clone(from);
     let recognize = move || {
         if is_valid() {
-            from.set_known(true);
+            from.set_authenticated(true);
         }
     };
     if work.0.get().is_none() {

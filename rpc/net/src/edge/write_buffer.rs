@@ -27,9 +27,9 @@ const KEPT_MAX: usize = 16 << 10;
 const STALLED_READ_MAX: usize = 64 << 10;
 
 /// A stream that buffers writes until `send`; clones share it.
-pub(super) struct Gathered<S>(Arc<Mutex<Gathering<S>>>);
+pub(super) struct BufferedStream<S>(Arc<Mutex<WriteBuffer<S>>>);
 
-struct Gathering<S> {
+struct WriteBuffer<S> {
     stream: S,
     /// The buffer; bytes from `sent` on are unwritten.
     waiting: Vec<u8>,
@@ -49,21 +49,20 @@ struct Stall {
     reader: Option<Waker>,
 }
 
-impl<S> Clone for Gathered<S> {
-    fn clone(&self) -> Gathered<S> {
-        Gathered(Arc::clone(&self.0))
+impl<S> Clone for BufferedStream<S> {
+    fn clone(&self) -> BufferedStream<S> {
+        BufferedStream(Arc::clone(&self.0))
     }
 }
 
-impl<S: AsyncWrite + Unpin> Gathered<S> {
+impl<S: AsyncWrite + Unpin> BufferedStream<S> {
     /// Gathers for `stream`.
-    pub(super) fn new(stream: S) -> Gathered<S> {
-        let gathering =
-            Gathering { stream, waiting: Vec::new(), sent: 0, unflushed: false, failure: None, stall: None };
-        Gathered(Arc::new(Mutex::new(gathering)))
+    pub(super) fn new(stream: S) -> BufferedStream<S> {
+        let state = WriteBuffer { stream, waiting: Vec::new(), sent: 0, unflushed: false, failure: None, stall: None };
+        BufferedStream(Arc::new(Mutex::new(state)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Gathering<S>> {
+    fn lock(&self) -> MutexGuard<'_, WriteBuffer<S>> {
         self.0.lock()
     }
 
@@ -71,13 +70,13 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
     /// next write returns.
     #[must_use]
     pub(super) fn send(&self, context: &mut Context<'_>) -> bool {
-        let mut gathering = self.lock();
-        if gathering.failure.is_some() {
+        let mut state = self.lock();
+        if state.failure.is_some() {
             return true;
         }
-        match gathering.poll_send(context) {
+        match state.poll_send(context) {
             Poll::Ready(Err(failure)) => {
-                gathering.failure = Some(failure);
+                state.failure = Some(failure);
                 false
             }
             Poll::Ready(Ok(())) | Poll::Pending => true,
@@ -85,7 +84,7 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Gathering<S> {
+impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_empty(context))?;
         if self.waiting.capacity() > KEPT_MAX {
@@ -99,7 +98,7 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
     }
 
     /// Begins or ends a stall, by the result of a write.
-    fn note(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn track_stall(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_pending() {
             self.stall.get_or_insert_default();
         } else if let Some(reader) = self.stall.take().and_then(|stall| stall.reader) {
@@ -112,7 +111,7 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
     fn poll_empty(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.waiting.get(self.sent..).filter(|rest| !rest.is_empty()) {
             let written = Pin::new(&mut self.stream).poll_write(context, rest);
-            let written = ready!(self.note(written))?;
+            let written = ready!(self.track_stall(written))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -132,7 +131,7 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         if bytes >= DIRECT_MIN {
             ready!(self.poll_empty(context))?;
             let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-            return self.note(written);
+            return self.track_stall(written);
         }
         if self.waiting.len() + bytes > WAITING_MAX {
             ready!(self.poll_empty(context))?;
@@ -145,9 +144,9 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedStream<S> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Gathering { stream, stall, .. } = &mut *self.lock();
+        let WriteBuffer { stream, stall, .. } = &mut *self.lock();
         let Some(stall) = stall else { return Pin::new(stream).poll_read(context, buffer) };
         if stall.read_bytes >= STALLED_READ_MAX {
             stall.reader = Some(context.waker().clone());
@@ -160,7 +159,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedStream<S> {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.lock().poll_gather(context, &[IoSlice::new(bytes)])
     }
@@ -183,12 +182,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut gathering = self.lock();
-        if let Some(failure) = gathering.failure.take() {
+        let mut state = self.lock();
+        if let Some(failure) = state.failure.take() {
             return Poll::Ready(Err(failure));
         }
-        ready!(gathering.poll_send(context))?;
-        Pin::new(&mut gathering.stream).poll_shutdown(context)
+        ready!(state.poll_send(context))?;
+        Pin::new(&mut state.stream).poll_shutdown(context)
     }
 }
 
@@ -199,10 +198,10 @@ mod tests {
 
     use super::*;
 
-    /// A socket with room for `room` bytes in all; it keeps each write.
+    /// A socket with room for `capacity_bytes` bytes in all; it keeps each write.
     #[derive(Default)]
     struct Socket {
-        room: usize,
+        capacity_bytes: usize,
         writes: Vec<Vec<u8>>,
         broken: bool,
         down: bool,
@@ -213,11 +212,11 @@ mod tests {
             if self.broken {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
-            let taken: Vec<u8> = bytes.iter().copied().take(self.room).collect();
+            let taken: Vec<u8> = bytes.iter().copied().take(self.capacity_bytes).collect();
             if taken.is_empty() {
                 return Poll::Pending;
             }
-            self.room -= taken.len();
+            self.capacity_bytes -= taken.len();
             self.writes.push(taken);
             Poll::Ready(Ok(self.writes.last().map_or(0, Vec::len)))
         }
@@ -232,8 +231,8 @@ mod tests {
         }
     }
 
-    fn gathered(room: usize) -> Gathered<Socket> {
-        Gathered::new(Socket { room, ..Socket::default() })
+    fn buffered(capacity_bytes: usize) -> BufferedStream<Socket> {
+        BufferedStream::new(Socket { capacity_bytes, ..Socket::default() })
     }
 
     fn context() -> Context<'static> {
@@ -241,10 +240,10 @@ mod tests {
     }
 
     /// True if the write was accepted whole.
-    fn write(gathered: &Gathered<Socket>, bytes: &[u8]) -> bool {
+    fn write(buffered: &BufferedStream<Socket>, bytes: &[u8]) -> bool {
         let (head, rest) = bytes.split_at(bytes.len() / 2);
         let slices = [IoSlice::new(head), IoSlice::new(rest)];
-        match Pin::new(&mut gathered.clone()).poll_write_vectored(&mut context(), &slices) {
+        match Pin::new(&mut buffered.clone()).poll_write_vectored(&mut context(), &slices) {
             Poll::Ready(written) => written.expect("a good socket") == bytes.len(),
             Poll::Pending => false,
         }
@@ -252,77 +251,77 @@ mod tests {
 
     #[test]
     fn what_is_written_in_one_turn_leaves_in_one_write() {
-        let gathered = gathered(usize::MAX);
+        let buffered = buffered(usize::MAX);
         for byte in 1..=10 {
-            assert!(write(&gathered, &[byte; 3000]));
-            assert!(Pin::new(&mut gathered.clone()).poll_flush(&mut context()).is_ready());
+            assert!(write(&buffered, &[byte; 3000]));
+            assert!(Pin::new(&mut buffered.clone()).poll_flush(&mut context()).is_ready());
         }
-        assert_eq!(gathered.lock().stream.writes.len(), 0);
-        assert!(gathered.send(&mut context()));
+        assert_eq!(buffered.lock().stream.writes.len(), 0);
+        assert!(buffered.send(&mut context()));
         let expected: Vec<u8> = (1..=10).flat_map(|byte| [byte; 3000]).collect();
-        assert_eq!(gathered.lock().stream.writes, [expected]);
-        assert!(gathered.lock().waiting.capacity() <= KEPT_MAX);
-        assert!(gathered.send(&mut context()));
-        assert_eq!(gathered.lock().stream.writes.len(), 1, "nothing is sent twice");
+        assert_eq!(buffered.lock().stream.writes, [expected]);
+        assert!(buffered.lock().waiting.capacity() <= KEPT_MAX);
+        assert!(buffered.send(&mut context()));
+        assert_eq!(buffered.lock().stream.writes.len(), 1, "nothing is sent twice");
     }
 
     #[test]
     fn the_frames_of_a_long_reply_share_writes_and_leave_no_large_buffer() {
-        let gathered = gathered(usize::MAX);
+        let buffered = buffered(usize::MAX);
         let frames: Vec<Vec<u8>> = (0..40).map(|byte| vec![byte; 9 + FULL_FRAME]).collect();
-        assert!(frames.iter().all(|frame| write(&gathered, frame)));
-        assert_eq!(gathered.lock().waiting.capacity(), WAITING_MAX);
-        assert!(gathered.send(&mut context()));
-        let gathering = gathered.lock();
-        assert!(gathering.stream.writes.iter().cloned().eq(frames.chunks(15).map(<[_]>::concat)));
-        assert!(gathering.waiting.capacity() <= KEPT_MAX);
+        assert!(frames.iter().all(|frame| write(&buffered, frame)));
+        assert_eq!(buffered.lock().waiting.capacity(), WAITING_MAX);
+        assert!(buffered.send(&mut context()));
+        let state = buffered.lock();
+        assert!(state.stream.writes.iter().cloned().eq(frames.chunks(15).map(<[_]>::concat)));
+        assert!(state.waiting.capacity() <= KEPT_MAX);
     }
 
     #[tokio::test]
     async fn a_long_write_goes_at_once_and_after_what_waits() {
-        let gathered = gathered(usize::MAX);
-        assert!(write(&gathered, b"first"));
-        gathered.clone().write_all(&vec![7; DIRECT_MIN]).await.expect("a good socket");
-        let writes: Vec<usize> = gathered.lock().stream.writes.iter().map(Vec::len).collect();
+        let buffered = buffered(usize::MAX);
+        assert!(write(&buffered, b"first"));
+        buffered.clone().write_all(&vec![7; DIRECT_MIN]).await.expect("a good socket");
+        let writes: Vec<usize> = buffered.lock().stream.writes.iter().map(Vec::len).collect();
         assert_eq!(writes, [5, DIRECT_MIN]);
     }
 
     #[test]
     fn a_socket_that_takes_nothing_bounds_what_waits_and_loses_no_byte() {
-        const PIECE: usize = 1000;
-        let gathered = gathered(10);
+        const CHUNK: usize = 1000;
+        let buffered = buffered(10);
         let mut accepted = 0;
-        while write(&gathered, &[u8::try_from(accepted % 251).expect("small"); PIECE]) {
+        while write(&buffered, &[u8::try_from(accepted % 251).expect("small"); CHUNK]) {
             accepted += 1;
-            assert!(accepted <= WAITING_MAX / PIECE, "{accepted} writes wait");
+            assert!(accepted <= WAITING_MAX / CHUNK, "{accepted} writes wait");
         }
-        assert_eq!(accepted, WAITING_MAX / PIECE);
-        for _ in 0..accepted * PIECE / 7000 + 1 {
-            gathered.lock().stream.room = 7000;
-            assert!(gathered.send(&mut context()));
+        assert_eq!(accepted, WAITING_MAX / CHUNK);
+        for _ in 0..accepted * CHUNK / 7000 + 1 {
+            buffered.lock().stream.capacity_bytes = 7000;
+            assert!(buffered.send(&mut context()));
         }
-        let sent: Vec<u8> = gathered.lock().stream.writes.concat();
+        let sent: Vec<u8> = buffered.lock().stream.writes.concat();
         let expected: Vec<u8> =
-            (0..accepted).flat_map(|n| vec![u8::try_from(n % 251).expect("small"); PIECE]).collect();
+            (0..accepted).flat_map(|n| vec![u8::try_from(n % 251).expect("small"); CHUNK]).collect();
         assert_eq!(sent, expected);
     }
 
     #[tokio::test]
     async fn a_failure_is_told_to_whoever_writes_next() {
-        let mut gathered = gathered(usize::MAX);
-        assert!(write(&gathered, b"lost"));
-        gathered.lock().stream.broken = true;
-        assert!(!gathered.send(&mut context()));
-        assert!(gathered.send(&mut context()), "it failed once");
-        assert_eq!(gathered.flush().await.expect_err("told").kind(), io::ErrorKind::BrokenPipe);
+        let mut buffered = buffered(usize::MAX);
+        assert!(write(&buffered, b"lost"));
+        buffered.lock().stream.broken = true;
+        assert!(!buffered.send(&mut context()));
+        assert!(buffered.send(&mut context()), "it failed once");
+        assert_eq!(buffered.flush().await.expect_err("told").kind(), io::ErrorKind::BrokenPipe);
     }
 
     #[tokio::test]
     async fn the_end_comes_after_what_waits() {
-        let mut gathered = gathered(usize::MAX);
-        assert!(write(&gathered, b"last words"));
-        gathered.shutdown().await.expect("a good socket");
-        let gathering = gathered.lock();
-        assert_eq!((gathering.stream.writes.concat(), gathering.stream.down), (b"last words".to_vec(), true));
+        let mut buffered = buffered(usize::MAX);
+        assert!(write(&buffered, b"last words"));
+        buffered.shutdown().await.expect("a good socket");
+        let state = buffered.lock();
+        assert_eq!((state.stream.writes.concat(), state.stream.down), (b"last words".to_vec(), true));
     }
 }

@@ -12,33 +12,33 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub struct MemoryBudget {
     bytes_max: usize,
-    takers: Mutex<Takers>,
+    accounts: Mutex<Accounts>,
     /// How often an account was refused memory or told to release its memory.
     refusals: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Takers {
+struct Accounts {
     bytes: usize,
     /// The share of `bytes` held by accounts that were told to release it.
-    leaving: usize,
+    reclaiming: usize,
     /// The open accounts, oldest first.
-    open: BTreeMap<u64, Taker>,
-    came: u64,
+    open: BTreeMap<u64, AccountState>,
+    last_number: u64,
 }
 
 #[derive(Debug)]
-struct Taker {
+struct AccountState {
     bytes: usize,
     /// The account's memory cannot be reclaimed.
     pinned: bool,
-    call: Arc<GiveBackCall>,
+    signal: Arc<ReclaimSignal>,
 }
 
 /// The signal that tells an account to release its memory.
 #[derive(Debug, Default)]
-struct GiveBackCall {
-    came: AtomicBool,
+struct ReclaimSignal {
+    is_set: AtomicBool,
     waker: AtomicWaker,
 }
 
@@ -47,7 +47,7 @@ struct GiveBackCall {
 pub struct MemoryAccount {
     budget: Arc<MemoryBudget>,
     number: u64,
-    call: Arc<GiveBackCall>,
+    signal: Arc<ReclaimSignal>,
 }
 
 /// The budget refused the memory.
@@ -57,12 +57,12 @@ pub struct NoMemory;
 impl MemoryBudget {
     /// An empty budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> MemoryBudget {
-        MemoryBudget { bytes_max, takers: Mutex::default(), refusals: AtomicU64::new(0) }
+        MemoryBudget { bytes_max, accounts: Mutex::default(), refusals: AtomicU64::new(0) }
     }
 
     /// The limit and the bytes in use.
     pub fn bytes(&self) -> (usize, usize) {
-        (self.bytes_max, self.takers.lock().bytes)
+        (self.bytes_max, self.accounts.lock().bytes)
     }
 
     /// How often an account was refused memory or told to release its memory.
@@ -72,12 +72,12 @@ impl MemoryBudget {
 
     /// Opens an empty account.
     pub fn open(self: &Arc<Self>) -> MemoryAccount {
-        let mut takers = self.takers.lock();
-        let call = Arc::<GiveBackCall>::default();
-        takers.came += 1;
-        let number = takers.came;
-        takers.open.insert(number, Taker { bytes: 0, pinned: false, call: Arc::clone(&call) });
-        MemoryAccount { budget: Arc::clone(self), number, call }
+        let mut accounts = self.accounts.lock();
+        let signal = Arc::<ReclaimSignal>::default();
+        accounts.last_number += 1;
+        let number = accounts.last_number;
+        accounts.open.insert(number, AccountState { bytes: 0, pinned: false, signal: Arc::clone(&signal) });
+        MemoryAccount { budget: Arc::clone(self), number, signal }
     }
 }
 
@@ -86,23 +86,23 @@ impl MemoryAccount {
     /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
     /// this account is being reclaimed.
     pub fn take(&self, bytes: usize) -> Result<(), NoMemory> {
-        let mut takers = self.budget.takers.lock();
+        let mut accounts = self.budget.accounts.lock();
         let bytes_max = self.budget.bytes_max;
         if self.must_give_back() {
             return Err(NoMemory);
         }
-        let wanted = takers.open.get(&self.number).map_or(0, |own| own.bytes) + bytes;
-        while takers.bytes - takers.leaving + bytes > bytes_max {
+        let wanted = accounts.open.get(&self.number).map_or(0, |own| own.bytes) + bytes;
+        while accounts.bytes - accounts.reclaiming + bytes > bytes_max {
             self.budget.refusals.fetch_add(1, Ordering::Relaxed);
-            let largest = takers.largest().filter(|(number, largest)| *number != self.number && *largest >= wanted);
-            takers.call(largest.ok_or(NoMemory)?.0);
+            let largest = accounts.largest().filter(|(number, largest)| *number != self.number && *largest >= wanted);
+            accounts.reclaim(largest.ok_or(NoMemory)?.0);
         }
         // Reclaimed accounts may still hold their memory. Allow at most 25 % above the limit.
-        if takers.bytes + bytes > bytes_max + bytes_max / 4 {
+        if accounts.bytes + bytes > bytes_max + bytes_max / 4 {
             return Err(NoMemory);
         }
-        takers.bytes += bytes;
-        if let Some(own) = takers.open.get_mut(&self.number) {
+        accounts.bytes += bytes;
+        if let Some(own) = accounts.open.get_mut(&self.number) {
             own.bytes = wanted;
         }
         Ok(())
@@ -110,23 +110,23 @@ impl MemoryAccount {
 
     /// Releases `bytes` of the account's memory.
     pub fn give_back(&self, bytes: usize) {
-        let mut takers = self.budget.takers.lock();
-        let Some(own) = takers.open.get_mut(&self.number) else { return };
+        let mut accounts = self.budget.accounts.lock();
+        let Some(own) = accounts.open.get_mut(&self.number) else { return };
         let bytes = bytes.min(own.bytes);
         own.bytes -= bytes;
-        takers.bytes -= bytes;
+        accounts.bytes -= bytes;
         if self.must_give_back() {
-            takers.leaving -= bytes;
+            accounts.reclaiming -= bytes;
         }
     }
 
     /// Protects the account from being reclaimed, or lifts the protection. Errors: it is already being reclaimed.
     pub fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
-        let mut takers = self.budget.takers.lock();
+        let mut accounts = self.budget.accounts.lock();
         if self.must_give_back() {
             return Err(NoMemory);
         }
-        if let Some(own) = takers.open.get_mut(&self.number) {
+        if let Some(own) = accounts.open.get_mut(&self.number) {
             own.pinned = pinned;
         }
         Ok(())
@@ -139,40 +139,40 @@ impl MemoryAccount {
 
     /// True once the account must release its memory.
     pub fn must_give_back(&self) -> bool {
-        self.call.came.load(Ordering::Relaxed)
+        self.signal.is_set.load(Ordering::Relaxed)
     }
 
     /// Ready once the account must release its memory. Wakes only the task that polled last.
     pub fn poll_call(&self, context: &mut Context<'_>) -> Poll<()> {
-        self.call.waker.register(context.waker());
+        self.signal.waker.register(context.waker());
         if self.must_give_back() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
 impl Drop for MemoryAccount {
     fn drop(&mut self) {
-        let mut takers = self.budget.takers.lock();
-        let Some(own) = takers.open.remove(&self.number) else { return };
-        takers.bytes -= own.bytes;
+        let mut accounts = self.budget.accounts.lock();
+        let Some(own) = accounts.open.remove(&self.number) else { return };
+        accounts.bytes -= own.bytes;
         if self.must_give_back() {
-            takers.leaving -= own.bytes;
+            accounts.reclaiming -= own.bytes;
         }
     }
 }
 
-impl Takers {
+impl Accounts {
     /// The number and size of the largest reclaimable account; the oldest in a tie.
     fn largest(&self) -> Option<(u64, usize)> {
-        let callable = |taker: &Taker| !taker.pinned && !taker.call.came.load(Ordering::Relaxed);
-        let callable = self.open.iter().rev().filter(|(_, taker)| callable(taker));
-        callable.map(|(number, taker)| (*number, taker.bytes)).max_by_key(|(_, bytes)| *bytes)
+        let reclaimable = |account: &AccountState| !account.pinned && !account.signal.is_set.load(Ordering::Relaxed);
+        let reclaimable = self.open.iter().rev().filter(|(_, account)| reclaimable(account));
+        reclaimable.map(|(number, account)| (*number, account.bytes)).max_by_key(|(_, bytes)| *bytes)
     }
 
-    fn call(&mut self, number: u64) {
-        let Some(taker) = self.open.get(&number) else { return };
-        self.leaving += taker.bytes;
-        taker.call.came.store(true, Ordering::Relaxed);
-        taker.call.waker.wake();
+    fn reclaim(&mut self, number: u64) {
+        let Some(account) = self.open.get(&number) else { return };
+        self.reclaiming += account.bytes;
+        account.signal.is_set.store(true, Ordering::Relaxed);
+        account.signal.waker.wake();
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
         Arc::new(MemoryBudget::new(100))
     }
 
-    fn holding(budget: &Arc<MemoryBudget>, bytes: usize) -> MemoryAccount {
+    fn account_with(budget: &Arc<MemoryBudget>, bytes: usize) -> MemoryAccount {
         let account = budget.open();
         account.take(bytes).expect("there is room");
         account
@@ -193,8 +193,8 @@ mod tests {
     #[test]
     fn the_largest_gives_back_and_of_equals_the_first() {
         let budget = budget();
-        let accounts = [30, 35, 35].map(|bytes| holding(&budget, bytes));
-        let next = holding(&budget, 20);
+        let accounts = [30, 35, 35].map(|bytes| account_with(&budget, bytes));
+        let next = account_with(&budget, 20);
         assert_eq!(accounts.each_ref().map(MemoryAccount::must_give_back), [false, true, false]);
         let [_, first, _second] = accounts;
         drop(first);
@@ -208,8 +208,8 @@ mod tests {
     #[test]
     fn what_is_called_but_not_given_back_is_no_reason_to_take_without_end() {
         let budget = budget();
-        let slow = holding(&budget, 90);
-        let next = [holding(&budget, 20), holding(&budget, 15)];
+        let slow = account_with(&budget, 90);
+        let next = [account_with(&budget, 20), account_with(&budget, 15)];
         assert!(slow.must_give_back());
         assert_eq!(budget.open().take(1), Err(NoMemory));
         drop(slow);
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn a_pinned_account_is_left_alone() {
         let budget = budget();
-        let pinned = holding(&budget, 60);
+        let pinned = account_with(&budget, 60);
         assert_eq!(pinned.pin(true), Ok(()));
         assert_eq!(budget.open().take(50), Err(NoMemory));
         assert!(!pinned.must_give_back());
@@ -234,12 +234,12 @@ mod tests {
     #[tokio::test]
     async fn a_call_wakes_the_task_that_waits_for_it() {
         let budget = budget();
-        let account = Arc::new(holding(&budget, 60));
+        let account = Arc::new(account_with(&budget, 60));
         let waiting = Arc::clone(&account);
-        let called = tokio::spawn(std::future::poll_fn(move |context| waiting.poll_call(context)));
+        let signalled = tokio::spawn(std::future::poll_fn(move |context| waiting.poll_call(context)));
         tokio::task::yield_now().await;
-        let _next = holding(&budget, 50);
-        called.await.expect("no panic");
+        let _next = account_with(&budget, 50);
+        signalled.await.expect("no panic");
         assert!(account.must_give_back());
     }
 }

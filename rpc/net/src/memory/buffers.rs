@@ -10,11 +10,11 @@ use storage::fs::{FileSystem, RealFs};
 use super::available;
 
 /// The memory for each standard size of the changes in memory. A machine with 4 GiB reports a little less than that.
-const MEMORY_PER_STEP: usize = 3840 << 20;
+const MEMORY_PER_UNIT: usize = 3840 << 20;
 /// The store reserves up to five times `recent_bytes` of its volume, for the log and a flush: 8 % of this.
-const FREE_SPACE_PER_STEP: u64 = 4 << 30;
+const FREE_SPACE_PER_UNIT: u64 = 4 << 30;
 /// A start after a crash replays the changes that were in memory. Their number keeps its limit, too.
-const RECENT_STEPS_MAX: usize = 8;
+const RECENT_UNITS_MAX: usize = 8;
 /// With little memory, each buffer gets `1 / SMALL_SHARE` of it, so that the program and requests fit beside them.
 const SMALL_SHARE: usize = 8;
 
@@ -25,12 +25,12 @@ pub fn default_options(dir: &Path) -> Options {
 }
 
 fn grown(options: Options, memory_bytes: usize, free_bytes: u64) -> Options {
-    let by_memory = memory_bytes / MEMORY_PER_STEP;
-    let by_volume = usize::try_from(free_bytes / FREE_SPACE_PER_STEP).unwrap_or(usize::MAX);
+    let by_memory = memory_bytes / MEMORY_PER_UNIT;
+    let by_volume = usize::try_from(free_bytes / FREE_SPACE_PER_UNIT).unwrap_or(usize::MAX);
     let share = memory_bytes / SMALL_SHARE;
     Options {
         cache_bytes: share.min(options.cache_bytes),
-        recent_bytes: share.min(options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_STEPS_MAX)),
+        recent_bytes: share.min(options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_UNITS_MAX)),
         queue_bytes: share.min(options.queue_bytes),
         ..options
     }

@@ -30,9 +30,9 @@ pub use budget::{MemoryAccount, MemoryBudget};
 pub use buffers::default_options;
 
 /// The memory reserved for the program, its threads and a flush, in bytes.
-const REST_BYTES: usize = 96 << 20;
+const PROGRAM_BYTES: usize = 96 << 20;
 /// The smallest total budget, in bytes.
-const LEAST_BYTES: usize = 32 << 20;
+const BUDGET_BYTES_MIN: usize = 32 << 20;
 
 /// The budgets of a server. Watches are long-lived and have their own, so that short requests neither evict them nor
 /// wait for them.
@@ -65,7 +65,7 @@ pub fn deletion_bytes(keyspace: &Options) -> usize {
 
 /// Half of the available memory that the keyspace leaves, in bytes.
 fn half_budget(keyspace: &Options) -> usize {
-    // `REST_BYTES` has room for the cache of a rewrite's copy.
-    let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
-    (available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES)
+    // `PROGRAM_BYTES` has room for the cache of a rewrite's copy.
+    let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + PROGRAM_BYTES;
+    (available::bytes().saturating_sub(taken) / 2).max(BUDGET_BYTES_MIN)
 }

@@ -57,8 +57,8 @@ impl ReplyBudget {
             unsent: AtomicUsize::new(0),
             reserved: AtomicUsize::new(0),
             backlog: Notify::new(),
-            line: tokio::sync::Mutex::default(),
-            room: Notify::new(),
+            read_queue: tokio::sync::Mutex::default(),
+            may_read: Notify::new(),
             overdraft: Mutex::default(),
             is_overdrawn: AtomicBool::new(false),
         })
@@ -81,9 +81,9 @@ pub(crate) struct ReplyAccount {
     reserved: AtomicUsize,
     /// Signals that a backlog has begun.
     backlog: Notify,
-    /// The reads that wait, in order. Only the first waits for `room`.
-    line: tokio::sync::Mutex<()>,
-    room: Notify,
+    /// The reads that wait, in order. Only the first waits for `may_read`.
+    read_queue: tokio::sync::Mutex<()>,
+    may_read: Notify,
     /// Held until the backlog is gone.
     overdraft: Mutex<Option<OwnedSemaphorePermit>>,
     /// Spares a turn the lock of `overdraft`.
@@ -92,20 +92,20 @@ pub(crate) struct ReplyAccount {
 
 impl ReplyAccount {
     /// Runs `poll`, one turn of the connection. The reads of its calls draw on this account.
-    pub(crate) fn turn<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
+    pub(crate) fn in_scope<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
         let polled = CURRENT.sync_scope(Some(Arc::clone(self)), poll);
         // Not earlier: within a turn, a reservation ends just before its reply is counted.
         if !self.reads_must_wait() {
             if self.is_overdrawn.load(Ordering::Relaxed) {
                 self.set_overdraft(None);
             }
-            self.room.notify_one();
+            self.may_read.notify_one();
         }
         polled
     }
 
     /// Counts a piece that waits for the socket.
-    pub(crate) fn hold(&self, bytes: usize) {
+    pub(crate) fn add_unsent(&self, bytes: usize) {
         self.budget.unsent.fetch_add(bytes, Ordering::Relaxed);
         let before = self.unsent.fetch_add(bytes, Ordering::Relaxed);
         if before <= FREE_BYTES && before + bytes > FREE_BYTES {
@@ -113,8 +113,8 @@ impl ReplyAccount {
         }
     }
 
-    /// Ends `hold`. True if pieces that had to wait may go on.
-    pub(crate) fn release(&self, bytes: usize) -> bool {
+    /// Ends `add_unsent`. True if pieces that had to wait may go on.
+    pub(crate) fn remove_unsent(&self, bytes: usize) -> bool {
         self.budget.unsent.fetch_sub(bytes, Ordering::Relaxed);
         let before = self.unsent.fetch_sub(bytes, Ordering::Relaxed);
         before > FREE_BYTES && before - bytes <= FREE_BYTES
@@ -136,15 +136,14 @@ impl ReplyAccount {
     }
 
     /// True if no further piece may be made. Own reservations do not count as a backlog here: they end only when their pieces are made.
-    pub(crate) fn pieces_must_wait(&self) -> bool {
+    pub(crate) fn chunks_must_wait(&self) -> bool {
         self.unsent.load(Ordering::Relaxed) > FREE_BYTES && self.budget.is_exceeded()
     }
 
     /// True if others need the memory of the backlog. Their reservations prove no need, because most replies are far smaller.
     pub(crate) fn is_needed(&self) -> bool {
-        let holds_up_reads =
-            self.is_overdrawn.load(Ordering::Relaxed) && self.budget.overdrafts.available_permits() == 0;
-        self.has_backlog() && (holds_up_reads || self.budget.is_exceeded_with(self.reserved.load(Ordering::Relaxed)))
+        let blocks_reads = self.is_overdrawn.load(Ordering::Relaxed) && self.budget.overdrafts.available_permits() == 0;
+        self.has_backlog() && (blocks_reads || self.budget.is_exceeded_with(self.reserved.load(Ordering::Relaxed)))
     }
 
     fn reads_must_wait(&self) -> bool {
@@ -158,9 +157,9 @@ impl ReplyAccount {
     }
 
     async fn reserve(self: Arc<Self>) -> Reservation {
-        let _first = self.line.lock().await;
+        let _first = self.read_queue.lock().await;
         while self.reads_must_wait() {
-            self.room.notified().await;
+            self.may_read.notified().await;
         }
         let overdraft = if self.budget.is_exceeded() {
             Arc::clone(&self.budget.overdrafts).acquire_owned().await.ok()
@@ -180,11 +179,11 @@ impl ReplyAccount {
 pub struct Reservation(Option<Arc<ReplyAccount>>);
 
 impl Reservation {
-    /// Keeps the reservation as long as `pieces`.
-    pub fn until_end_of<S: Stream>(self, pieces: S) -> impl Stream<Item = S::Item> {
-        pieces.map(move |piece| {
+    /// Keeps the reservation as long as `chunks`.
+    pub fn until_end_of<S: Stream>(self, chunks: S) -> impl Stream<Item = S::Item> {
+        chunks.map(move |chunk| {
             let _kept = &self;
-            piece
+            chunk
         })
     }
 }
@@ -234,7 +233,7 @@ mod tests {
     }
 
     fn try_reserve(account: &Arc<ReplyAccount>) -> Option<Reservation> {
-        account.turn(reserve).now_or_never()
+        account.in_scope(reserve).now_or_never()
     }
 
     #[test]
@@ -250,13 +249,13 @@ mod tests {
         assert!(try_reserve(first).is_none());
 
         // The overdraft lasts until the reply is sent.
-        let mut waiting = Box::pin(last.turn(reserve));
-        first.turn(|| {
+        let mut waiting = Box::pin(last.in_scope(reserve));
+        first.in_scope(|| {
             granted.remove(0);
-            first.hold(1 << 20);
+            first.add_unsent(1 << 20);
         });
         assert!(waiting.as_mut().now_or_never().is_none() && first.is_needed());
-        first.turn(|| first.release(1 << 20));
+        first.in_scope(|| first.remove_unsent(1 << 20));
         assert!(waiting.now_or_never().is_some());
     }
 
@@ -264,9 +263,9 @@ mod tests {
     fn the_reservations_of_others_close_no_slow_reader() {
         let budget = smallest();
         let [slow, busy] = [(); 2].map(|()| budget.open());
-        slow.hold(1 << 20);
+        slow.add_unsent(1 << 20);
         let _all: Vec<_> = std::iter::from_fn(|| try_reserve(&busy)).collect();
-        assert!(slow.pieces_must_wait() && !slow.is_needed());
+        assert!(slow.chunks_must_wait() && !slow.is_needed());
         budget.call_bytes.store(BUDGET_BYTES_MIN, Ordering::Relaxed);
         assert!(slow.is_needed());
     }

@@ -9,18 +9,18 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The rate limit of one log line.
 #[derive(Debug, Default)]
-pub struct RareLine(Mutex<Told>);
+pub struct RareLine(Mutex<LimitState>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct LimitState {
     last: Option<Instant>,
-    unsaid: u64,
+    suppressed: u64,
 }
 
 impl RareLine {
     /// The first line is due at once.
     pub const fn new() -> RareLine {
-        RareLine(Mutex::new(Told { last: None, unsaid: 0 }))
+        RareLine(Mutex::new(LimitState { last: None, suppressed: 0 }))
     }
 
     /// If a line is due, returns how many were suppressed since the last one.
@@ -29,14 +29,14 @@ impl RareLine {
     }
 }
 
-impl Told {
+impl LimitState {
     fn is_due(&mut self, now: Instant) -> Option<u64> {
         if self.last.is_some_and(|last| now.duration_since(last) < PAUSE) {
-            self.unsaid += 1;
+            self.suppressed += 1;
             return None;
         }
         self.last = Some(now);
-        Some(std::mem::take(&mut self.unsaid))
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -47,8 +47,8 @@ mod tests {
     #[test]
     fn a_line_is_due_once_in_ten_seconds() {
         let start = Instant::now();
-        let mut told = Told { last: None, unsaid: 0 };
-        let due: Vec<_> = [0, 1, 9, 10, 11].map(|second| told.is_due(start + Duration::from_secs(second))).into();
+        let mut state = LimitState { last: None, suppressed: 0 };
+        let due: Vec<_> = [0, 1, 9, 10, 11].map(|second| state.is_due(start + Duration::from_secs(second))).into();
         assert_eq!(due, [Some(0), None, None, Some(2), None]);
     }
 }

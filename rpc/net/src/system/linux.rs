@@ -81,6 +81,6 @@ pub fn request_in_bulk(file: &File, offset: u64, len: u64) -> io::Result<()> {
 /// True if `path` is the root of a mount; `None` before Linux 5.8.
 pub fn is_mount_root(path: &Path) -> Option<bool> {
     let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty()).ok()?;
-    let is_known = found.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);
-    is_known.then(|| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+    let is_authenticated = found.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);
+    is_authenticated.then(|| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }

@@ -18,16 +18,16 @@ use self::spare::SpareThreads;
 
 static THREADS: SpareThreads = SpareThreads::new();
 
-/// Runs a blocking call on an idle or a new thread, once `places` has a permit. If the future is dropped, the call continues and keeps the permit.
+/// Runs a blocking call on an idle or a new thread, once `permits` has a permit. If the future is dropped, the call continues and keeps the permit.
 /// Errors: no thread could be started.
 pub async fn on_own_thread<T: Send + 'static>(
-    places: &'static Semaphore,
+    permits: &'static Semaphore,
     call: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
-    let place = places.acquire().await.map_err(io::Error::other)?;
+    let permit = permits.acquire().await.map_err(io::Error::other)?;
     let (answer, answered) = oneshot::channel();
     let work = move || {
-        let _place = place;
+        let _permit = permit;
         // The caller may be gone.
         let _ = answer.send(call());
     };

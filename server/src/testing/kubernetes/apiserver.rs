@@ -37,7 +37,7 @@ const FLAGS: [&str; 8] = [
 
 /// The second shows that the apiserver reaches its store, and has made the namespace.
 const READY_PATHS: [&str; 2] = ["/readyz", "/api/v1/namespaces/default"];
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The lines of its log that an error shows.
@@ -122,14 +122,14 @@ fn await_ready(
     credentials: &Credentials,
     is_cancelled: impl Fn() -> bool,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + READY_TIMEOUT;
     loop {
         let Err(why) = READY_PATHS.iter().try_for_each(|path| get(address, credentials, path)) else { return Ok(()) };
         if let Ok(Some(status)) = child.lock().try_wait() {
             return Err(format!("has ended ({status})"));
         }
         if Instant::now() >= deadline || is_cancelled() {
-            return Err(format!("is not ready after {PATIENCE:?} ({why})"));
+            return Err(format!("is not ready after {READY_TIMEOUT:?} ({why})"));
         }
 
         std::thread::sleep(POLL_INTERVAL);

@@ -18,8 +18,8 @@ pub(super) fn find(name: &str) -> Result<PathBuf, KubernetesError> {
     }
 
     let path = variable("PATH").unwrap_or_default();
-    let mut places = env::split_paths(&path).chain(["/usr/local/kubebuilder/bin".into()]).map(|dir| dir.join(name));
-    places.find(|place| place.is_file()).ok_or_else(|| {
+    let mut candidates = env::split_paths(&path).chain(["/usr/local/kubebuilder/bin".into()]).map(|dir| dir.join(name));
+    candidates.find(|candidate| candidate.is_file()).ok_or_else(|| {
         KubernetesError::MissingProgram(format!(
             "{name} is not on the PATH, and KUBEBUILDER_ASSETS is not set; {HOW_TO_GET}"
         ))

@@ -19,7 +19,7 @@ use tonic::Status;
 use super::charged::{ChargedReader, SocketMemory};
 use super::requests::json_bytes_max;
 use super::{JsonCall, error_json};
-use crate::edge::connection::GOODBYE;
+use crate::edge::connection::CLOSE_GRACE;
 use crate::memory::MemoryAccount;
 
 /// Time for the client to close its side. Closing a socket with unread bytes resets it, which can destroy the Close frame.
@@ -30,41 +30,41 @@ const REASON_BYTES_MAX: usize = 123;
 const CONTROL_HEAD_BYTES: usize = 6;
 
 /// The content of a Close frame.
-pub(in crate::edge) struct Farewell {
+pub(in crate::edge) struct CloseReason {
     code: CloseCode,
     reason: String,
 }
 
-impl Farewell {
-    fn new(code: CloseCode, reason: &str) -> Farewell {
+impl CloseReason {
+    fn new(code: CloseCode, reason: &str) -> CloseReason {
         let end = (0..=REASON_BYTES_MAX).rfind(|end| reason.is_char_boundary(*end)).unwrap_or(0);
-        Farewell { code, reason: reason.get(..end).unwrap_or_default().to_owned() }
+        CloseReason { code, reason: reason.get(..end).unwrap_or_default().to_owned() }
     }
 
-    pub(in crate::edge) fn place_is_needed() -> Farewell {
-        Farewell::new(CloseCode::SERVICE_OVERLOAD, "another connection needs the place of this silent one")
+    pub(in crate::edge) fn slot_is_needed() -> CloseReason {
+        CloseReason::new(CloseCode::SERVICE_OVERLOAD, "another connection needs the place of this silent one")
     }
 
-    pub(in crate::edge) fn server_stops() -> Farewell {
-        Farewell::of(&status::stopped())
+    pub(in crate::edge) fn server_stops() -> CloseReason {
+        CloseReason::of(&status::stopped())
     }
 
-    fn of(failure: &Status) -> Farewell {
+    fn of(failure: &Status) -> CloseReason {
         let code = match status::http_status(failure).as_u16() {
             429 => CloseCode::SERVICE_OVERLOAD,
             503 => CloseCode::GOING_AWAY,
             ..500 => CloseCode::POLICY_VIOLATION,
             _ => CloseCode::INTERNAL_SERVER_ERROR,
         };
-        Farewell::new(code, failure.message())
+        CloseReason::new(code, failure.message())
     }
 }
 
-/// Runs `call` over an upgraded connection, until it ends or `dismissal` ends it.
+/// Runs `call` over an upgraded connection, until it ends or `close_request` ends it.
 pub(super) async fn converse(
     call: JsonCall,
     connection: impl AsyncRead + AsyncWrite,
-    dismissal: impl Future<Output = Farewell>,
+    close_request: impl Future<Output = CloseReason>,
 ) {
     let limits = Limits::default().max_payload_len(Some(json_bytes_max(&call.grpc)));
     // Some clients drop a message that comes in several frames.
@@ -73,15 +73,15 @@ pub(super) async fn converse(
     let (reader, writer) = io::split(connection);
     let mut socket =
         ServerBuilder::new().config(config).limits(limits).serve(io::join(ChargedReader::new(reader, &memory), writer));
-    let mut dismissal = pin!(dismissal);
+    let mut close_request = pin!(close_request);
     let orderly = async {
-        let farewell = exchange(&mut socket, call, &memory).await;
-        close(&mut socket, farewell).await
+        let close_reason = exchange(&mut socket, call, &memory).await;
+        close(&mut socket, close_reason).await
     };
     let closed = tokio::select! {
         closed = orderly => closed,
-        () = memory.exhausted() => close_in_haste(&mut socket, Farewell::of(&status::no_memory())).await,
-        farewell = &mut dismissal => return drop(close_in_haste(&mut socket, farewell).await),
+        () = memory.exhausted() => close_in_haste(&mut socket, CloseReason::of(&status::no_memory())).await,
+        close_reason = &mut close_request => return drop(close_in_haste(&mut socket, close_reason).await),
     };
     let mut reader = socket.into_inner().into_inner().0.reader;
     drop(memory);
@@ -89,7 +89,7 @@ pub(super) async fn converse(
         let mut nowhere = io::sink();
         tokio::select! {
             _ = timeout(LINGER, io::copy(&mut reader, &mut nowhere)) => {}
-            _ = dismissal => {}
+            _ = close_request => {}
         }
     }
 }
@@ -99,7 +99,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut WebSocketStream<S>,
     call: JsonCall,
     memory: &SocketMemory,
-) -> Farewell {
+) -> CloseReason {
     let in_stream = call.route.streams_responses;
     let (requests, received) = mpsc::channel(1);
     let mut replies = pin!(replies(call, received, Arc::clone(&memory.replies)));
@@ -118,30 +118,30 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
                     socket.flush().await
                 }
                 Some(Err(error)) => Err(error),
-                None => return Farewell::new(CloseCode::GOING_AWAY, "the client has closed its side"),
+                None => return CloseReason::new(CloseCode::GOING_AWAY, "the client has closed its side"),
             },
-            room = requests.reserve(), if unsent.is_some() => {
-                if let (Ok(room), Some(request)) = (room, unsent.take()) {
-                    room.send(request);
+            permit = requests.reserve(), if unsent.is_some() => {
+                if let (Ok(permit), Some(request)) = (permit, unsent.take()) {
+                    permit.send(request);
                 }
                 memory.received.give_back(usize::MAX);
                 Ok(())
             }
             reply = replies.try_next() => match reply {
                 Ok(Some(reply)) => socket.send(line(reply)).await,
-                Ok(None) => return Farewell::new(CloseCode::NORMAL_CLOSURE, "the call is answered"),
+                Ok(None) => return CloseReason::new(CloseCode::NORMAL_CLOSURE, "the call is answered"),
                 Err(failure) => {
                     drop(socket.send(line(error_json(&failure, in_stream))).await);
-                    return Farewell::of(&failure);
+                    return CloseReason::of(&failure);
                 }
             },
         };
         match written {
             Ok(()) => {}
             Err(Error::PayloadTooLong { max_len, .. }) => {
-                return Farewell::new(CloseCode::MESSAGE_TOO_BIG, status::json_too_long(max_len).message());
+                return CloseReason::new(CloseCode::MESSAGE_TOO_BIG, status::json_too_long(max_len).message());
             }
-            Err(error) => return Farewell::new(CloseCode::PROTOCOL_ERROR, &error.to_string()),
+            Err(error) => return CloseReason::new(CloseCode::PROTOCOL_ERROR, &error.to_string()),
         }
     }
 }
@@ -164,9 +164,9 @@ fn replies(
 /// Sends the Close frame and ends the server's side of the connection.
 async fn close<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut WebSocketStream<S>,
-    farewell: Farewell,
+    close_reason: CloseReason,
 ) -> Result<(), Error> {
-    match socket.send(Message::close(Some(farewell.code), &farewell.reason)).await {
+    match socket.send(Message::close(Some(close_reason.code), &close_reason.reason)).await {
         // The library has queued its own Close frame: for a broken or long frame, or in reply to the client's.
         Err(Error::AlreadyClosed) => socket.flush().await?,
         sent => sent?,
@@ -177,9 +177,9 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
 /// Like `close`, but does not wait for a client that does not read.
 async fn close_in_haste<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut WebSocketStream<S>,
-    farewell: Farewell,
+    close_reason: CloseReason,
 ) -> Result<(), Error> {
-    timeout(GOODBYE, close(socket, farewell)).await.map_err(|late| Error::Io(late.into()))?
+    timeout(CLOSE_GRACE, close(socket, close_reason)).await.map_err(|late| Error::Io(late.into()))?
 }
 
 fn line(mut json: String) -> Message {

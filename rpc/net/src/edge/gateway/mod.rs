@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-pub(super) use self::conversation::Farewell;
+pub(super) use self::conversation::CloseReason;
 use self::replies::JsonReplies;
 use self::requests::JsonRequests;
 pub(super) use self::websocket::WebsocketSlot;
@@ -77,20 +77,20 @@ pub(super) async fn answer(
     if replies.has_ended() {
         return json_response(first.into());
     }
-    let held = (open, cut_off_on_call(memory, Arc::clone(from)));
-    let rest = stream::try_unfold((replies, held), move |(mut replies, held)| async move {
-        let piece = match replies.next().await {
+    let guards = (open, cut_off_when_reclaimed(memory, Arc::clone(from)));
+    let rest = stream::try_unfold((replies, guards), move |(mut replies, guards)| async move {
+        let chunk = match replies.next().await {
             Err(status) if route.streams_responses => Some(error_json(&status, true)),
             // Half an object is sent: an error breaks the connection off.
-            piece => piece?,
+            chunk => chunk?,
         };
-        Ok::<_, Status>(piece.map(|piece| (piece, (replies, held))))
+        Ok::<_, Status>(chunk.map(|chunk| (chunk, (replies, guards))))
     });
     json_response(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
 }
 
 /// Ends the connection if the memory of a reply is called back: nothing polls a reply that its client does not read. Dropping the result ends the task.
-fn cut_off_on_call(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<()> {
+fn cut_off_when_reclaimed(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<()> {
     JoinSet::from_iter([async move {
         poll_fn(|task| memory.poll_call(task)).await;
         from.cut_off();
@@ -129,7 +129,7 @@ impl JsonCall {
         if let Some(certificate) = self.certificate {
             call.extensions_mut().insert(certificate);
         }
-        Ok(JsonReplies::new(self.grpc.answer_newcomer(call, self.client, &self.from).await, self.route, memory))
+        Ok(JsonReplies::new(self.grpc.answer_first_calls(call, self.client, &self.from).await, self.route, memory))
     }
 }
 

@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::memory::MemoryAccount;
 
 /// A single reply above this size is sent in pieces. A stream sends one piece per message: clients parse each chunk.
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// Each byte of a reply is in memory once encoded and about twice as JSON.
 const COPIES: usize = 3;
 
@@ -37,7 +37,7 @@ impl JsonReplies {
     pub(super) fn new(response: Response, route: &'static JsonRoute, memory: Arc<MemoryAccount>) -> JsonReplies {
         let refusal = status::failure_in(response.headers());
         let body = Some(response.into_body());
-        let piece_bytes = if route.streams_responses { usize::MAX } else { PIECE_BYTES };
+        let piece_bytes = if route.streams_responses { usize::MAX } else { CHUNK_BYTES };
         JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, piece_bytes }
     }
 

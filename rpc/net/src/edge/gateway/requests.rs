@@ -67,15 +67,15 @@ impl JsonRequests {
                 let prefix = raw_reply::prefix(u32::try_from(message.len()).unwrap_or(u32::MAX));
                 return Ok(Some([&prefix, message.as_slice()].concat()));
             }
-            let piece = tokio::select! {
-                piece = self.json.next() => piece.transpose()?,
+            let chunk = tokio::select! {
+                chunk = self.json.next() => chunk.transpose()?,
                 () = poll_fn(|task| self.memory.poll_call(task)) => return Err(status::no_memory()),
             };
-            let Some(piece) = piece else {
+            let Some(chunk) = chunk else {
                 return if waiting == 0 { Ok(None) } else { Err(status::bad_json("unexpected EOF")) };
             };
-            self.memory.take(piece.len()).map_err(|_| status::no_memory())?;
-            self.splitter.push(&piece);
+            self.memory.take(chunk.len()).map_err(|_| status::no_memory())?;
+            self.splitter.push(&chunk);
         }
     }
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::JsonCall;
-use super::conversation::{Farewell, converse};
+use super::conversation::{CloseReason, converse};
 use crate::edge::connection_slots::GatewayCall;
 
 /// RFC 6455 appends this to the client's key.
@@ -41,10 +41,10 @@ pub(in crate::edge) struct WebsocketCall {
 }
 
 impl WebsocketCall {
-    /// Runs the call until it ends, or `dismissal` ends it.
-    pub(in crate::edge) async fn run(self, dismissal: impl Future<Output = Farewell>) {
+    /// Runs the call until it ends, or `close_request` ends it.
+    pub(in crate::edge) async fn run(self, close_request: impl Future<Output = CloseReason>) {
         if let Ok(connection) = self.upgrade.await {
-            converse(self.call, TokioIo::new(connection), dismissal).await;
+            converse(self.call, TokioIo::new(connection), close_request).await;
         }
         drop(self.open);
     }

@@ -39,7 +39,7 @@ pub(super) struct HeaderTable {
 }
 
 /// What the server gets in place of one header.
-enum MendedHeader {
+enum RepairedHeader {
     Unchanged,
     LeftOut,
     /// The header with another number in the low `prefix` bits of its first byte. Its strings begin at `strings`.
@@ -58,19 +58,19 @@ struct Literal {
 
 impl HeaderTable {
     /// Mends a block. Headers that cannot be read are left to the library.
-    pub(super) fn mend(&mut self, block: &mut [u8]) {
+    pub(super) fn repair(&mut self, block: &mut [u8]) {
         let mut read = 0;
         let mut written = 0;
         while read < block.len() {
             let mut end = read;
-            let Some(mended) = self.mend_header(block, &mut end) else {
+            let Some(mended) = self.repair_header(block, &mut end) else {
                 self.forget();
                 break;
             };
             let unchanged = match mended {
-                MendedHeader::Unchanged => read..end,
-                MendedHeader::LeftOut => end..end,
-                MendedHeader::Renumbered { number, prefix, strings } => {
+                RepairedHeader::Unchanged => read..end,
+                RepairedHeader::LeftOut => end..end,
+                RepairedHeader::Renumbered { number, prefix, strings } => {
                     let flags = block.get(read).map_or(0, |first| first >> prefix << prefix);
                     // The new number is smaller, so it overwrites none of the strings.
                     write_integer(block, &mut written, flags, prefix, number);
@@ -85,11 +85,11 @@ impl HeaderTable {
     }
 
     /// Mends a block that lies in several `frames`.
-    pub(super) fn mend_fragments(&mut self, frames: &mut [u8], fragments: &[Range<usize>]) {
-        let places = || fragments.iter().cloned().flatten();
-        let mut block: Vec<u8> = places().filter_map(|at| frames.get(at).copied()).collect();
-        self.mend(&mut block);
-        for (at, byte) in places().zip(block) {
+    pub(super) fn repair_fragments(&mut self, frames: &mut [u8], fragments: &[Range<usize>]) {
+        let offsets = || fragments.iter().cloned().flatten();
+        let mut block: Vec<u8> = offsets().filter_map(|at| frames.get(at).copied()).collect();
+        self.repair(&mut block);
+        for (at, byte) in offsets().zip(block) {
             *frames.get_mut(at).expect("the fragments lie in the frames") = byte;
         }
     }
@@ -105,16 +105,16 @@ impl HeaderTable {
         self.is_lost
     }
 
-    fn mend_header(&mut self, block: &mut [u8], at: &mut usize) -> Option<MendedHeader> {
+    fn repair_header(&mut self, block: &mut [u8], at: &mut usize) -> Option<RepairedHeader> {
         let is_kept = match *block.get(*at)? {
             0x80.. => {
                 let number = integer(block, at, 7)?;
                 // The static table has `:authority` with an empty value.
                 let is_empty = number == AUTHORITY || has_entry(self.left_out, number);
-                return Some(if is_empty { MendedHeader::LeftOut } else { self.renumbered(number, 7, *at) });
+                return Some(if is_empty { RepairedHeader::LeftOut } else { self.renumbered(number, 7, *at) });
             }
             0x40.. => true,
-            0x20.. => return integer(block, at, 5).map(|_| MendedHeader::Unchanged),
+            0x20.. => return integer(block, at, 5).map(|_| RepairedHeader::Unchanged),
             _ => false,
         };
         let prefix = if is_kept { 6 } else { 4 };
@@ -131,7 +131,7 @@ impl HeaderTable {
             self.left_out = self.left_out << 1 | u128::from(is_left_out);
         }
         if is_left_out {
-            return Some(MendedHeader::LeftOut);
+            return Some(RepairedHeader::LeftOut);
         }
         if is_authority {
             value.make_valid(block)?;
@@ -140,14 +140,14 @@ impl HeaderTable {
     }
 
     /// Translates a number of the client's table to the server's.
-    fn renumbered(&self, number: usize, prefix: u32, strings: usize) -> MendedHeader {
+    fn renumbered(&self, number: usize, prefix: u32, strings: usize) -> RepairedHeader {
         if has_entry(self.left_out, number) {
-            return MendedHeader::Renumbered { number: AUTHORITY, prefix, strings };
+            return RepairedHeader::Renumbered { number: AUTHORITY, prefix, strings };
         }
         let newer_entries = entry_bit(number).map_or(0, |bit| bit - 1);
         match (self.left_out & newer_entries).count_ones() {
-            0 => MendedHeader::Unchanged,
-            missing => MendedHeader::Renumbered { number: number - missing as usize, prefix, strings },
+            0 => RepairedHeader::Unchanged,
+            missing => RepairedHeader::Renumbered { number: number - missing as usize, prefix, strings },
         }
     }
 }

@@ -13,8 +13,8 @@ use super::frame_head::{CONTINUATION, DATA, END_HEADERS, FrameHead, HEAD_BYTES, 
 use super::small_frames::FrameMerger;
 
 /// A block of headers is held back until it is whole, or has this many bytes or frames.
-const HELD_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX;
-const HELD_FRAMES_MAX: usize = 64;
+const PENDING_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX;
+const PENDING_FRAMES_MAX: usize = 64;
 
 /// Reads a connection for the HTTP library.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(in crate::edge) struct FrameReader {
     /// The library has got a part of a block of headers.
     is_within_block: bool,
     /// Input that waits for the rest of its head or block.
-    held: Vec<u8>,
+    pending: Vec<u8>,
     /// Output that was made of held input, from `taken` on.
     ready: Vec<u8>,
     taken: usize,
@@ -88,9 +88,9 @@ impl FrameReader {
             }
             if !self.is_caught_up() {
                 let rest = self.ready.split_at(self.taken).1;
-                let piece = rest.get(..buffer.remaining()).unwrap_or(rest);
-                buffer.put_slice(piece);
-                self.taken += piece.len();
+                let chunk = rest.get(..buffer.remaining()).unwrap_or(rest);
+                buffer.put_slice(chunk);
+                self.taken += chunk.len();
                 break;
             }
             self.taken = 0;
@@ -98,16 +98,16 @@ impl FrameReader {
 
             ready!(Pin::new(&mut *stream).poll_read(context, buffer))?;
             let read = buffer.filled_mut().split_at_mut(before).1;
-            match (read.is_empty(), self.held.is_empty()) {
+            match (read.is_empty(), self.pending.is_empty()) {
                 (true, true) => break,
                 // The library sees that the input ends within a frame.
-                (true, false) => self.ready = std::mem::take(&mut self.held),
+                (true, false) => self.ready = std::mem::take(&mut self.pending),
                 (false, true) => {
                     let passed = self.pass(read);
                     buffer.set_filled(before + passed);
                 }
                 (false, false) => {
-                    let mut bytes = std::mem::take(&mut self.held);
+                    let mut bytes = std::mem::take(&mut self.pending);
                     bytes.extend_from_slice(read);
                     buffer.set_filled(before);
                     let passed = self.pass(&mut bytes);
@@ -126,7 +126,7 @@ impl FrameReader {
             self.position = next;
         }
 
-        self.held.extend_from_slice(merger.unread());
+        self.pending.extend_from_slice(merger.unread());
         self.counts.small_frames += merger.small_frames;
         if self.table.is_lost() { 0 } else { merger.written }
     }
@@ -173,7 +173,7 @@ impl FrameReader {
         let mut left = head.frame_bytes();
         match head.kind {
             HEADERS if head.length <= PAYLOAD_BYTES_MAX => {
-                left = self.mend_block(merger.unread(), head)?;
+                left = self.repair_block(merger.unread(), head)?;
                 self.counts.header_blocks += 1;
             }
             CONTINUATION => self.counts.unfinished_head_bytes += head.length,
@@ -188,17 +188,17 @@ impl FrameReader {
     }
 
     /// Mends the block at the start of `bytes`, and returns the length of its frames. `None` until they have arrived.
-    fn mend_block(&mut self, bytes: &mut [u8], first: FrameHead) -> Option<usize> {
+    fn repair_block(&mut self, bytes: &mut [u8], first: FrameHead) -> Option<usize> {
         let mut end = first.frame_bytes();
         let fragment = first.fragment(bytes.get(..end)?);
         if first.has(END_HEADERS) {
-            self.table.mend(bytes.get_mut(fragment)?);
+            self.table.repair(bytes.get_mut(fragment)?);
             return Some(end);
         }
 
         let mut fragments = vec![fragment];
         let mut is_whole = false;
-        while !is_whole && end - HEAD_BYTES < HELD_BYTES_MAX && fragments.len() < HELD_FRAMES_MAX {
+        while !is_whole && end - HEAD_BYTES < PENDING_BYTES_MAX && fragments.len() < PENDING_FRAMES_MAX {
             let next = FrameHead::parse(bytes.get(end..)?)?;
             if next.kind != CONTINUATION || next.length > PAYLOAD_BYTES_MAX {
                 break;
@@ -208,7 +208,7 @@ impl FrameReader {
             is_whole = next.has(END_HEADERS);
         }
 
-        self.table.mend_fragments(bytes.get_mut(..end)?, &fragments);
+        self.table.repair_fragments(bytes.get_mut(..end)?, &fragments);
         if !is_whole {
             self.table.forget();
             self.is_within_block = true;

@@ -14,10 +14,10 @@ use crate::edge::tests::frames::frame;
 /// Room for any input of these tests.
 const WHOLE: usize = 1 << 20;
 
-/// The output of one read into a buffer of `room` bytes.
-fn read(reader: &mut FrameReader, input: &mut &[u8], room: usize) -> io::Result<Vec<u8>> {
-    let mut room = vec![0; room.min(input.len() + 100)];
-    let mut buffer = ReadBuf::new(&mut room);
+/// The output of one read into a buffer of `capacity` bytes.
+fn read(reader: &mut FrameReader, input: &mut &[u8], capacity: usize) -> io::Result<Vec<u8>> {
+    let mut memory = vec![0; capacity.min(input.len() + 100)];
+    let mut buffer = ReadBuf::new(&mut memory);
     let polled = reader.poll_read(input, &mut Context::from_waker(Waker::noop()), &mut buffer);
 
     let Poll::Ready(result) = polled else { panic!("a slice never waits") };
@@ -26,16 +26,16 @@ fn read(reader: &mut FrameReader, input: &mut &[u8], room: usize) -> io::Result<
 }
 
 /// The output for `input` in reads of the given sizes.
-fn read_all(mut input: &[u8], mut room: impl FnMut() -> usize) -> io::Result<(Vec<u8>, FrameCounts)> {
+fn read_all(mut input: &[u8], mut capacity: impl FnMut() -> usize) -> io::Result<(Vec<u8>, FrameCounts)> {
     let mut reader = FrameReader::default();
     let mut output = Vec::new();
     loop {
-        let piece = read(&mut reader, &mut input, room())?;
-        if piece.is_empty() {
+        let chunk = read(&mut reader, &mut input, capacity())?;
+        if chunk.is_empty() {
             assert!(input.is_empty(), "an empty read would end the connection");
             return Ok((output, reader.take_counts()));
         }
-        output.extend(piece);
+        output.extend(chunk);
     }
 }
 
@@ -198,8 +198,8 @@ fn any_input_keeps_its_meaning_however_it_is_cut() {
         }
         let input = [PREFACE, &input].concat();
 
-        let room_max = *rng.pick(&[12, 100, 100_000]);
-        let Ok((output, counts)) = read_all(&input, || 1 + rng.below(room_max)) else {
+        let capacity_max = *rng.pick(&[12, 100, 100_000]);
+        let Ok((output, counts)) = read_all(&input, || 1 + rng.below(capacity_max)) else {
             assert!(input.contains(&0x41), "only an :authority in the table can end a connection");
             continue;
         };
@@ -232,8 +232,8 @@ fn any_split_of_any_bytes_gives_the_same_result() {
         let result = |(output, counts): (Vec<u8>, FrameCounts)| {
             (meaning(&output), counts.body_bytes, counts.header_blocks, counts.unfinished_head_bytes)
         };
-        let room_max = *rng.pick(&[12, 100, 10_000]);
-        let split = read_all(&input, || 1 + rng.below(room_max));
+        let capacity_max = *rng.pick(&[12, 100, 10_000]);
+        let split = read_all(&input, || 1 + rng.below(capacity_max));
         assert_eq!(split.ok().map(result), read_all(&input, || WHOLE).ok().map(result));
     }
 }

@@ -103,8 +103,8 @@ async fn h2_refuses_what_the_reader_does_not_check() {
 
 #[tokio::test]
 async fn a_banned_client_gets_no_settings() {
-    let doors = doors(routes(), &limits()).with_http2_ban(Http2Ban::during(|| true));
-    let server = start_doors(&[plain(loopback())], doors, None, limits()).await;
+    let server_routes = server_routes(routes(), &limits()).with_http2_ban(Http2Ban::during(|| true));
+    let server = start_routes(&[plain(loopback())], server_routes, None, limits()).await;
 
     assert_eq!(exchange(&server.address, GREETING).await, b"");
     assert!(exchange(&server.address, b"GET /health HTTP/1.0\r\n\r\n").await.starts_with(b"HTTP/1.0 200"));

@@ -72,17 +72,17 @@ fn calls() -> Arc<Calls> {
 
 /// A server on several endpoints, of which the last is the one that it names.
 async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>, limits: Limits) -> Server {
-    start_doors(endpoints, doors(routes, &limits), tls, limits).await
+    start_routes(endpoints, server_routes(routes, &limits), tls, limits).await
 }
 
-async fn start_doors(endpoints: &[Endpoint], doors: Doors, tls: Option<Arc<Tls>>, limits: Limits) -> Server {
+async fn start_routes(endpoints: &[Endpoint], server_routes: Doors, tls: Option<Arc<Tls>>, limits: Limits) -> Server {
     let listeners = bind(endpoints).await.expect("free addresses");
     let address = listeners.last().expect("a listener").endpoint().address.clone();
     let (stop, stopped) = watch::channel(false);
-    Server { address, stop, serving: tokio::spawn(serve(listeners, doors, tls, limits, stopped)) }
+    Server { address, stop, serving: tokio::spawn(serve(listeners, server_routes, tls, limits, stopped)) }
 }
 
-fn doors(routes: Router, limits: &Limits) -> Doors {
+fn server_routes(routes: Router, limits: &Limits) -> Doors {
     let grpc = Grpc {
         routes,
         gate: Arc::new(OpenGate),
@@ -92,7 +92,7 @@ fn doors(routes: Router, limits: &Limits) -> Doors {
         calls: calls(),
         memory: Memory::of(1 << 30).requests,
     };
-    Doors::new(grpc, pages().route("/version", get(async || "1")), pages(), super::WebSettings::default())
+    Doors::new(grpc, http_routes().route("/version", get(async || "1")), http_routes(), super::WebSettings::default())
 }
 
 fn plain(address: Address) -> Endpoint {
@@ -100,7 +100,7 @@ fn plain(address: Address) -> Endpoint {
 }
 
 /// A page to ask for.
-fn pages() -> Router {
+fn http_routes() -> Router {
     Router::new().route("/health", get(async || r#"{"health":"true","reason":""}"#))
 }
 

@@ -66,11 +66,11 @@ async fn gzip_is_inflated_up_to_the_limit() {
 }
 
 /// Passes a gzip body through the edge in pieces, with a memory budget.
-async fn inflated(body: &[u8], piece: usize, memory_bytes: usize) -> Option<Bytes> {
+async fn inflated(body: &[u8], chunk: usize, memory_bytes: usize) -> Option<Bytes> {
     let memory = super::Memory::of(memory_bytes);
     let call = super::calls().begin(CHECK, None).expect("a known method");
-    let pieces: Vec<std::io::Result<Vec<u8>>> = body.chunks(piece).map(|piece| Ok(piece.to_vec())).collect();
-    let body = axum::body::Body::from_stream(futures_util::stream::iter(pieces));
+    let chunks: Vec<std::io::Result<Vec<u8>>> = body.chunks(chunk).map(|chunk| Ok(chunk.to_vec())).collect();
+    let body = axum::body::Body::from_stream(futures_util::stream::iter(chunks));
     let request = http::Request::builder().header("grpc-encoding", "gzip").body(body).expect("a request");
     let request = super::message_size::checked(request, 64 << 20, call.method().clone(), memory.requests.clone());
     axum::body::to_bytes(request.into_body(), usize::MAX).await.ok()
@@ -81,11 +81,11 @@ async fn a_gzip_stream_may_mix_messages_and_be_cut_anywhere() {
     let long = [7; 70_000];
     let body = [gzip(b"one"), message(0, 3, b"two"), gzip(&long), gzip(b"")].concat();
     let plain = [&b"one"[..], b"two", &long, b""].map(|plain| message(0, plain.len(), plain)).concat();
-    for piece in 1..=body.len() {
-        assert!(inflated(&body, piece, 1 << 30).await.is_some_and(|found| found == plain), "pieces of {piece}");
+    for chunk in 1..=body.len() {
+        assert!(inflated(&body, chunk, 1 << 30).await.is_some_and(|found| found == plain), "pieces of {chunk}");
         let mut damaged = body.clone();
-        *damaged.get_mut(piece - 1).expect("a byte") ^= 0x55;
-        assert!(inflated(&damaged, 9, 1 << 30).await.is_none_or(|found| found.len() == plain.len()), "byte {piece}");
+        *damaged.get_mut(chunk - 1).expect("a byte") ^= 0x55;
+        assert!(inflated(&damaged, 9, 1 << 30).await.is_none_or(|found| found.len() == plain.len()), "byte {chunk}");
     }
 }
 

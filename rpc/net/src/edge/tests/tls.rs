@@ -49,48 +49,48 @@ async fn name_at(address: &Address, config: ClientConfig) -> Result<String, Stri
     called.map(|outcome| String::from_utf8(outcome.reply).expect("text")).map_err(|error| error.to_string())
 }
 
-fn clients(dir: &Path, authority: &Authority, allowed: Allowed, names_the_user: bool) -> ClientCertificates {
+fn clients(dir: &Path, ca: &Authority, allowed: Allowed, names_the_user: bool) -> ClientCertificates {
     let (trusted_ca_file, list) = (dir.join("ca"), dir.join("list"));
-    fs::write(&trusted_ca_file, &authority.pem).expect("a file");
-    fs::write(&list, authority.revoke(&[7])).expect("a file");
+    fs::write(&trusted_ca_file, &ca.pem).expect("a file");
+    fs::write(&list, ca.revoke(&[7])).expect("a file");
     ClientCertificates { trusted_ca_file, crl_file: Some(list), allowed, names_the_user, host_check: None }
 }
 
 #[tokio::test]
 async fn requests_carry_the_common_name_of_a_client_that_proved_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     for (names_the_user, expected) in [(true, "alice"), (false, "nobody")] {
-        let clients = clients(dir.path(), &authority, Allowed::Anyone, names_the_user);
+        let clients = clients(dir.path(), &ca, Allowed::Anyone, names_the_user);
         let server = start_tls(loopback(), dir.path(), Some(clients), limits()).await;
-        let name = name_at(&server.address, authority.client_config(Some(&authority.client("alice")))).await;
+        let name = name_at(&server.address, ca.client_config(Some(&ca.client("alice")))).await;
         assert_eq!(name.as_deref(), Ok(expected));
     }
     let server = start_tls(loopback(), dir.path(), None, limits()).await;
-    let name = name_at(&server.address, authority.client_config(Some(&authority.client("alice")))).await;
+    let name = name_at(&server.address, ca.client_config(Some(&ca.client("alice")))).await;
     assert_eq!(name.as_deref(), Ok("nobody"), "nobody verified it");
 }
 
 #[tokio::test]
 async fn only_clients_that_pass_every_test_are_let_in() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (authority, other) = (Authority::new("authority"), Authority::new("authority"));
-    write(dir.path(), &authority.server());
+    let (ca, other) = (Authority::new("authority"), Authority::new("authority"));
+    write(dir.path(), &ca.server());
     let allowed = Allowed::Names(vec!["alice".to_owned(), "bob".to_owned()]);
-    let clients = clients(dir.path(), &authority, allowed, true);
+    let clients = clients(dir.path(), &ca, allowed, true);
     let server = start_tls(loopback(), dir.path(), Some(clients), limits()).await;
     for (own, expected) in [
-        (Some(authority.client("alice")), Ok("alice")),
-        (Some(authority.numbered("bob", 8)), Ok("bob")),
-        (Some(authority.numbered("bob", 7)), Err("CertificateRevoked")),
-        (Some(authority.client("carol")), Err("CertificateUnknown")),
-        (Some(authority.issue("alice", &[], expired)), Err("CertificateExpired")),
+        (Some(ca.client("alice")), Ok("alice")),
+        (Some(ca.numbered("bob", 8)), Ok("bob")),
+        (Some(ca.numbered("bob", 7)), Err("CertificateRevoked")),
+        (Some(ca.client("carol")), Err("CertificateUnknown")),
+        (Some(ca.issue("alice", &[], expired)), Err("CertificateExpired")),
         (Some(other.client("alice")), Err("DecryptError")),
         (None, Err("CertificateRequired")),
     ] {
-        let thirteen = name_at(&server.address, authority.client_config_of(own.as_ref(), &[&TLS13])).await;
-        let twelve = name_at(&server.address, authority.client_config_of(own.as_ref(), &[&TLS12])).await;
+        let thirteen = name_at(&server.address, ca.client_config_of(own.as_ref(), &[&TLS13])).await;
+        let twelve = name_at(&server.address, ca.client_config_of(own.as_ref(), &[&TLS12])).await;
         match expected {
             Ok(expected) => assert_eq!((twelve.as_deref(), thirteen.as_deref()), (Ok(expected), Ok(expected))),
             Err(part) => {
@@ -105,28 +105,28 @@ async fn only_clients_that_pass_every_test_are_let_in() {
 #[tokio::test]
 async fn a_client_that_does_not_shake_hands_in_time_is_cut_off() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     let limits = Limits { handshake_timeout: Duration::from_millis(300), ..limits() };
     let server = start_tls(loopback(), dir.path(), None, limits).await;
     assert_eq!(exchange(&server.address, b"").await, b"", "nothing was sent");
     assert_eq!(exchange(&server.address, &[22, 3, 1, 2, 0]).await, b"", "the head of a record was sent");
     // The handshake is complete, and no request was sent.
-    let mut idle = shake(&server.address, authority.client_config(None)).await.expect("a handshake");
+    let mut idle = shake(&server.address, ca.client_config(None)).await.expect("a handshake");
     let mut rest = Vec::new();
     let _ = idle.read_to_end(&mut rest).await;
     assert_eq!(rest, b"");
-    assert_eq!(name_at(&server.address, authority.client_config(None)).await.as_deref(), Ok("nobody"));
+    assert_eq!(name_at(&server.address, ca.client_config(None)).await.as_deref(), Ok("nobody"));
 }
 
 #[tokio::test]
 async fn no_session_is_resumed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     let server = start_tls(loopback(), dir.path(), None, limits()).await;
     for version in [&TLS12, &TLS13] {
-        let config = Arc::new(authority.client_config_of(None, &[version]));
+        let config = Arc::new(ca.client_config_of(None, &[version]));
         for _ in 0..3 {
             let stream = shake(&server.address, Arc::clone(&config)).await.expect("a handshake");
             assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full), "{version:?}");
@@ -151,28 +151,28 @@ async fn a_stop_does_not_wait_for_handshakes() {
 #[tokio::test]
 async fn a_socket_file_speaks_tls_too() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     let address = Address::Unix(dir.path().join("a.sock"));
-    let clients = clients(dir.path(), &authority, Allowed::Anyone, true);
+    let clients = clients(dir.path(), &ca, Allowed::Anyone, true);
     let server = start_tls(address, dir.path(), Some(clients), limits()).await;
-    let name = name_at(&server.address, authority.client_config(Some(&authority.client("alice")))).await;
+    let name = name_at(&server.address, ca.client_config(Some(&ca.client("alice")))).await;
     assert_eq!(name.as_deref(), Ok("alice"));
 }
 
 #[test]
 fn hands_are_shaken_while_all_readers_are_busy() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     while_threads_are_busy(async {
         let limits = Limits { handshake_timeout: Duration::from_secs(20), ..limits() };
         let server = start_tls(loopback(), dir.path(), None, limits).await;
         // Files that change are noticed all the same.
         for _ in 0..2 {
-            let pair = authority.server();
+            let pair = ca.server();
             write(dir.path(), &pair);
-            let stream = shake(&server.address, authority.client_config(None)).await.expect("a handshake");
+            let stream = shake(&server.address, ca.client_config(None)).await.expect("a handshake");
             assert_eq!(stream.get_ref().1.peer_certificates(), Some([pair.der()].as_slice()));
         }
     });

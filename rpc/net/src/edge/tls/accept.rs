@@ -21,15 +21,15 @@ use crate::edge::Http2Ban;
 use crate::threads::on_own_thread;
 
 /// Limits the handshakes that check the files at the same time.
-static LOOKS: Semaphore = Semaphore::const_new(2);
+static RELOAD_PERMITS: Semaphore = Semaphore::const_new(2);
 
 impl Tls {
-    /// Performs the handshake within `patience`. Returns the client's name too, if certificates identify users.
+    /// Performs the handshake within `time_limit`. Returns the client's name too, if certificates identify users.
     pub(in crate::edge) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
         from: Option<SocketAddr>,
-        patience: Duration,
+        time_limit: Duration,
         http2_ban: &Http2Ban,
     ) -> io::Result<(TlsStream<S>, Option<ClientName>)>
     where
@@ -37,13 +37,13 @@ impl Tls {
     {
         let is_banned = http2_ban.applies();
         let handshake = async {
-            let mut config = self.refreshed(patience / 2).await;
+            let mut config = self.refreshed(time_limit / 2).await;
             if is_banned {
                 Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
             }
             TlsAcceptor::from(config).accept(stream).await
         };
-        let stream = timeout(patience, handshake).await?.map_err(|error| {
+        let stream = timeout(time_limit, handshake).await?.map_err(|error| {
             match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                 // That is the ban's purpose, and worth no warning.
                 Some(rustls::Error::NoApplicationProtocol) if is_banned => error,
@@ -65,10 +65,10 @@ impl Tls {
         check.admit(hosts, from).await.map_err(refused)
     }
 
-    /// Checks the files. A slow file system must not lock anybody out: after `patience`, the loaded configuration serves.
-    pub(super) async fn refreshed(self: &Arc<Self>, patience: Duration) -> Arc<ServerConfig> {
+    /// Checks the files. A slow file system must not lock anybody out: after `time_limit`, the loaded configuration serves.
+    pub(super) async fn refreshed(self: &Arc<Self>, time_limit: Duration) -> Arc<ServerConfig> {
         let tls = Arc::clone(self);
-        match timeout(patience, on_own_thread(&LOOKS, move || tls.current())).await {
+        match timeout(time_limit, on_own_thread(&RELOAD_PERMITS, move || tls.current())).await {
             Ok(Ok(config)) => config,
             _ => self.in_use(),
         }

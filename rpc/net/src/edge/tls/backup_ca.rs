@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use certificates::TrustedCertificates;
 use tracing::warn;
 
-use super::config::authorities;
+use super::config::trusted_cas;
 use super::expiry::{CertificateExpiry, CertificateRole};
 use super::files::{Named, Stamp, stamp};
 
@@ -23,7 +23,7 @@ impl BackupCa {
     /// Keeps the `old` certificates if the file cannot be loaded. Blocks.
     pub(super) fn read(path: &Path, old: Option<TrustedCertificates>) -> BackupCa {
         let stamp = stamp(path);
-        let (in_use, problem) = match authorities(Named { flag: "backup-ca-file", path }, old.as_ref()) {
+        let (in_use, problem) = match trusted_cas(Named { flag: "backup-ca-file", path }, old.as_ref()) {
             Ok(new) => (Some(new), None),
             Err(why) => {
                 let problem = format!("certificates changed and cannot be loaded, the old ones stay in use: {why}");

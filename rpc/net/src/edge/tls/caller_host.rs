@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_fits_by_address_or_by_name() {
-        let authority = Authority::new("peers");
+        let ca = Authority::new("peers");
         for (listed, expected) in [
             ("", true),
             ("192.0.2.7 192.0.2.1", true),
@@ -102,7 +102,7 @@ mod tests {
             ("*.members.test", true),
             ("*.elsewhere.test", false),
         ] {
-            let certificate = authority.issue("m", &Vec::from_iter(listed.split_whitespace()), |_| ()).der();
+            let certificate = ca.issue("m", &Vec::from_iter(listed.split_whitespace()), |_| ()).der();
             let hosts = ParsedCertificate::parse(&certificate).expect("a certificate").hosts();
             assert_eq!(fits(&hosts, CALLER, &Zone).await, expected, "{listed}");
         }

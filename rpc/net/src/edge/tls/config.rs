@@ -13,7 +13,7 @@ use rustls::{Error, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
 use super::expiry::{CertificateExpiry, CertificateRole};
-use super::files::{DAMAGED, Named};
+use super::files::{CORRUPT, Named};
 use super::settings::{ClientCertificates, TlsFlags, TlsSettings};
 use super::verifier::Verifier;
 
@@ -109,7 +109,7 @@ impl TlsSettings {
             expiries.extend(CertificateExpiry::of_all(CertificateRole::PeerClient, file, &caller.cert));
         }
         if let Some((clients, verifier)) = self.clients.as_ref().zip(verifier) {
-            let trusted = verifier.authorities.certificates();
+            let trusted = verifier.cas.certificates();
             expiries.extend(CertificateExpiry::of_all(ca_role, &clients.trusted_ca_file, trusted));
         }
         expiries
@@ -139,7 +139,7 @@ impl Named<'_> {
 
     /// The verifier for a dialled server whose certificate comes from the authorities in this file.
     pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
-        Ok(Arc::new(ServerVerifier::new(authorities(*self, None)?)))
+        Ok(Arc::new(ServerVerifier::new(trusted_cas(*self, None)?)))
     }
 }
 
@@ -157,12 +157,12 @@ pub(super) fn whole_key_pair(
     let [(flag, path), _] = files;
     let cert = Named { flag, path };
     // The writer may begin or finish while the pair is read.
-    let is_damaged = || cert.read().map(|text| PemBlocks::parse(&text).is_damaged());
-    let was_damaged = in_use.is_some() && is_damaged()?;
+    let is_corrupt = || cert.read().map(|text| PemBlocks::parse(&text).is_damaged());
+    let was_corrupt = in_use.is_some() && is_corrupt()?;
     let pair = key_pair(files, provider)?;
 
-    if in_use.is_some_and(|old| pair.cert.len() < old.cert.len()) && (was_damaged || is_damaged()?) {
-        return Err(cert.refuse(DAMAGED));
+    if in_use.is_some_and(|old| pair.cert.len() < old.cert.len()) && (was_corrupt || is_corrupt()?) {
+        return Err(cert.refuse(CORRUPT));
     }
     Ok(pair)
 }
@@ -182,8 +182,8 @@ fn verifier(
     failures: &mut Vec<String>,
 ) -> Result<Arc<Verifier>, String> {
     let trusted = Named { flag: flags.trusted_ca_file, path: &clients.trusted_ca_file };
-    let old_authorities = old.map(|old| &old.authorities);
-    let authorities = or_old(authorities(trusted, old_authorities), old_authorities, failures)?;
+    let old_cas = old.map(|old| &old.cas);
+    let cas = or_old(trusted_cas(trusted, old_cas), old_cas, failures)?;
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
         let file = Named { flag: flags.crl_file, path };
@@ -195,26 +195,29 @@ fn verifier(
             )),
             other => file.refuse(other),
         };
-        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use).map_err(refusal);
+        let read = |list: &[u8]| RevocationList::read(list, &cas, in_use).map_err(refusal);
         file.revocation_lists()?.iter().map(|list| read(list)).collect()
     };
     let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use, failures)?;
-    Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
+    Ok(Arc::new(Verifier::new(cas, revoked, clients.allowed.clone())))
 }
 
 /// A damaged file may be half written, so it ends the trust in no CA that is `in_use`.
-pub(super) fn authorities(ca: Named<'_>, in_use: Option<&TrustedCertificates>) -> Result<TrustedCertificates, String> {
+pub(super) fn trusted_cas(ca: Named<'_>, in_use: Option<&TrustedCertificates>) -> Result<TrustedCertificates, String> {
     let text = ca.read()?;
     let blocks = PemBlocks::parse(&text);
     let found = ca.certificates_among(&blocks)?;
     if in_use.is_some_and(|old| blocks.may_have_lost(old.certificates())) {
-        return Err(ca.refuse(DAMAGED));
+        return Err(ca.refuse(CORRUPT));
     }
 
     let trusted = TrustedCertificates::new(found);
     let trusted = trusted.map_err(|why| ca.refuse(format_args!("a certificate cannot be read: {why}")))?;
-    for (place, why) in trusted.skipped() {
-        warn!("{}", ca.refuse(format_args!("certificate {place} is not trusted, because {why}; reissue or remove it")));
+    for (number, why) in trusted.skipped() {
+        warn!(
+            "{}",
+            ca.refuse(format_args!("certificate {number} is not trusted, because {why}; reissue or remove it"))
+        );
     }
     Ok(trusted)
 }

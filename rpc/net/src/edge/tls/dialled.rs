@@ -35,7 +35,7 @@ enum Verdict {
 
 impl DialledStream {
     /// Takes a connection after its handshake, before any data is sent. Without `rules` it is never refused.
-    pub(super) fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
+    pub(super) fn verify(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
         let Some(rules) = rules else {
             return Ok(DialledStream {
                 stream,

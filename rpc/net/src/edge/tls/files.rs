@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::ec_key::with_public_point;
 
-pub(super) const DAMAGED: &str = "it is damaged: a PEM block is cut off, or is not in base64";
+pub(super) const CORRUPT: &str = "it is damaged: a PEM block is cut off, or is not in base64";
 
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]
@@ -55,11 +55,11 @@ impl Named<'_> {
     pub(super) fn certificates_among(&self, blocks: &PemBlocks<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
         let found = blocks.certificates();
         if found.is_empty() {
-            return Err(self.refuse(if blocks.is_damaged() { DAMAGED } else { "no certificate in PEM is in it" }));
+            return Err(self.refuse(if blocks.is_damaged() { CORRUPT } else { "no certificate in PEM is in it" }));
         }
 
         if blocks.is_damaged() {
-            warn!("{}", self.refuse(format_args!("{DAMAGED}; repair or remove that block")));
+            warn!("{}", self.refuse(format_args!("{CORRUPT}; repair or remove that block")));
         }
         Ok(found)
     }
@@ -75,7 +75,7 @@ impl Named<'_> {
         if bytes.windows(9).any(|window| window == b"ENCRYPTED") {
             return Err(self.refuse("the private key is encrypted, and there is no way to tell its password"));
         }
-        Err(self.refuse(if blocks.is_damaged() { DAMAGED } else { "no private key in PEM is in it" }))
+        Err(self.refuse(if blocks.is_damaged() { CORRUPT } else { "no private key in PEM is in it" }))
     }
 
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.

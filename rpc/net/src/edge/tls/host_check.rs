@@ -19,7 +19,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const TRIAL_LOOKUPS: usize = 12;
 const TRIAL_PAUSE: Duration = Duration::from_secs(5);
 /// On trial, so many of the latest connections are remembered until a member greets on them.
-const UNJUDGED_MAX: usize = 1024;
+const UNVERIFIED_MAX: usize = 1024;
 
 /// The check of one server, through all phases of its life. It is enforced by default.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ enum Mode {
     #[default]
     Enforced,
     /// Every caller is admitted, and members are judged afterwards. `undecided` verdicts are still open.
-    OnTrial { unjudged: VecDeque<(SocketAddr, CertifiedHosts)>, undecided: usize },
+    OnTrial { unverified: VecDeque<(SocketAddr, CertifiedHosts)>, undecided: usize },
     /// A member has failed the trial, and the cluster may depend on it.
     Suspended(WrongHost),
 }
@@ -48,7 +48,7 @@ pub(super) struct WrongHost {
 impl HostCheck {
     /// Refuses nobody until `end_trial` succeeds.
     pub fn begin_trial(&self) {
-        *self.0.lock() = Mode::OnTrial { unjudged: VecDeque::new(), undecided: 0 };
+        *self.0.lock() = Mode::OnTrial { unverified: VecDeque::new(), undecided: 0 };
     }
 
     /// Enforces the check if every member so far has passed it.
@@ -75,25 +75,25 @@ impl HostCheck {
         match &mut *self.0.lock() {
             Mode::Enforced => {}
             Mode::Suspended(_) => return Ok(()),
-            Mode::OnTrial { unjudged, .. } => {
-                unjudged.push_front((from, hosts));
-                unjudged.truncate(UNJUDGED_MAX);
+            Mode::OnTrial { unverified, .. } => {
+                unverified.push_front((from, hosts));
+                unverified.truncate(UNVERIFIED_MAX);
                 return Ok(());
             }
         }
-        judge(&hosts, from.ip()).await
+        verify(&hosts, from.ip()).await
     }
 
     /// Lets a connection count for the trial. A stranger's must not, or one call would keep the check off.
     pub fn note_member(self: &Arc<Self>, from: SocketAddr) {
-        let Mode::OnTrial { unjudged, undecided } = &mut *self.0.lock() else { return };
-        let place = unjudged.iter().position(|(known, _)| *known == from);
-        let Some((_, hosts)) = place.and_then(|place| unjudged.remove(place)) else { return };
+        let Mode::OnTrial { unverified, undecided } = &mut *self.0.lock() else { return };
+        let index = unverified.iter().position(|(known, _)| *known == from);
+        let Some((_, hosts)) = index.and_then(|index| unverified.remove(index)) else { return };
 
         *undecided += 1;
         // A slow name server must not delay a caller that is admitted anyway.
         let check = Arc::clone(self);
-        tokio::spawn(async move { check.record(judge_patiently(hosts, from.ip()).await) });
+        tokio::spawn(async move { check.record(verify_with_retries(hosts, from.ip()).await) });
     }
 
     fn record(&self, verdict: Result<(), WrongHost>) {
@@ -108,17 +108,17 @@ impl HostCheck {
     }
 }
 
-async fn judge_patiently(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+async fn verify_with_retries(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
     for _ in 0..TRIAL_LOOKUPS {
-        match judge(&hosts, address).await {
+        match verify(&hosts, address).await {
             Err(_) if !hosts.names.is_empty() => sleep(TRIAL_PAUSE).await,
             verdict => return verdict,
         }
     }
-    judge(&hosts, address).await
+    verify(&hosts, address).await
 }
 
-async fn judge(hosts: &CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+async fn verify(hosts: &CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
     let address = address.to_canonical();
     if timeout(LOOKUP_TIMEOUT, fits(hosts, address, &SystemNames)).await == Ok(true) {
         return Ok(());
@@ -141,7 +141,7 @@ mod tests {
     #[tokio::test]
     async fn the_system_resolves_the_name_of_a_caller_at_a_socket_for_both_families() {
         let hosts = CertifiedHosts { names: vec!["localhost".to_owned()], ..CertifiedHosts::default() };
-        judge(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
+        verify(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
     }
 
     #[tokio::test]

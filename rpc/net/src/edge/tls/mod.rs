@@ -35,6 +35,6 @@ pub use files::Named;
 pub use host_check::HostCheck;
 pub use name::ClientName;
 pub use peer_trust::PeerTrust;
-pub(super) use refusals::tell;
+pub(super) use refusals::log_failure;
 pub use reload::Tls;
 pub use settings::{Allowed, ClientCertificates, SelfSigned, TlsSettings, Versions};

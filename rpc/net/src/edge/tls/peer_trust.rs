@@ -21,7 +21,7 @@ use super::files::Named;
 use super::reload::Tls;
 
 /// How long a new connection waits for a look at the files.
-const LOOK_PATIENCE: Duration = Duration::from_millis(500);
+const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The files for connections to other members.
 #[derive(Clone, Debug)]
@@ -42,14 +42,14 @@ impl PeerTrust {
     /// Encrypts a connection to `host`, and offers one protocol.
     pub async fn shake_hands(&self, host: &str, stream: TcpStream, protocol: &[u8]) -> io::Result<DialledStream> {
         if let Some(rules) = &self.rules {
-            rules.refreshed(LOOK_PATIENCE).await;
+            rules.refreshed(RELOAD_TIMEOUT).await;
         }
         let mut config = self.config().map_err(io::Error::other)?;
         config.alpn_protocols = vec![protocol.to_vec()];
 
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        DialledStream::judge(stream.map_err(DialledStream::explain)?, self.rules.clone())
+        DialledStream::verify(stream.map_err(DialledStream::explain)?, self.rules.clone())
     }
 
     /// The error is one line.
@@ -58,7 +58,7 @@ impl PeerTrust {
         let loaded = self.rules.as_ref().map(|rules| Arc::clone(&rules.loaded.borrow()));
 
         let verifier = match (loaded.as_ref().and_then(|loaded| loaded.verifier.as_ref()), &self.authorities) {
-            (Some(of_callers), _) => Arc::new(ServerVerifier::new(of_callers.authorities.clone())),
+            (Some(of_callers), _) => Arc::new(ServerVerifier::new(of_callers.cas.clone())),
             (None, Some(path)) => Named { flag: "peer-trusted-ca-file", path }.server_verifier()?,
             (None, None) if self.accepts_any => Arc::new(AnyCertificate(provider.signature_verification_algorithms)),
             (None, None) => {

@@ -76,7 +76,7 @@ pub(super) fn names_expiry(error: &rustls::Error) -> bool {
 }
 
 /// Logs why a handshake failed: a TLS error as a warning, a client that left only at DEBUG.
-pub(in crate::edge) fn tell(error: &io::Error, from: impl Display) {
+pub(in crate::edge) fn log_failure(error: &io::Error, from: impl Display) {
     let disagreement = error.get_ref().and_then(|inner| inner.downcast_ref::<Disagreement>());
     let line = disagreement.map(|disagreement| if disagreement.is_expiry { &EXPIRED } else { &REFUSED });
     match line.and_then(RareLine::is_due) {

@@ -35,12 +35,12 @@ pub(in crate::edge) fn write(dir: &Path, pair: &Pair) {
 
 #[test]
 fn the_common_name_of_a_certificate_is_found() {
-    let authority = Authority::new("authority");
+    let ca = Authority::new("authority");
     let name_of = |pair: Pair| name::common_name(&pair.der());
-    assert_eq!(name_of(authority.client("kube-apiserver")).as_deref(), Some("kube-apiserver"));
-    assert_eq!(name_of(authority.client("Łódź")).as_deref(), Some("Łódź"));
-    assert_eq!(name_of(authority.client("")), None);
-    let odd = authority.issue("first", &[], |params| params.distinguished_name.push(DnType::OrganizationName, "other"));
+    assert_eq!(name_of(ca.client("kube-apiserver")).as_deref(), Some("kube-apiserver"));
+    assert_eq!(name_of(ca.client("Łódź")).as_deref(), Some("Łódź"));
+    assert_eq!(name_of(ca.client("")), None);
+    let odd = ca.issue("first", &[], |params| params.distinguished_name.push(DnType::OrganizationName, "other"));
     assert_eq!(name_of(odd).as_deref(), Some("first"));
     assert_eq!(name::common_name(&CertificateDer::from_slice(b"no certificate")), None);
 }
@@ -48,8 +48,8 @@ fn the_common_name_of_a_certificate_is_found() {
 #[test]
 fn files_are_read_again_only_when_they_change() {
     let dir = tempfile::tempdir().expect("a directory");
-    let authority = Authority::new("authority");
-    write(dir.path(), &authority.server());
+    let ca = Authority::new("authority");
+    write(dir.path(), &ca.server());
     let tls = Tls::load(settings(dir.path())).expect("a right pair");
     let first = tls.current();
     assert!(Arc::ptr_eq(&first, &tls.current()), "nothing changed");
@@ -57,7 +57,7 @@ fn files_are_read_again_only_when_they_change() {
     assert!(Arc::ptr_eq(&first, &tls.current()), "what cannot be read changes nothing");
     fs::remove_file(dir.path().join("key")).expect("it is there");
     assert!(Arc::ptr_eq(&first, &tls.current()), "nor does what is missing");
-    write(dir.path(), &authority.server());
+    write(dir.path(), &ca.server());
     let second = tls.current();
     assert!(!Arc::ptr_eq(&first, &second) && Arc::ptr_eq(&second, &tls.current()), "loaded once more, and once");
 }
@@ -127,25 +127,25 @@ fn cipher_suites_go_by_gos_names() {
 }
 
 /// The verifier for clients of one authority.
-fn verifier_of(authority: &Authority, revoked: &[u64]) -> verifier::Verifier {
-    let anchors = TrustedCertificates::new(vec![der(&authority.pem)]).expect("an authority");
-    let list = RevocationList::read(&list_of(authority, revoked), &anchors, &[]).expect("a list");
+fn verifier_of(ca: &Authority, revoked: &[u64]) -> verifier::Verifier {
+    let anchors = TrustedCertificates::new(vec![der(&ca.pem)]).expect("an authority");
+    let list = RevocationList::read(&list_of(ca, revoked), &anchors, &[]).expect("a list");
     verifier::Verifier::new(anchors, vec![list], Allowed::Names(vec!["alice".to_owned()]))
 }
 
-fn list_of(authority: &Authority, revoked: &[u64]) -> Vec<u8> {
-    CertificateRevocationListDer::from_pem_slice(authority.revoke(revoked).as_bytes()).expect("PEM").to_vec()
+fn list_of(ca: &Authority, revoked: &[u64]) -> Vec<u8> {
+    CertificateRevocationListDer::from_pem_slice(ca.revoke(revoked).as_bytes()).expect("PEM").to_vec()
 }
 
 /// A certificate or a list whose body has changed fields, signed again.
-pub(super) fn signed_again(authority: &Authority, signed: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Vec<u8> {
+pub(super) fn signed_again(ca: &Authority, signed: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Vec<u8> {
     let [body, algorithm, _]: [_; 3] = der_elements::sequence_of(signed).expect("DER").try_into().expect("three parts");
     let mut fields =
         der_elements::sequence_of(body.whole).expect("fields").iter().map(|field| field.whole.to_vec()).collect();
     change(&mut fields);
 
     let body = der_elements::sequence(&[&fields.concat()]).expect("DER");
-    let signature = rcgen::SigningKey::sign(authority.issuer.key(), &body).expect("a signature");
+    let signature = rcgen::SigningKey::sign(ca.issuer.key(), &body).expect("a signature");
     let bit_string = [3, u8::try_from(signature.len() + 1).expect("a short signature"), 0];
     der_elements::sequence(&[&body, algorithm.whole, &bit_string, &signature]).expect("DER")
 }
@@ -156,15 +156,15 @@ pub(super) fn to_version_1(fields: &mut Vec<Vec<u8>>) {
     fields.pop();
 }
 
-fn version_1(authority: &Authority, pair: &Pair) -> Vec<u8> {
-    signed_again(authority, &pair.der(), to_version_1)
+fn version_1(ca: &Authority, pair: &Pair) -> Vec<u8> {
+    signed_again(ca, &pair.der(), to_version_1)
 }
 
 #[test]
 fn a_list_of_version_1_revokes() {
-    let authority = Authority::new("authority");
-    let list = signed_again(&authority, &list_of(&authority, &[7]), to_version_1);
-    let list = RevocationList::read(&list, &verifier_of(&authority, &[]).authorities, &[]).expect("a list");
+    let ca = Authority::new("authority");
+    let list = signed_again(&ca, &list_of(&ca, &[7]), to_version_1);
+    let list = RevocationList::read(&list, &verifier_of(&ca, &[]).cas, &[]).expect("a list");
     assert!(list.contains(&[7]) && !list.contains(&[8]));
 }
 
@@ -184,14 +184,14 @@ fn a_wildcard_stands_for_one_label_also_before_a_short_name() {
 
 #[test]
 fn a_certificate_of_version_1_meets_every_check() {
-    let (authority, namesake) = (Authority::new("authority"), Authority::new("authority"));
-    let verifier = verifier_of(&authority, &[7]);
+    let (ca, namesake) = (Authority::new("authority"), Authority::new("authority"));
+    let verifier = verifier_of(&ca, &[7]);
     for (signer, pair, expected) in [
-        (&authority, authority.client("alice"), "accepted"),
-        (&authority, authority.client("bob"), "not among those allowed"),
-        (&authority, authority.numbered("alice", 7), "it is revoked"),
-        (&authority, authority.issue("alice", &[], expired), "it has expired"),
-        (&namesake, authority.client("alice"), "a signature is wrong"),
+        (&ca, ca.client("alice"), "accepted"),
+        (&ca, ca.client("bob"), "not among those allowed"),
+        (&ca, ca.numbered("alice", 7), "it is revoked"),
+        (&ca, ca.issue("alice", &[], expired), "it has expired"),
+        (&namesake, ca.client("alice"), "a signature is wrong"),
     ] {
         let verified = verifier.verify_client_cert(&version_1(signer, &pair).into(), &[], UnixTime::now());
         let found = verified
@@ -212,13 +212,13 @@ fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 
 #[test]
 fn no_damaged_certificate_or_list_is_accepted() {
-    let authority = Authority::new("authority");
-    let verifier = verifier_of(&authority, &[]);
-    for bytes in damaged(&version_1(&authority, &authority.client("alice"))).map(CertificateDer::from) {
+    let ca = Authority::new("authority");
+    let verifier = verifier_of(&ca, &[]);
+    for bytes in damaged(&version_1(&ca, &ca.client("alice"))).map(CertificateDer::from) {
         assert!(verifier.verify_client_cert(&bytes, &[], UnixTime::now()).is_err(), "{bytes:?}");
     }
-    for bytes in damaged(&list_of(&authority, &[7, 8])) {
-        assert!(RevocationList::read(&bytes, &verifier.authorities, &[]).is_err(), "{bytes:?}");
+    for bytes in damaged(&list_of(&ca, &[7, 8])) {
+        assert!(RevocationList::read(&bytes, &verifier.cas, &[]).is_err(), "{bytes:?}");
     }
 }
 
@@ -227,7 +227,7 @@ fn the_certificate_of_an_authority_serves_only_if_it_is_the_trusted_one() {
     let trusted = Authority::new("alice");
     let namesake = Authority::new("alice");
     let verifier = verifier_of(&trusted, &[]);
-    let check = |authority: &Authority| verifier.verify_client_cert(&der(&authority.pem), &[], UnixTime::now()).is_ok();
+    let check = |ca: &Authority| verifier.verify_client_cert(&der(&ca.pem), &[], UnixTime::now()).is_ok();
     assert!(check(&trusted));
     assert!(!check(&namesake));
 }

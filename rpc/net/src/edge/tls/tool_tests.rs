@@ -10,7 +10,7 @@ use rustls::crypto::ring::default_provider;
 use rustls::pki_types::UnixTime;
 use tempfile::NamedTempFile;
 
-use super::config::authorities;
+use super::config::trusted_cas;
 use super::files::Named;
 
 const PAIRS: [&str; 5] = ["keytool", "openssl-pss", "openssl-t61", "openssl-bmp", "openssl-umlaut"];
@@ -30,7 +30,7 @@ fn file_with(text: &str) -> NamedTempFile {
 }
 
 fn trusted() -> TrustedCertificates {
-    authorities(named(&fixture("ca", "crt")), None).unwrap()
+    trusted_cas(named(&fixture("ca", "crt")), None).unwrap()
 }
 
 fn with_wrong_signature(signed: &[u8]) -> Vec<u8> {
@@ -86,19 +86,19 @@ fn a_ca_file_counts_by_its_whole_certificates() {
         format!("{cut}{all}"),
         format!("{all}{}{}", read("keytool", "key"), read("keytool", "crl")),
     ] {
-        assert_eq!(authorities(named(file_with(&text).path()), Some(&trusted())), Ok(trusted()), "{text}");
+        assert_eq!(trusted_cas(named(file_with(&text).path()), Some(&trusted())), Ok(trusted()), "{text}");
     }
 
     let half_written = file_with(all.split_at(all.len() - 100).0);
-    assert_eq!(authorities(named(half_written.path()), None).unwrap().certificates().len(), 3);
-    assert!(authorities(named(half_written.path()), Some(&trusted())).unwrap_err().contains("it is damaged"));
+    assert_eq!(trusted_cas(named(half_written.path()), None).unwrap().certificates().len(), 3);
+    assert!(trusted_cas(named(half_written.path()), Some(&trusted())).unwrap_err().contains("it is damaged"));
 }
 
 #[test]
 fn a_half_written_chain_does_not_replace_the_whole_one() {
-    let authority = kit::pki::Authority::new("ca");
-    let own = authority.server();
-    let whole = format!("{}{}{}", own.key, own.cert, authority.pem);
+    let ca = kit::pki::Authority::new("ca");
+    let own = ca.server();
+    let whole = format!("{}{}{}", own.key, own.cert, ca.pem);
     let load = |text, in_use| {
         let file = file_with(text);
         let files = ["cert-file", "key-file"].map(|flag| (flag, file.path().to_owned()));
@@ -111,8 +111,8 @@ fn a_half_written_chain_does_not_replace_the_whole_one() {
 
 #[test]
 fn no_damage_in_front_of_a_block_hides_it() {
-    let authority = kit::pki::Authority::new("ca");
-    let own = authority.server();
+    let ca = kit::pki::Authority::new("ca");
+    let own = ca.server();
     let mut rng = kit::Rng::new(kit::seed());
 
     for _ in 0..kit::size(500, 5000, 100_000) {
@@ -123,10 +123,10 @@ fn no_damage_in_front_of_a_block_hides_it() {
             let filler = *rng.pick(&["", "\n", "\r", ":", "=", "\u{ff}", "\n-----BEGIN ", "\n-----END "]);
             text.splice(from..to, filler.bytes());
         }
-        text.extend(format!("\n{}", authority.pem).bytes());
+        text.extend(format!("\n{}", ca.pem).bytes());
 
         let blocks = certificates::PemBlocks::parse(&text);
         drop(blocks.private_key());
-        assert_eq!(blocks.certificates().last(), Some(&kit::pki::der(&authority.pem)));
+        assert_eq!(blocks.certificates().last(), Some(&kit::pki::der(&ca.pem)));
     }
 }

@@ -115,7 +115,7 @@ fn old_and_odd_roots_keep_working() {
     let changed =
         |change: &dyn Fn(&mut Vec<Vec<u8>>)| CertificateDer::from(signed_again(&root, &der(&root.pem), change));
     let with_field =
-        |place: usize, field: &[u8]| changed(&|fields| *fields.get_mut(place).expect("a field") = field.to_vec());
+        |index: usize, field: &[u8]| changed(&|fields| *fields.get_mut(index).expect("a field") = field.to_vec());
     let valid_until = |end: &[u8]| with_field(4, &[b"\x30\x22\x18\x0f00010101000000Z\x18\x0f", end].concat());
 
     check(&[changed(&to_version_1)], &client, ACCEPTED);

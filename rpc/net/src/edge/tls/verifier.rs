@@ -12,7 +12,7 @@ use super::settings::Allowed;
 /// Accepts a certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    pub(super) authorities: TrustedCertificates,
+    pub(super) cas: TrustedCertificates,
     /// The subjects of the authorities, sent to clients.
     hints: Vec<DistinguishedName>,
     handshake: WebPkiSupportedAlgorithms,
@@ -23,15 +23,15 @@ pub(super) struct Verifier {
 
 impl PartialEq for Verifier {
     fn eq(&self, other: &Verifier) -> bool {
-        self.authorities == other.authorities && self.revoked == other.revoked && self.allowed == other.allowed
+        self.cas == other.cas && self.revoked == other.revoked && self.allowed == other.allowed
     }
 }
 
 impl Verifier {
-    pub(super) fn new(authorities: TrustedCertificates, revoked: Vec<RevocationList>, allowed: Allowed) -> Verifier {
-        let hints = authorities.subjects();
+    pub(super) fn new(cas: TrustedCertificates, revoked: Vec<RevocationList>, allowed: Allowed) -> Verifier {
+        let hints = cas.subjects();
         let handshake = ring::default_provider().signature_verification_algorithms;
-        Verifier { authorities, hints, handshake, revoked, allowed }
+        Verifier { cas, hints, handshake, revoked, allowed }
     }
 
     /// Checks chain, revocations and subject.
@@ -42,7 +42,7 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let presented = self.authorities.verify(purpose, own, intermediates, now)?;
+        let presented = self.cas.verify(purpose, own, intermediates, now)?;
         if presented.iter().any(|certificate| self.revoked.iter().any(|list| list.contains(certificate.serial()))) {
             return Err(CertificateError::Revoked.into());
         }
