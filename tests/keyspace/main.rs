@@ -22,9 +22,9 @@ use storage::{Keyspace, LeaseId, Options, Status};
 
 use harness::driver::Embedded;
 use harness::environment::{HandClock, always_flushing, never_flushing, open};
-use harness::histories::Ends;
 use harness::mutations;
 use harness::plain_fs::PlainFs;
+use harness::recordings::Ends;
 
 #[test]
 fn random_requests_are_answered_as_the_model_answers() {
@@ -63,7 +63,7 @@ fn what_many_clients_see_through_power_cuts_is_one_history() {
     while all.operations < operations || all.watch_events < events || runs < 2 || runs < 50 && !is_covered(&all, &ends)
     {
         let seed = first.wrapping_add(runs);
-        let (record, ended) = harness::histories::Run::new(seed, 4 + (seed % 13) as u32).record(12_000, 5);
+        let (record, ended) = harness::recordings::Run::new(seed, 4 + (seed % 13) as u32).record(12_000, 5);
         let checked = Instant::now();
         let report = history::check(&record, &options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         checking += checked.elapsed();
@@ -87,7 +87,7 @@ fn faults_planted_in_a_recorded_history_are_found() {
         if mutations::TABLE.iter().all(|(name, ..)| caught.get(name).is_some_and(|times| *times >= 3)) {
             break;
         }
-        let (good, _) = harness::histories::Run::new(seed, 8).record(6_000, 3);
+        let (good, _) = harness::recordings::Run::new(seed, 8).record(6_000, 3);
         history::check(&good, &options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         for (name, rule, plant) in mutations::TABLE {
             if caught.get(name).is_some_and(|times| *times >= 3) {

@@ -67,7 +67,7 @@ async fn a_server_that_is_killed_loses_nothing_and_repeats_nothing() {
 async fn what_many_clients_see_of_a_server_through_kills_and_stops_is_one_history() {
     let seed = seed();
     let operations = size(8_000, 40_000, 400_000);
-    let report = kit::support::history_run::run(seed, operations, size(8, 20, 200), SMALL).await;
+    let report = kit::support::recording::run(seed, operations, size(8, 20, 200), SMALL).await;
     assert!(report.answered >= operations && report.watch_events >= operations / 2, "seed {seed}: {report:?}");
     let unknown = report.unknown_happened + report.unknown_not_found;
     assert!(unknown > 0 && report.progress > 0 && report.refused_revisions > 0, "seed {seed}: {report:?}");

@@ -15,7 +15,7 @@ use super::{Checked, crashes, damage, garbage, guarded, leases, strangers};
 use crate::harness::crash::images;
 use crate::harness::driver::Embedded;
 use crate::harness::environment::{always_flushing, never_flushing};
-use crate::harness::histories;
+use crate::harness::recordings;
 
 /// A suite for one seed. It fails with an error or a panic.
 type Suite = fn(&Arc<Scope>, u64) -> Checked;
@@ -70,7 +70,7 @@ fn histories(scope: &Arc<Scope>, seed: u64) -> Checked {
         }
     }
     let options = history::Options { session_monotone: true, prev_kv_always: false };
-    let (record, _) = histories::Run::new(seed, 4 + (seed % 13) as u32).record(4000, 5);
+    let (record, _) = recordings::Run::new(seed, 4 + (seed % 13) as u32).record(4000, 5);
     scope.disarm();
     history::check(&record, &options).map_err(|violation| violation.to_string())?;
     Ok(())

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kit::support::history_run::Recording;
+use kit::support::recording::Recording;
 
 /// Leaves the processors to the servers during a test of minutes.
 const PAUSE: Duration = Duration::from_millis(100);

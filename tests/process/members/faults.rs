@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use kit::support::history_run::Recording;
+use kit::support::recording::Recording;
 use kit::{Rng, seed, size};
 use rustix::process::Signal;
 

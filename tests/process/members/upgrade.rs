@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions, WatchOptions};
-use kit::support::history_run::Recording;
 use kit::support::page::ask_with;
 use kit::support::program::{Run, program, sternpost};
+use kit::support::recording::Recording;
 use kit::support::server::Server;
 use kit::{seed, size, skip};
 

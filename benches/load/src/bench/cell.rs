@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use crate::bench::certificates::Certificates;
+use crate::bench::data_volume::Place;
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
 use crate::bench::phases::{Client, Drive, Phase};
-use crate::bench::place::Place;
 use crate::bench::server::{Binaries, Kind, Server};
 use crate::beside::Beside;
 use crate::drive::{self, workers};

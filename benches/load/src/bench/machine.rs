@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::Failure;
-use crate::bench::place::output;
+use crate::bench::data_volume::output;
 
 /// Cores, processor, memory, kernel.
 pub(crate) fn machine() -> String {

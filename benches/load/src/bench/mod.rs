@@ -3,12 +3,12 @@
 mod apiserver;
 mod cell;
 pub(crate) mod certificates;
+pub(crate) mod data_volume;
 pub(crate) mod figures;
 mod heap;
 mod late_syncs;
 mod machine;
 mod phases;
-pub(crate) mod place;
 pub(crate) mod record;
 mod rows;
 mod seccomp;
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use crate::Failure;
 use cell::Cell;
-use place::Place;
+use data_volume::Place;
 use record::Record;
 use rows::{GROUPS, Group, Needs, Row};
 use server::{Binaries, Kind, Server};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Advice, fadvise};
 
 use crate::Failure;
-use crate::bench::place::text;
+use crate::bench::data_volume::text;
 
 /// Drops the files below a directory from the page cache. They must be synced.
 pub(crate) fn evict(directory: &Path) -> Result<(), Failure> {

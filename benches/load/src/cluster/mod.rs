@@ -32,7 +32,7 @@ use std::rc::Rc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
 
-use crate::bench::place::Place;
+use crate::bench::data_volume::Place;
 use crate::bench::server::{Binaries, Kind};
 use crate::{Failure, keys, process};
 use overload::OverloadOptions;

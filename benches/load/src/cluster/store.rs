@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::Failure;
 use crate::bench::certificates::Certificates;
-use crate::bench::place::Place;
+use crate::bench::data_volume::Place;
 use crate::bench::server::{Kind, Server, free_address};
 use crate::cluster::Arguments;
 use crate::cluster::link::Member;

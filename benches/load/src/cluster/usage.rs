@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::Failure;
-use crate::bench::place::bytes_below;
+use crate::bench::data_volume::bytes_below;
 use crate::cluster::run::Run;
 use crate::cluster::store::Store;
 use crate::cluster::upkeep::COMPACTION_PERIOD;

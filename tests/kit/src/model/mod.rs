@@ -4,12 +4,12 @@
 
 pub mod apply;
 pub mod check;
+pub mod counting;
 pub mod coverage;
 pub mod driver;
 pub mod expected;
 pub mod generate;
 pub mod generate_txn;
-pub mod notes;
 pub mod op;
 pub mod progress;
 pub mod read;

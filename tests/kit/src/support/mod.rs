@@ -4,16 +4,16 @@
 
 pub mod audit;
 pub mod bulk;
+pub mod checker_wire;
 pub mod client;
 pub mod crew;
-pub mod histories;
-pub mod history_run;
-pub mod history_wire;
 pub mod ledger;
 pub mod load;
 pub mod page;
 pub mod program;
+pub mod recorded_clients;
 pub mod recorder;
+pub mod recording;
 pub mod remote;
 pub mod server;
 pub mod tracer;

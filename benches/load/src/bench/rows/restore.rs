@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::bench::cell::{Cell, Size};
+use crate::bench::data_volume::{output, text};
 use crate::bench::figures::{Figures, note};
-use crate::bench::place::{output, text};
 use crate::bench::rows::read::read_all;
 use crate::bench::server::Server;
 use crate::drive::connect;

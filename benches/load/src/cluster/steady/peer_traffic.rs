@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::Failure;
-use crate::bench::place::output;
+use crate::bench::data_volume::output;
 use crate::cluster::store::Store;
 
 /// The segments that each open socket has sent, by its local and remote address.

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use history::{Client, Event, History, Moment, Operation, Outcome, Request, Scene, Span, Told, Watch};
 use tonic::transport::{Channel, Endpoint};
 
+use super::checker_wire::{ask, key_value};
 use super::client::Duplex;
-use super::history_wire::{ask, key_value};
 use crate::wire::*;
 
 /// Watch streams for each of which a task reads.

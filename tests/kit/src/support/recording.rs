@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::histories::{Tape, VIEWERS};
+use super::recorded_clients::{Tape, VIEWERS};
 use super::server::Server;
 
 /// Clients that write and read.
