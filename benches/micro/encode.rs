@@ -36,13 +36,13 @@ fn events(criterion: &mut Criterion) {
 
 fn ranges(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("encode");
-    for (place, flushed) in [("base", true), ("recent", false)] {
+    for (layer, flushed) in [("base", true), ("recent", false)] {
         for value_bytes in [256_usize, 10_240] {
             let dir = tempfile::tempdir().expect("a directory can be made");
             let keyspace = filled(dir.path(), value_bytes, flushed).expect("the keys are put");
             let request = RangeRequest::new(KeyRange::all());
             group.throughput(Throughput::Elements(KEYS));
-            group.bench_function(BenchmarkId::new(format!("500 keys of {value_bytes} B"), place), |bencher| {
+            group.bench_function(BenchmarkId::new(format!("500 keys of {value_bytes} B"), layer), |bencher| {
                 let mut out = Vec::new();
                 bencher.iter(|| {
                     out.clear();

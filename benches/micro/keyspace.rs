@@ -173,11 +173,11 @@ fn puts(criterion: &mut Criterion) {
 
 fn reads(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("range");
-    for (place, flushed) in [("base", true), ("recent", false)] {
+    for (layer, flushed) in [("base", true), ("recent", false)] {
         let store = Store::filled(flushed).expect("a keyspace opens in memory");
         let mut number = 0;
         group.throughput(Throughput::Elements(1));
-        group.bench_function(BenchmarkId::new("one", place), |bencher| {
+        group.bench_function(BenchmarkId::new("one", layer), |bencher| {
             timed(bencher, || {
                 number = (number + 7919) % KEYS;
                 store.keyspace.range(&RangeRequest::new(KeyRange::single(key(number)?))).map(drop)
@@ -186,12 +186,12 @@ fn reads(criterion: &mut Criterion) {
         let all = KeyRange::prefix(Key::new(PREFIX).expect("the prefix is a key"));
         group.throughput(Throughput::Elements(500));
         let page = RangeRequest { limit: 500, ..RangeRequest::new(all.clone()) };
-        group.bench_function(BenchmarkId::new("500", place), |bencher| {
+        group.bench_function(BenchmarkId::new("500", layer), |bencher| {
             timed(bencher, || store.keyspace.range(&page).map(drop));
         });
         group.throughput(Throughput::Elements(KEYS));
         let keys = RangeRequest { content: Content::KeysOnly, ..RangeRequest::new(all) };
-        group.sample_size(20).bench_function(BenchmarkId::new("keys", place), |bencher| {
+        group.sample_size(20).bench_function(BenchmarkId::new("keys", layer), |bencher| {
             timed(bencher, || store.keyspace.range(&keys).map(drop));
         });
     }

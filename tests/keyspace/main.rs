@@ -137,7 +137,7 @@ fn observe(keyspace: &Keyspace, driver: &mut Embedded) -> Observed {
 }
 
 /// A history of requests that the model takes, without those whose outcome is open.
-fn history(seed: u64, length: usize) -> Vec<Request> {
+fn scenario(seed: u64, length: usize) -> Vec<Request> {
     let (mut rng, mut model, mut serial) = (Rng::new(seed), Model::new(), 0);
     let mut requests = Vec::new();
     while requests.len() < length {
@@ -157,7 +157,7 @@ fn history(seed: u64, length: usize) -> Vec<Request> {
 
 /// Replays a history of so many requests without a flush, and with one at each position. Returns the number of positions.
 fn flush_at_every_position(seed: u64, length: usize) -> usize {
-    let requests = history(seed, length);
+    let requests = scenario(seed, length);
     let run = |flush_before: Option<usize>| {
         let mut driver = Embedded::new(never_flushing());
         for (index, request) in requests.iter().enumerate() {
@@ -190,10 +190,10 @@ fn flush_at_every_position(seed: u64, length: usize) -> usize {
 #[test]
 fn a_flush_at_any_position_leaves_the_same_state_after_a_crash() {
     let first = seed();
-    let histories = size(10, 100, 1000);
+    let scenarios = size(10, 100, 1000);
     let begun = Instant::now();
-    let positions: usize = (0..histories).map(|nth| flush_at_every_position(first.wrapping_add(nth), 40)).sum();
-    println!("seed={first}: {histories} histories, {positions} positions in {:?}", begun.elapsed());
+    let positions: usize = (0..scenarios).map(|nth| flush_at_every_position(first.wrapping_add(nth), 40)).sum();
+    println!("seed={first}: {scenarios} histories, {positions} positions in {:?}", begun.elapsed());
 }
 
 fn put(key: &str, lease: i64) -> Request {
@@ -294,6 +294,8 @@ fn the_model_answers_as_the_reference_says() {
         });
         assert_eq!(outcome.map_err(|refusal| refusal.text()), *expected, "{request:?}");
     }
-    let floor = model.events(&[0], &[0], 3);
-    assert!(matches!(floor.as_slice(), [(3, events)] if matches!(events.as_slice(), [only] if only.r#type == 1)));
+    let at_compacted = model.events(&[0], &[0], 3);
+    assert!(
+        matches!(at_compacted.as_slice(), [(3, events)] if matches!(events.as_slice(), [only] if only.r#type == 1))
+    );
 }

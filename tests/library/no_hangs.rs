@@ -128,22 +128,22 @@ fn a_watch_in_pieces_never_holds_a_huge_revision() {
     let names: Vec<String> = (0..100).map(|number| format!("big/{number:03}")).collect();
     let filled = names.iter().map(|name| put(&keyspace, name, &"x".repeat(100_000))).max().unwrap();
     let spec = WatchSpec::prefix("big/").unwrap().starting_at(filled).with_prev_kv();
-    let [mut pieces, mut whole] = [(); 2].map(|()| keyspace.watch(spec.clone()).unwrap());
-    pieces = pieces.in_pieces();
+    let [mut chunks, mut whole] = [(); 2].map(|()| keyspace.watch(spec.clone()).unwrap());
+    chunks = chunks.in_pieces();
 
     let deleted = keyspace.delete_range(DeleteRange::prefix("big/").unwrap()).wait().unwrap().revision;
     let later = put(&keyspace, "big/later", "");
-    assert_eq!(pieces.next_batch().wait().unwrap().revision, filled);
+    assert_eq!(chunks.next_batch().wait().unwrap().revision, filled);
 
     let mut keys = Vec::new();
     while keys.len() < names.len() {
-        let batch = pieces.next_batch().wait().unwrap();
+        let batch = chunks.next_batch().wait().unwrap();
         keys.extend(batch.events.iter().map(|event| event.key().clone()));
         assert!(batch.revision == deleted && batch.events.len() <= 6, "{} events", batch.events.len());
         assert_eq!(batch.is_partial, keys.len() < names.len());
     }
     assert_eq!(keys, names);
-    assert_eq!(pieces.next_batch().wait().unwrap().revision, later);
+    assert_eq!(chunks.next_batch().wait().unwrap().revision, later);
     assert_eq!([(); 3].map(|()| whole.next_batch().wait().unwrap().events.len()), [1, 100, 1]);
 }
 

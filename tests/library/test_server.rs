@@ -209,8 +209,8 @@ async fn a_wrong_flag_is_named() {
 
 #[tokio::test]
 async fn it_serves_https_with_the_given_certificate() {
-    let authority = Authority::new("test");
-    let pair = authority.server();
+    let ca = Authority::new("test");
+    let pair = ca.server();
     let files = tempfile::tempdir().unwrap();
     let mut builder = Server::builder().https().simulated_disk();
     for (flag, pem) in [("cert-file", &pair.cert), ("key-file", &pair.key)] {
@@ -221,7 +221,7 @@ async fn it_serves_https_with_the_given_certificate() {
     let server = builder.start().await.unwrap();
     assert!(server.endpoint().starts_with("https://127.0.0.1:"));
 
-    let session = rustls::ClientConnection::new(authority.client_config(None).into(), "localhost".try_into().unwrap());
+    let session = rustls::ClientConnection::new(ca.client_config(None).into(), "localhost".try_into().unwrap());
     let mut stream = rustls::StreamOwned::new(session.unwrap(), TcpStream::connect(address_of(&server)).unwrap());
     stream.conn.complete_io(&mut stream.sock).unwrap();
     assert_eq!(stream.conn.peer_certificates().unwrap()[0], kit::pki::der(&pair.cert));

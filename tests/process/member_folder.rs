@@ -12,7 +12,7 @@ use kit::support::server::{Server, free_port};
 
 use crate::volume::fixture::Volume;
 
-const IN_ETCDS_PLACE: &str = "--adopt-etcd-data";
+const ADOPT_FLAG: &str = "--adopt-etcd-data";
 
 async fn client(server: &Server) -> Client {
     Client::connect([server.url()], None).await.unwrap()
@@ -44,9 +44,9 @@ fn names(dir: &Path) -> Vec<String> {
 
 #[tokio::test]
 async fn the_folder_is_all_the_data_of_a_new_or_a_moved_directory() {
-    for first_flags in [&[IN_ETCDS_PLACE][..], &[], &["--replicated", "--listen-peer-urls=http://127.0.0.1:0"]] {
+    for first_flags in [&[ADOPT_FLAG][..], &[], &["--replicated", "--listen-peer-urls=http://127.0.0.1:0"]] {
         let mut server = stopped_with_a_key(first_flags).await;
-        server.give(&[IN_ETCDS_PLACE]);
+        server.give(&[ADOPT_FLAG]);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
         let folder = server.data().join("member");
         assert_eq!(names(&server.data()), ["member"]);
@@ -58,7 +58,7 @@ async fn the_folder_is_all_the_data_of_a_new_or_a_moved_directory() {
 
         fs::remove_dir_all(&folder).unwrap();
         fs::rename(&aside, &folder).unwrap();
-        server.take_back(IN_ETCDS_PLACE);
+        server.take_back(ADOPT_FLAG);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
     }
 }
@@ -71,7 +71,7 @@ async fn only_a_start_that_finds_nothing_to_adopt_warns_of_that() {
         let mut server = stopped_with_a_key(flags).await;
         assert!(!server.log().contains(WARNING), "{}", server.log());
 
-        server.give(&[IN_ETCDS_PLACE]);
+        server.give(&[ADOPT_FLAG]);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
         assert!(!server.log().contains(WARNING), "{}", server.log());
 
@@ -83,7 +83,7 @@ async fn only_a_start_that_finds_nothing_to_adopt_warns_of_that() {
 
 #[tokio::test]
 async fn commands_find_the_folder_and_in_the_image_they_make_one() {
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let data = server.data();
     let file = server.scratch().join("snapshot");
     verify(&data);
@@ -103,7 +103,7 @@ async fn commands_find_the_folder_and_in_the_image_they_make_one() {
 
 #[tokio::test]
 async fn a_refused_start_leaves_member_as_it_is() {
-    for flags in [&[IN_ETCDS_PLACE][..], &[]] {
+    for flags in [&[ADOPT_FLAG][..], &[]] {
         let mut server = Server::prepare(flags);
         let member = server.data().join("member");
         fs::create_dir_all(server.data()).unwrap();
@@ -129,7 +129,7 @@ async fn a_single_node_keeps_its_peer_url_there_and_back() {
     let moved = first.replace("127.0.0.1", "localhost");
     let advertise = format!("--initial-advertise-peer-urls={first}");
     let listen = format!("--listen-peer-urls={first}");
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE, "--name=one", &listen, &advertise]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG, "--name=one", &listen, &advertise]).await;
     let listed_after_a_start = async |server: &mut Server| {
         server.start_again().await;
         client(server).await.member_list().await.unwrap().members()[0].clone()
@@ -158,7 +158,7 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
         return kit::skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");
     }
     let volume = Volume::new();
-    let mut server = volume.server(&[IN_ETCDS_PLACE]).await;
+    let mut server = volume.server(&[ADOPT_FLAG]).await;
     client(&server).await.put("colour", "red".repeat(400_000), None).await.unwrap();
     server.kill();
 
@@ -172,7 +172,7 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
 
 #[tokio::test]
 async fn the_manuals_downgrade_moves_only_our_folder() {
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let data = server.data();
     let line = include_str!("../../docs/operate/upgrade.md").lines().find_map(|line| line.strip_prefix("cd DIR && "));
     let moves_up = || Command::new("sh").args(["-c", line.unwrap()]).current_dir(&data).status().unwrap().success();
@@ -225,7 +225,7 @@ async fn a_failed_start_leaves_a_flat_directory_flat() {
 
     for (server, reason) in [(&mut member, "cannot listen"), (&mut single, "is damaged")] {
         let before = names(&server.data());
-        server.give(&[IN_ETCDS_PLACE]);
+        server.give(&[ADOPT_FLAG]);
         check_no_start(server, reason).await;
         assert!(before.iter().all(|name| server.data().join(name).exists()), "{}", server.log());
     }
@@ -234,7 +234,7 @@ async fn a_failed_start_leaves_a_flat_directory_flat() {
 #[tokio::test]
 async fn in_etcds_place_a_note_without_data_begins_no_store() {
     for note in ["adopted", "own-member", "terms"] {
-        let mut server = Server::prepare(&[IN_ETCDS_PLACE]);
+        let mut server = Server::prepare(&[ADOPT_FLAG]);
         let folder = server.data().join("member");
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join(note), r#"{"name":"one","peer_urls":["http://127.0.0.1:1"]}"#).unwrap();
@@ -245,7 +245,7 @@ async fn in_etcds_place_a_note_without_data_begins_no_store() {
 
 #[tokio::test]
 async fn a_resumed_move_is_logged() {
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let identity = server.data().join("member/identity");
     fs::rename(&identity, identity.with_extension("moving")).unwrap();
 
@@ -255,7 +255,7 @@ async fn a_resumed_move_is_logged() {
 
 #[tokio::test]
 async fn no_empty_store_begins_beside_etcds_separate_wal() {
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let wal_dir = server.scratch().join("wal");
     let flag = format!("--wal-dir={}", wal_dir.display());
     fs::create_dir(&wal_dir).unwrap();
@@ -274,7 +274,7 @@ async fn no_empty_store_begins_beside_etcds_separate_wal() {
 
 #[tokio::test]
 async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
-    let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let folder = server.data().join("member");
     let target = server.scratch().join("elsewhere");
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
@@ -287,7 +287,7 @@ async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
 
 #[tokio::test]
 async fn the_check_names_a_database_file_without_keys_as_empty() {
-    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     fs::remove_dir_all(server.data()).unwrap();
     assert_eq!(keys_after_a_start(&mut server).await, 0);
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
@@ -298,7 +298,7 @@ async fn the_check_names_a_database_file_without_keys_as_empty() {
 
 #[tokio::test]
 async fn the_check_lists_all_obstacles_in_one_run() {
-    let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
     let file = server.scratch().join("etcd.yml");
     let faults = "nam: a\nproxy: 'on'\nmax-txn-ops: many\nstrict-reconfig-check: false\nrecent-bytes: 1000000000000000";
@@ -327,7 +327,7 @@ async fn a_mount_point_is_refused_before_any_work() {
     if kit::size(0, 1, 1) == 0 || !rustix::process::geteuid().is_root() {
         return kit::skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a folder");
     }
-    let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let check_refused = |command: &str, folder: &str| {
         let script = r#"mount --bind "$0" "$0" && exec "$@" --data-dir . 2>&1"#;
         let mut unshare = Command::new("unshare");
@@ -350,7 +350,7 @@ async fn a_mount_point_is_refused_before_any_work() {
 #[tokio::test]
 async fn no_empty_store_begins_beside_the_files_of_a_migrated_etcd() {
     for flags in [&[][..], &["--replicated", "--listen-peer-urls=http://127.0.0.1:0"]] {
-        let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+        let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
         let data = server.data();
         sternpost("hand-back --data-dir").arg(&data).run().printed();
         fs::remove_dir_all(data.join("sternpost-data")).unwrap();

@@ -24,9 +24,9 @@ fn random_requests_over_grpc_are_answered_as_the_model_answers() {
     let mut coverage = Coverage::default();
     let begun = Instant::now();
     let mut done = 0;
-    let judged = reference().is_none();
+    let checks_coverage = reference().is_none();
     // Some seeds need more sequences to meet the rarest case.
-    while done < sequences || judged && done < 1600 && !coverage.missed(false, true, true).is_empty() {
+    while done < sequences || checks_coverage && done < 1600 && !coverage.missed(false, true, true).is_empty() {
         let mut driver = Remote::start(SMALL);
         let mut model = Model::new();
         // A store grows over some sequences, then a fresh one takes its place.
@@ -40,7 +40,7 @@ fn random_requests_over_grpc_are_answered_as_the_model_answers() {
     }
     println!("seed={first}: {done} sequences of 80 steps in {:?}", begun.elapsed());
     coverage.print();
-    if judged {
+    if checks_coverage {
         coverage.assert_all(false, true, true);
     }
 }

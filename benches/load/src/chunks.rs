@@ -110,9 +110,9 @@ mod tests {
     fn a_damaged_stream_reads_the_same_in_chunks_as_in_one_piece() {
         let mut refused = 0;
         for seed in 0..2000 {
-            let [place, byte, chunk_bytes, ..] = mix(seed).to_le_bytes();
+            let [index, byte, chunk_bytes, ..] = mix(seed).to_le_bytes();
             let mut stream = stream();
-            *stream.get_mut(usize::from(place)).expect("over 256 bytes") = byte;
+            *stream.get_mut(usize::from(index)).expect("over 256 bytes") = byte;
 
             let whole = leases(&stream, stream.len());
             assert_eq!(leases(&stream, usize::from(chunk_bytes % 16) + 1), whole, "seed {seed}");

@@ -89,7 +89,7 @@ impl Reader {
                     let field = field(part, &mut self.begun, &mut chunk)?;
                     take(left, before - chunk.len())?;
                     if let Some((tag, number)) = field {
-                        self.note(part, tag, number)?;
+                        self.record(part, tag, number)?;
                     }
                 }
             }
@@ -104,7 +104,7 @@ impl Reader {
     }
 
     /// Takes a field: a number, or the length of a part that begins.
-    fn note(&mut self, part: Part, tag: u64, number: u64) -> Result<(), Failure> {
+    fn record(&mut self, part: Part, tag: u64, number: u64) -> Result<(), Failure> {
         let (listed, field) = (&mut self.listed, tag >> 3);
         match (tag & 7, part, field) {
             (NUMBER, Part::ResponseHeader, 3) => listed.revision = number.cast_signed(),
@@ -221,8 +221,8 @@ mod tests {
     #[test]
     fn the_pieces_of_a_stream_add_up() {
         let (range, listed) = range();
-        let piece = framed(&pb::RangeStreamResponse { range_response: Some(range) });
-        let bytes = [piece.as_slice(), &piece].concat();
+        let chunk = framed(&pb::RangeStreamResponse { range_response: Some(range) });
+        let bytes = [chunk.as_slice(), &chunk].concat();
         assert_eq!(read(Part::RangeStreamResponse, &bytes, 64).expect("well-formed"), Listed { keys: 10, ..listed });
     }
 

@@ -79,7 +79,7 @@ pub(crate) fn threads(pid: u32) -> BTreeMap<u32, ThreadUsage> {
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
-/// Counts how often the threads of a process slept and woke. A thread that ends counts up to the last `look`.
+/// Counts how often the threads of a process slept and woke. A thread that ends counts up to the last `sample`.
 pub(crate) struct WakeUps {
     pid: u32,
     by_thread: BTreeMap<u32, u64>,
@@ -89,16 +89,16 @@ pub(crate) struct WakeUps {
 impl WakeUps {
     pub(crate) fn from_now(pid: u32) -> WakeUps {
         let mut wake_ups = WakeUps { pid, by_thread: BTreeMap::new(), before: 0 };
-        wake_ups.look();
+        wake_ups.sample();
         wake_ups.before = wake_ups.count();
         wake_ups
     }
 
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn sample(&mut self) {
         self.by_thread.extend(threads(self.pid).into_iter().map(|(id, thread)| (id, thread.wake_ups)));
     }
 
-    /// Up to the last `look`.
+    /// Up to the last `sample`.
     pub(crate) fn count(&self) -> u64 {
         self.by_thread.values().sum::<u64>().saturating_sub(self.before)
     }

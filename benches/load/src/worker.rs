@@ -55,7 +55,7 @@ pub(crate) struct Worker {
     /// The mod revisions of its own keys, as last seen.
     seen: Vec<i64>,
     /// Where the next page begins, and the revision of the first one.
-    place: Option<(Vec<u8>, i64)>,
+    cursor: Option<(Vec<u8>, i64)>,
 }
 
 /// What a request came to.
@@ -70,7 +70,7 @@ impl Worker {
     pub(crate) fn new(connection: Connection, work: Work, common: &Common, number: u64) -> Worker {
         let seen = vec![0; usize::try_from(OWN_KEYS).unwrap_or(0)];
         let Common { keys, value_bytes, pods, .. } = *common;
-        Worker { connection, work, keys, value_bytes, pods, number, seen, place: None }
+        Worker { connection, work, keys, value_bytes, pods, number, seen, cursor: None }
     }
 
     /// Reads the mod revisions of the clients' own keys. Otherwise the first update of each key would only be a get.
@@ -107,7 +107,7 @@ impl Worker {
             Work::Stream => self.stream().await?,
             Work::Pages { limit } => {
                 let items = self.page(limit).await?;
-                return Ok(Done { items, complete: self.place.is_none() });
+                return Ok(Done { items, complete: self.cursor.is_none() });
             }
         };
         Ok(Done { items, complete: true })
@@ -183,11 +183,11 @@ impl Worker {
     }
 
     async fn page(&mut self, limit: i64) -> Result<u64, Failure> {
-        let (key, revision) = self.place.take().unwrap_or((PREFIX.into(), 0));
+        let (key, revision) = self.cursor.take().unwrap_or((PREFIX.into(), 0));
         let page = self.range(&pb::RangeRequest { key, limit, revision, ..everything() }).await?;
         if page.more && page.keys > 0 {
             let pinned = if revision == 0 { page.revision } else { revision };
-            self.place = Some(([page.last.as_slice(), &[0]].concat(), pinned));
+            self.cursor = Some(([page.last.as_slice(), &[0]].concat(), pinned));
         }
         Ok(page.keys)
     }

@@ -75,14 +75,14 @@ impl Report {
 }
 
 /// Checks a history. Errors: the first rule that is broken, with what broke it.
-pub fn check(history: &History, options: &Options) -> Result<Report, Violation> {
-    check_with(history, options, Renewals::Linearizable)
+pub fn check(recording: &History, options: &Options) -> Result<Report, Violation> {
+    check_with(recording, options, Renewals::Linearizable)
 }
 
 /// The same for several members. As in etcd, the answer to a renewal has the revision of its member, which may lag, and
 /// a renewal may succeed until that member has applied the end of the lease.
-pub fn check_members(history: &History, options: &Options) -> Result<Report, Violation> {
-    check_with(history, options, Renewals::OfOwnMember)
+pub fn check_members(recording: &History, options: &Options) -> Result<Report, Violation> {
+    check_with(recording, options, Renewals::OfOwnMember)
 }
 
 /// Which state the answer to a renewal reflects.
@@ -92,18 +92,18 @@ pub(crate) enum Renewals {
     OfOwnMember,
 }
 
-fn check_with(history: &History, options: &Options, renewals: Renewals) -> Result<Report, Violation> {
-    recording(history)?;
-    let journal = Journal::new(&history.journal)?;
+fn check_with(recording: &History, options: &Options, renewals: Renewals) -> Result<Report, Violation> {
+    check_recording(recording)?;
+    let journal = Journal::new(&recording.journal)?;
     let last = journal.last();
-    let mut owners = Owners::new(history)?;
+    let mut owners = Owners::new(recording)?;
     if let Some((revision, index)) = owners.beyond(last) {
-        broken!(LostWrite, "revision {revision} is not in the journal: {:?}", history.operations[index]);
+        broken!(LostWrite, "revision {revision} is not in the journal: {:?}", recording.operations[index]);
     }
-    let seen = Seen::new(history, last)?;
-    let mut leases = Leases::new(history)?;
-    let mut report = count(history, &journal);
-    let mut replay = Replay { history, state: State::default(), reads: reads(history, last)?, prevs: Vec::new() };
+    let seen = Seen::new(recording, last)?;
+    let mut leases = Leases::new(recording)?;
+    let mut report = count(recording, &journal);
+    let mut replay = Replay { recording, state: State::default(), reads: reads(recording, last)?, prevs: Vec::new() };
     let mut calls = Vec::new();
     for revision in 1..=last {
         if revision > 1 {
@@ -119,32 +119,32 @@ fn check_with(history: &History, options: &Options, renewals: Renewals) -> Resul
         replay.read(revision, &owners, &mut leases)?;
     }
     report.unknown_not_found = owners.not_found() as u64;
-    let unknown = history.operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count() as u64;
+    let unknown = recording.operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count() as u64;
     report.unknown_happened = unknown - report.unknown_not_found;
-    time::check(history, &seen, &calls, last, renewals)?;
+    time::check(recording, &seen, &calls, last, renewals)?;
     if options.session_monotone {
-        time::sessions(history)?;
+        time::sessions(recording)?;
     }
-    let marks = Marks::new(history);
-    compaction::check(history, &marks)?;
-    leases.check(history, renewals)?;
+    let marks = Marks::new(recording);
+    compaction::check(recording, &marks)?;
+    leases.check(recording, renewals)?;
     let context =
-        watch::Context { history, journal: &journal, prevs: &replay.prevs, marks: &marks, options, seen: &seen };
-    for (index, watch) in history.watches.iter().enumerate() {
+        watch::Context { recording, journal: &journal, prevs: &replay.prevs, marks: &marks, options, seen: &seen };
+    for (index, watch) in recording.watches.iter().enumerate() {
         watch::check(&context, index, watch)?;
     }
     Ok(report)
 }
 
-fn count(history: &History, journal: &Journal<'_>) -> Report {
+fn count(recording: &History, journal: &Journal<'_>) -> Report {
     let mut report = Report {
-        operations: history.operations.len() as u64,
+        operations: recording.operations.len() as u64,
         revisions: journal.last() as u64 - 1,
-        changes: history.journal.len() as u64,
-        watches: history.watches.len() as u64,
+        changes: recording.journal.len() as u64,
+        watches: recording.watches.len() as u64,
         ..Report::default()
     };
-    for operation in &history.operations {
+    for operation in &recording.operations {
         match &operation.outcome {
             Outcome::Ok(_, body) => {
                 report.answered += 1;
@@ -157,7 +157,7 @@ fn count(history: &History, journal: &Journal<'_>) -> Report {
             Outcome::Unknown => {}
         }
     }
-    for (_, told) in history.watches.iter().flat_map(|watch| &watch.told) {
+    for (_, told) in recording.watches.iter().flat_map(|watch| &watch.told) {
         match told {
             Told::Events(_, events) => report.watch_events += events.len() as u64,
             Told::Progress(_) => report.progress += 1,
@@ -169,9 +169,9 @@ fn count(history: &History, journal: &Journal<'_>) -> Report {
 }
 
 /// What the recorder has to keep.
-fn recording(history: &History) -> Result<(), Violation> {
+fn check_recording(recording: &History) -> Result<(), Violation> {
     let mut calls: Vec<(u32, Moment, Moment)> =
-        history.operations.iter().map(|operation| (operation.client, operation.call, operation.back)).collect();
+        recording.operations.iter().map(|operation| (operation.client, operation.call, operation.back)).collect();
     calls.sort_unstable_by_key(|(client, call, _)| (*client, call.order));
     for (client, call, back) in &calls {
         if call.order >= back.order || call.ms > back.ms {
@@ -187,9 +187,9 @@ fn recording(history: &History) -> Result<(), Violation> {
 }
 
 /// What was answered and changed nothing, by the revision at which it is to be looked at.
-fn reads(history: &History, last: i64) -> Result<Vec<Vec<usize>>, Violation> {
+fn reads(recording: &History, last: i64) -> Result<Vec<Vec<usize>>, Violation> {
     let mut reads = vec![Vec::new(); last as usize + 1];
-    for (index, operation) in history.operations.iter().enumerate() {
+    for (index, operation) in recording.operations.iter().enumerate() {
         let Outcome::Ok(header, body) = &operation.outcome else { continue };
         if changed(&operation.request, body) == Changed::Yes {
             continue;
@@ -212,7 +212,7 @@ fn reads(history: &History, last: i64) -> Result<Vec<Vec<usize>>, Violation> {
 
 /// The store, as it goes through its revisions.
 struct Replay<'a> {
-    history: &'a History,
+    recording: &'a History,
     state: State,
     reads: Vec<Vec<usize>>,
     /// What each change of the journal replaced.
@@ -232,7 +232,7 @@ impl Replay<'_> {
         let expiry;
         let (request, outcome) = match owner {
             Owner::Operation(index) => {
-                (&self.history.operations[index].request, &self.history.operations[index].outcome)
+                (&self.recording.operations[index].request, &self.recording.operations[index].outcome)
             }
             Owner::Lease(id) => {
                 expiry = by_lease(id);
@@ -263,7 +263,7 @@ impl Replay<'_> {
     /// Looks at everything that was answered at this revision and changed nothing.
     fn read(&mut self, revision: i64, owners: &Owners<'_>, leases: &mut Leases) -> Result<(), Violation> {
         for index in std::mem::take(&mut self.reads[revision as usize]) {
-            let operation = &self.history.operations[index];
+            let operation = &self.recording.operations[index];
             let Outcome::Ok(_, actual) = &operation.outcome else { continue };
             if owners.is_used(index) {
                 continue;

@@ -28,8 +28,8 @@ fn before(marks: &[(u64, i64)], order: u64) -> i64 {
 }
 
 impl Marks {
-    pub(crate) fn new(history: &History) -> Marks {
-        let all = history.operations.iter().filter_map(|operation| match operation.request {
+    pub(crate) fn new(recording: &History) -> Marks {
+        let all = recording.operations.iter().filter_map(|operation| match operation.request {
             Request::Compact(revision) => Some((operation, revision)),
             _ => None,
         });
@@ -52,17 +52,17 @@ impl Marks {
     }
 
     /// True if somebody asked for this compaction before the moment.
-    pub(crate) fn asked(&self, history: &History, revision: i64, order: u64) -> bool {
+    pub(crate) fn asked(&self, recording: &History, revision: i64, order: u64) -> bool {
         let one =
             |operation: &Operation| operation.request == Request::Compact(revision) && operation.call.order < order;
-        self.possible(order) >= revision && history.operations.iter().any(one)
+        self.possible(order) >= revision && recording.operations.iter().any(one)
     }
 }
 
 /// Checks what was refused, and what was not.
-pub(crate) fn check(history: &History, marks: &Marks) -> Result<(), Violation> {
-    for (index, operation) in history.operations.iter().enumerate() {
-        let (asked, floor) = match &operation.request {
+pub(crate) fn check(recording: &History, marks: &Marks) -> Result<(), Violation> {
+    for (index, operation) in recording.operations.iter().enumerate() {
+        let (asked, margin) = match &operation.request {
             // A revision can be read if it is at or above the mark; a compaction must raise the mark.
             Request::Range(range) if range.revision > 0 => (range.revision, 0),
             Request::Compact(revision) => (*revision, 1),
@@ -73,10 +73,10 @@ pub(crate) fn check(history: &History, marks: &Marks) -> Result<(), Violation> {
         };
         let (certain, possible) = (marks.certain(operation.call.order), marks.possible(operation.back.order));
         match operation.outcome {
-            Outcome::Ok(..) if asked < certain + floor => {
+            Outcome::Ok(..) if asked < certain + margin => {
                 broken!(Compaction, "{certain} was compacted before operation {index} was answered: {operation:?}")
             }
-            Outcome::Refused(Refusal::Compacted) if asked >= possible + floor => {
+            Outcome::Refused(Refusal::Compacted) if asked >= possible + margin => {
                 broken!(
                     Compaction,
                     "{possible} was compacted at most when operation {index} was refused: {operation:?}"

@@ -41,7 +41,7 @@ impl<'a> Journal<'a> {
     }
 
     /// The numbers of the events of a revision, or of where they would be.
-    pub(crate) fn place(&self, revision: i64) -> std::ops::Range<usize> {
+    pub(crate) fn indexes(&self, revision: i64) -> std::ops::Range<usize> {
         let at = |revision: i64| match revision - 2 {
             ..0 => 0,
             index => self.starts.get(index as usize).copied().unwrap_or(self.events.len()),
@@ -50,6 +50,6 @@ impl<'a> Journal<'a> {
     }
 
     pub(crate) fn at(&self, revision: i64) -> &'a [Event] {
-        &self.events[self.place(revision)]
+        &self.events[self.indexes(revision)]
     }
 }

@@ -27,9 +27,9 @@ struct Lease {
 pub(crate) struct Leases(HashMap<i64, Lease>);
 
 impl Leases {
-    pub(crate) fn new(history: &History) -> Result<Leases, Violation> {
+    pub(crate) fn new(recording: &History) -> Result<Leases, Violation> {
         let mut leases: HashMap<i64, Lease> = HashMap::new();
-        for operation in &history.operations {
+        for operation in &recording.operations {
             if matches!(operation.outcome, Outcome::Refused(_)) {
                 continue;
             }
@@ -111,8 +111,8 @@ impl Leases {
     }
 
     /// Checks answers that say that a lease is there, and answers that say that it is not.
-    pub(crate) fn check(&self, history: &History, renewals: Renewals) -> Result<(), Violation> {
-        for operation in &history.operations {
+    pub(crate) fn check(&self, recording: &History, renewals: Renewals) -> Result<(), Violation> {
+        for operation in &recording.operations {
             match (&operation.request, &operation.outcome) {
                 (Request::Grant(..), Outcome::Refused(Refusal::LeaseExists)) => {
                     broken!(LeaseLife, "each lease is granted once: {operation:?}")

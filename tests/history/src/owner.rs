@@ -19,7 +19,7 @@ pub(crate) enum Owner {
 /// What can make a revision.
 #[derive(Debug)]
 pub(crate) struct Owners<'a> {
-    history: &'a History,
+    recording: &'a History,
     /// By the revision in the answer.
     answered: HashMap<i64, usize>,
     /// Answered revocations, which do not tell whether there was a key.
@@ -48,9 +48,9 @@ fn ops(request: &Request) -> (Vec<&Put>, Vec<&Delete>) {
 }
 
 impl<'a> Owners<'a> {
-    pub(crate) fn new(history: &'a History) -> Result<Owners<'a>, Violation> {
+    pub(crate) fn new(recording: &'a History) -> Result<Owners<'a>, Violation> {
         let mut owners = Owners {
-            history,
+            recording,
             answered: HashMap::new(),
             revoked: HashMap::new(),
             values: HashMap::new(),
@@ -58,7 +58,7 @@ impl<'a> Owners<'a> {
             wide: Vec::new(),
             used: HashSet::new(),
         };
-        for (index, operation) in history.operations.iter().enumerate() {
+        for (index, operation) in recording.operations.iter().enumerate() {
             let (puts, deletes) = ops(&operation.request);
             for put in puts {
                 if owners.values.insert(&put.value, index).is_some_and(|other| other != index) {
@@ -69,7 +69,7 @@ impl<'a> Owners<'a> {
                 Outcome::Ok(revision, body) => match changed(&operation.request, body) {
                     Changed::Yes => {
                         if let Some(other) = owners.answered.insert(*revision, index) {
-                            let other = &history.operations[other];
+                            let other = &recording.operations[other];
                             broken!(RevisionReuse, "{revision} is that of {other:?} and of {operation:?}");
                         }
                     }
@@ -114,7 +114,7 @@ impl<'a> Owners<'a> {
         };
         if let Some(index) = found {
             if !self.used.insert(index) {
-                broken!(TwiceWritten, "revision {revision} is a second one of {:?}", self.history.operations[index]);
+                broken!(TwiceWritten, "revision {revision} is a second one of {:?}", self.recording.operations[index]);
             }
             return Ok(Owner::Operation(index));
         }
@@ -129,7 +129,7 @@ impl<'a> Owners<'a> {
         let Some(index) = self.values.get(put.value.as_slice()) else {
             broken!(Phantom, "revision {revision}: nobody wrote {put:?}");
         };
-        let operation = &self.history.operations[*index];
+        let operation = &self.recording.operations[*index];
         match &operation.outcome {
             Outcome::Unknown => Ok(Some(*index)),
             Outcome::Refused(_) => broken!(RefusedWrite, "revision {revision} is of {operation:?}"),
@@ -140,13 +140,13 @@ impl<'a> Owners<'a> {
     /// A deletion that has exactly the effect: the narrowest, then the one that was called first.
     fn by_effect(&self, revision: i64, recorded: &[Event], state: &mut State, seen: &Seen) -> Option<usize> {
         let key = recorded.first()?.key.as_slice();
-        let conditional = |index: &usize| matches!(self.history.operations[*index].request, Request::Txn(_));
+        let conditional = |index: &usize| matches!(self.recording.operations[*index].request, Request::Txn(_));
         let mut narrow = self.narrow.get(key).cloned().unwrap_or_default();
-        narrow.sort_by_key(|index| (!conditional(index), self.history.operations[*index].call.order));
+        narrow.sort_by_key(|index| (!conditional(index), self.recording.operations[*index].call.order));
         let revoked = self.revoked.get(&revision).cloned().unwrap_or_default();
         let mut all = revoked.into_iter().chain(narrow).chain(self.wide.iter().copied());
         all.find(|index| {
-            let operation = &self.history.operations[*index];
+            let operation = &self.recording.operations[*index];
             if self.used.contains(index) || !seen.allows(revision, operation.call) {
                 return false;
             }
@@ -163,7 +163,7 @@ impl<'a> Owners<'a> {
         let unknown = |(index, operation): &(usize, &Operation)| {
             operation.outcome == Outcome::Unknown && !self.used.contains(index)
         };
-        self.history.operations.iter().enumerate().filter(unknown).count()
+        self.recording.operations.iter().enumerate().filter(unknown).count()
     }
 
     pub(crate) fn is_used(&self, index: usize) -> bool {

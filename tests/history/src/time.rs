@@ -16,13 +16,14 @@ pub(crate) enum Witness {
 pub(crate) struct Seen(Vec<Option<(Moment, Witness)>>);
 
 impl Seen {
-    pub(crate) fn new(history: &History, last: i64) -> Result<Seen, Violation> {
+    pub(crate) fn new(recording: &History, last: i64) -> Result<Seen, Violation> {
         let mut seen: Vec<Option<(Moment, Witness)>> = vec![None; last as usize + 1];
-        let answers = history.operations.iter().enumerate().filter_map(|(index, operation)| match operation.outcome {
-            Outcome::Ok(revision, _) => Some((revision, operation.back, Witness::Operation(index))),
-            _ => None,
-        });
-        let messages = history.watches.iter().enumerate().flat_map(|(index, watch)| {
+        let answers =
+            recording.operations.iter().enumerate().filter_map(|(index, operation)| match operation.outcome {
+                Outcome::Ok(revision, _) => Some((revision, operation.back, Witness::Operation(index))),
+                _ => None,
+            });
+        let messages = recording.watches.iter().enumerate().flat_map(|(index, watch)| {
             watch.told.iter().filter_map(move |(moment, told)| match told {
                 Told::Created(revision) | Told::Progress(revision) | Told::Events(revision, _) => {
                     Some((*revision, *moment, Witness::Watch(index)))
@@ -63,7 +64,7 @@ impl Seen {
 
 /// Checks that every revision can have a moment: `owners` are the calls of the owner of each revision.
 pub(crate) fn check(
-    history: &History,
+    recording: &History,
     seen: &Seen,
     owners: &[(i64, usize)],
     last: i64,
@@ -72,7 +73,7 @@ pub(crate) fn check(
     // What must have begun before a revision became visible: its owner, and reads that did not see it yet.
     let mut begun: Vec<(u64, Option<usize>)> = vec![(0, None); last as usize + 2];
     let mut raise = |revision: i64, index: usize| {
-        let order = history.operations[index].call.order;
+        let order = recording.operations[index].call.order;
         if let Some(slot) = usize::try_from(revision).ok().and_then(|revision| begun.get_mut(revision)) {
             *slot = (*slot).max((order, Some(index)));
         }
@@ -80,7 +81,7 @@ pub(crate) fn check(
     for (revision, index) in owners {
         raise(*revision, *index);
     }
-    for (index, operation) in history.operations.iter().enumerate() {
+    for (index, operation) in recording.operations.iter().enumerate() {
         let stale_allowed = match &operation.request {
             Request::Range(range) => range.serializable,
             Request::KeepAlive(_) => renewals == Renewals::OfOwnMember,
@@ -102,9 +103,9 @@ pub(crate) fn check(
         if order <= first.order {
             continue;
         }
-        let (operation, owns) = (&history.operations[index], owners.iter().any(|(_, owner)| *owner == index));
+        let (operation, owns) = (&recording.operations[index], owners.iter().any(|(_, owner)| *owner == index));
         let told = match witness {
-            Witness::Operation(index) => format!("operation {index}, {:?}", history.operations[index]),
+            Witness::Operation(index) => format!("operation {index}, {:?}", recording.operations[index]),
             Witness::Watch(index) => format!("watch {index}"),
         };
         let text = format!(
@@ -121,12 +122,12 @@ pub(crate) fn check(
 }
 
 /// Revisions never go back for one client, serializable reads included.
-pub(crate) fn sessions(history: &History) -> Result<(), Violation> {
-    let mut order: Vec<usize> = (0..history.operations.len()).collect();
-    order.sort_unstable_by_key(|index| (history.operations[*index].client, history.operations[*index].call.order));
+pub(crate) fn sessions(recording: &History) -> Result<(), Violation> {
+    let mut order: Vec<usize> = (0..recording.operations.len()).collect();
+    order.sort_unstable_by_key(|index| (recording.operations[*index].client, recording.operations[*index].call.order));
     let mut before: Option<(u32, i64, usize)> = None;
     for index in order {
-        let operation = &history.operations[index];
+        let operation = &recording.operations[index];
         let Outcome::Ok(revision, _) = operation.outcome else { continue };
         if let Some((client, highest, earlier)) = before
             && client == operation.client

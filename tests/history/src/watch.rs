@@ -9,7 +9,7 @@ use crate::violation::{Violation, broken};
 
 /// What watches are held against.
 pub(crate) struct Context<'a> {
-    pub(crate) history: &'a History,
+    pub(crate) recording: &'a History,
     pub(crate) journal: &'a Journal<'a>,
     pub(crate) prevs: &'a [Option<KeyValue>],
     pub(crate) marks: &'a Marks,
@@ -25,7 +25,7 @@ struct Reader<'a> {
     /// The number in the journal of the next change that may be delivered.
     next: usize,
     /// No change below this revision follows.
-    floor: i64,
+    min_revision: i64,
     /// The last revision delivered.
     delivered: i64,
 }
@@ -34,7 +34,7 @@ pub(crate) fn check(context: &Context<'_>, index: usize, watch: &Watch) -> Resul
     let (span, start) = (&watch.span, watch.start);
     let name = format!("watch {index} of {span:?} from {start}");
     sequence(watch, &name)?;
-    let mut reader = Reader { context, watch, name, next: 0, floor: 0, delivered: 0 };
+    let mut reader = Reader { context, watch, name, next: 0, min_revision: 0, delivered: 0 };
     let mut over = false;
     for (position, (moment, told)) in watch.told.iter().enumerate() {
         if over {
@@ -46,9 +46,9 @@ pub(crate) fn check(context: &Context<'_>, index: usize, watch: &Watch) -> Resul
             _ if position == 0 => broken!(WatchFirst, "{}: {told:?} comes before it was created", reader.name),
             Told::Events(header, events) => reader.events(*moment, *header, events)?,
             Told::Progress(revision) => reader.progress(*revision)?,
-            Told::Compacted(floor) => {
+            Told::Compacted(compacted) => {
                 over = true;
-                reader.compacted(*moment, *floor)?;
+                reader.compacted(*moment, *compacted)?;
             }
             Told::Canceled if watch.cancel_asked => over = true,
             Told::Canceled => broken!(WatchCanceled, "{}: nobody asked for its end", reader.name),
@@ -114,8 +114,8 @@ fn sequence(watch: &Watch, name: &str) -> Result<(), Violation> {
 
 impl Reader<'_> {
     fn created(&mut self, revision: i64) -> Result<(), Violation> {
-        self.floor = self.watch.first(revision);
-        self.next = self.context.journal.place(self.floor).start;
+        self.min_revision = self.watch.first(revision);
+        self.next = self.context.journal.indexes(self.min_revision).start;
         // Somebody knew of a later revision before the watch was asked for.
         if let Some((first, witness)) = self.context.seen.first(revision + 1)
             && first.order < self.watch.call.order
@@ -175,7 +175,7 @@ impl Reader<'_> {
             broken!(WatchPrevKv, "{}: {event:?}; before it was {prev:?}", self.name);
         }
         self.next = index + 1;
-        self.floor = event.revision + 1;
+        self.min_revision = event.revision + 1;
         Ok(())
     }
 
@@ -186,16 +186,21 @@ impl Reader<'_> {
                 broken!(WatchProgress, "{}: progress {revision} before {due:?}", self.name);
             }
         }
-        self.floor = self.floor.max(revision + 1);
+        self.min_revision = self.min_revision.max(revision + 1);
         Ok(())
     }
 
-    fn compacted(&self, moment: Moment, floor: i64) -> Result<(), Violation> {
-        if !self.context.marks.asked(self.context.history, floor, moment.order) {
-            broken!(WatchCompacted, "{}: nobody compacted to {floor} before {moment:?}", self.name);
+    fn compacted(&self, moment: Moment, compacted: i64) -> Result<(), Violation> {
+        if !self.context.marks.asked(self.context.recording, compacted, moment.order) {
+            broken!(WatchCompacted, "{}: nobody compacted to {compacted} before {moment:?}", self.name);
         }
-        if self.floor >= floor {
-            broken!(WatchCompacted, "{}: all below {} was delivered, {floor} was compacted", self.name, self.floor);
+        if self.min_revision >= compacted {
+            broken!(
+                WatchCompacted,
+                "{}: all below {} was delivered, {compacted} was compacted",
+                self.name,
+                self.min_revision
+            );
         }
         Ok(())
     }

@@ -203,18 +203,20 @@ impl Client {
             return;
         };
         match (request, body) {
-            (Request::Put(put), _) => self.note(&put.key, *revision),
+            (Request::Put(put), _) => self.remember(&put.key, *revision),
             (Request::Range(range), Body::Range { kvs, .. }) if range.revision == 0 && !range.count_only => {
-                self.note_all(kvs);
+                self.remember_all(kvs);
             }
             (Request::Txn(txn), Body::Txn(succeeded, answers)) => {
                 let ops = if *succeeded { &txn.success } else { &txn.failure };
                 for (op, answer) in ops.iter().zip(answers) {
                     match (op, answer) {
-                        (Op::Put(put), _) => self.note(&put.key, *revision),
-                        (Op::Delete(delete), _) => self.note(&delete.span.key, 0),
-                        (Op::Range(range), Body::Range { kvs, .. }) if kvs.is_empty() => self.note(&range.span.key, 0),
-                        (Op::Range(_), Body::Range { kvs, .. }) => self.note_all(kvs),
+                        (Op::Put(put), _) => self.remember(&put.key, *revision),
+                        (Op::Delete(delete), _) => self.remember(&delete.span.key, 0),
+                        (Op::Range(range), Body::Range { kvs, .. }) if kvs.is_empty() => {
+                            self.remember(&range.span.key, 0)
+                        }
+                        (Op::Range(_), Body::Range { kvs, .. }) => self.remember_all(kvs),
                         _ => {}
                     }
                 }
@@ -237,13 +239,13 @@ impl Client {
         }
     }
 
-    fn note(&mut self, key: &[u8], revision: i64) {
+    fn remember(&mut self, key: &[u8], revision: i64) {
         self.known.insert(key.to_vec(), revision);
     }
 
-    fn note_all(&mut self, kvs: &[KeyValue]) {
+    fn remember_all(&mut self, kvs: &[KeyValue]) {
         for kv in kvs {
-            self.note(&kv.key, kv.mod_revision);
+            self.remember(&kv.key, kv.mod_revision);
         }
     }
 

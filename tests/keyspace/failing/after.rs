@@ -10,7 +10,7 @@ use storage::{
 };
 
 use super::life::Life;
-use super::{DIR, look, put, tiny};
+use super::{DIR, put, tiny, verify_directory};
 
 impl Life {
     /// Now and then the power goes after an end.
@@ -24,7 +24,7 @@ impl Life {
 
     /// Opens what is left, with nothing going wrong any more, and compares it with what was acknowledged.
     pub fn assert_nothing_is_lost(&mut self) {
-        look(&self.disk).expect("nothing is damaged");
+        verify_directory(&self.disk).expect("nothing is damaged");
         let keyspace = Keyspace::open(Path::new(DIR), tiny(), self.environment()).expect("it opens");
         let stored: Listed = list_at(&keyspace, 0).expect("it can be read");
         for (key, written) in &self.keys {
@@ -48,12 +48,12 @@ impl Life {
 
     /// A watch from the compacted revision gives every acknowledged put, in order, and ends at what is stored.
     fn assert_events(&self, keyspace: &Keyspace, stored: &Listed) {
-        let floor = keyspace.status().compacted.0.max(2);
+        let compacted = keyspace.status().compacted.0.max(2);
         assert!(keyspace.status().compacted.0 >= self.compacted, "a compaction is lost");
         let (stream, current) = (keyspace.watch_stream(), keyspace.revision().0);
-        stream.create(WatchSpec { start: StartAt::Revision(floor), ..WatchSpec::new(KeyRange::all()) });
+        stream.create(WatchSpec { start: StartAt::Revision(compacted), ..WatchSpec::new(KeyRange::all()) });
         let mut events = Vec::new();
-        let mut replayed: Listed = list_at(keyspace, floor).expect("it can be read");
+        let mut replayed: Listed = list_at(keyspace, compacted).expect("it can be read");
         while events.last().map_or(1, |(revision, _, _)| *revision) < current {
             for message in stream.recv().expect("it lives") {
                 let WatchMessage::Events { events: more, .. } = message else { continue };
@@ -74,8 +74,8 @@ impl Life {
         }
         assert!(events.is_sorted_by_key(|(revision, _, _)| *revision), "{events:?}");
         assert_eq!(&replayed, stored, "what a watch tells and what is stored");
-        for put in self.puts.iter().filter(|put| put.0 >= floor) {
-            assert!(events.contains(put), "no event for {put:?} from {floor} on");
+        for put in self.puts.iter().filter(|put| put.0 >= compacted) {
+            assert!(events.contains(put), "no event for {put:?} from {compacted} on");
         }
     }
 }

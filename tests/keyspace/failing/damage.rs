@@ -8,7 +8,7 @@ use storage::failpoints::Scope;
 use storage::fs::sim::SimFs;
 use storage::{KeyRange, RangeRequest};
 
-use super::{Checked, look, open, put};
+use super::{Checked, open, put, verify_directory};
 use crate::harness::environment::never_flushing;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
@@ -46,7 +46,7 @@ fn find(disk: &SimFs, file: &Path, value: &[u8]) -> Option<usize> {
 
 /// All is said to be well only if it is.
 fn noticed(disk: &SimFs, written: &[Vec<u8>]) -> Checked {
-    let well = look(&disk.restart()).is_ok();
+    let well = verify_directory(&disk.restart()).is_ok();
     let Ok(keyspace) = open(disk, never_flushing()) else {
         return if well { Err("it does not open, but all is said to be well".into()) } else { Ok(()) };
     };

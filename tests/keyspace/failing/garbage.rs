@@ -8,7 +8,7 @@ use storage::failpoints::{Point, Scope};
 use storage::fs::sim::SimFs;
 use storage::{DeleteRange, Error, Key, KeyRange, Keyspace, RangeRequest, Revision, RevisionPair};
 
-use super::{Checked, look, open, put, tiny};
+use super::{Checked, open, put, tiny, verify_directory};
 
 pub fn suite(scope: &Arc<Scope>, seed: u64) -> Checked {
     swept_no_further_than_base(scope)?;
@@ -36,7 +36,7 @@ fn swept_no_further_than_base(scope: &Scope) -> Checked {
     while scope.passed(Point::Committed) == before {
         std::thread::yield_now();
     }
-    Ok(look(&disk.restart())?)
+    Ok(verify_directory(&disk.restart())?)
 }
 
 /// A key with many versions in base is deleted, and what made them unreadable is compacted, before the deletion gets there.
@@ -61,18 +61,22 @@ fn deleted_at_the_floor() -> Checked {
     put(&keyspace, "gone", "value")?;
     delete(&keyspace, "gone")?;
     keyspace.flush()?;
-    let floor = keyspace.revision();
-    keyspace.compact(floor.0).wait()?;
-    keyspace.wait_swept(floor)?;
-    let stored = keyspace.stored_changes(floor, floor, 1 << 20)?;
+    let compacted = keyspace.revision();
+    keyspace.compact(compacted.0).wait()?;
+    keyspace.wait_swept(compacted)?;
+    let stored = keyspace.stored_changes(compacted, compacted, 1 << 20)?;
     keyspace.close()?;
-    if stored.len() == 1 { Ok(()) } else { Err(format!("at {floor} a key was deleted, stored is {stored:?}").into()) }
+    if stored.len() == 1 {
+        Ok(())
+    } else {
+        Err(format!("at {compacted} a key was deleted, stored is {stored:?}").into())
+    }
 }
 
 fn at_random(rng: &mut Rng) -> Checked {
     let mut disk = SimFs::new();
     let mut keyspace = open(&disk, tiny())?;
-    let mut floor = -1;
+    let mut compacted = -1;
     for _ in 0..60 {
         let key = format!("k{}", rng.below(5));
         match rng.below(20) {
@@ -82,39 +86,41 @@ fn at_random(rng: &mut Rng) -> Checked {
                 disk.freeze();
                 drop(keyspace);
                 disk = disk.restart();
-                look(&disk)?;
+                verify_directory(&disk)?;
                 keyspace = open(&disk, tiny())?;
             }
             16 => keyspace.verify()?,
             17 => drop(keyspace.defragment()),
             _ => {
                 let current = keyspace.revision().0;
-                floor = rng.between(floor.max(1), current).max(floor);
-                if keyspace.compact(floor).wait().is_ok() && rng.chance(50) {
-                    keyspace.wait_swept(Revision(floor))?;
+                compacted = rng.between(compacted.max(1), current).max(compacted);
+                if keyspace.compact(compacted).wait().is_ok() && rng.chance(50) {
+                    keyspace.wait_swept(Revision(compacted))?;
                 }
             }
         }
     }
-    let floor = keyspace.status().compacted;
-    keyspace.wait_swept(floor)?;
-    nothing_is_left(&keyspace, floor)?;
+    let compacted = keyspace.status().compacted;
+    keyspace.wait_swept(compacted)?;
+    nothing_is_left(&keyspace, compacted)?;
     keyspace.verify()?;
     Ok(keyspace.close()?)
 }
 
 /// Each key has one version up to the compacted revision, and it is no deletion; what was written at that revision itself can be seen by who
 /// watches from there.
-fn nothing_is_left(keyspace: &Keyspace, floor: Revision) -> Checked {
+fn nothing_is_left(keyspace: &Keyspace, compacted: Revision) -> Checked {
     let (mut kept, mut from) = (BTreeMap::new(), Revision(1));
     loop {
-        let changes = keyspace.stored_changes(from, floor, 1 << 20)?;
+        let changes = keyspace.stored_changes(from, compacted, 1 << 20)?;
         let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(()) };
         for change in &changes {
             let before: Option<&RevisionPair> = kept.get(&change.key);
-            let below = change.at.main < floor;
+            let below = change.at.main < compacted;
             if before.is_some() || (below && change.key_value().is_none()) {
-                return Err(format!("swept to {floor}, but {:?} has {before:?}, {:?}", change.key, change.at).into());
+                return Err(
+                    format!("swept to {compacted}, but {:?} has {before:?}, {:?}", change.key, change.at).into()
+                );
             }
             if below {
                 kept.insert(change.key.clone(), change.at);

@@ -201,8 +201,8 @@ impl Life {
         self.call("snapshot", |life| {
             let mut stream = life.keyspace().snapshot();
             let (mut bytes, path) = (Vec::new(), Path::new("/snapshot"));
-            while let Some(piece) = stream.next_piece()? {
-                bytes.extend_from_slice(&piece);
+            while let Some(chunk) = stream.next_piece()? {
+                bytes.extend_from_slice(&chunk);
                 // What comes after it was begun is not in it.
                 life.puts(1);
             }
@@ -255,17 +255,18 @@ impl Life {
         self.pair();
         self.see();
         let last = self.keyspace().revision().0;
-        if let Some(floor) = self.call("compact", |life| life.keyspace().compact(last - 2).wait().map(|_| last - 2)) {
-            self.compacted = floor;
+        if let Some(revision) = self.call("compact", |life| life.keyspace().compact(last - 2).wait().map(|_| last - 2))
+        {
+            self.compacted = revision;
         }
         self.puts(5);
-        let floor = storage::Revision(self.compacted);
-        self.call("sweep", |life| life.keyspace().wait_swept(floor));
+        let revision = storage::Revision(self.compacted);
+        self.call("sweep", |life| life.keyspace().wait_swept(revision));
         self.clear_alarm();
         self.grant();
         self.snapshot();
         self.expire();
-        self.rewrite();
+        self.defragment();
         self.watch();
         self.see();
         self.end(false, check);
@@ -296,7 +297,7 @@ impl Life {
         self.puts(2);
     }
 
-    fn rewrite(&mut self) {
+    fn defragment(&mut self) {
         self.call("flush", |life| life.keyspace().flush());
         let shrunk = self.keyspace().defragment();
         self.puts(9);

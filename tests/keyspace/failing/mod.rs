@@ -36,7 +36,7 @@ use crate::harness::environment::{Counting, HandClock, never_flushing};
 type Checked = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// How long a case may take before it counts as hanging. The longest examines 600 crash images.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a case with a thread of its own in a scope. What it panics with is an error, and so is that it does not end.
 fn guarded(scope: &Arc<Scope>, case: impl FnOnce() -> Checked + Send + 'static) -> Result<(), String> {
@@ -50,7 +50,7 @@ fn guarded(scope: &Arc<Scope>, case: impl FnOnce() -> Checked + Send + 'static) 
         // Nobody waits any more for a case that hung.
         drop(done.send(result));
     });
-    ended.recv_timeout(PATIENCE).unwrap_or_else(|_| Err(format!("no end within {PATIENCE:?}")))
+    ended.recv_timeout(TIMEOUT).unwrap_or_else(|_| Err(format!("no end within {TIMEOUT:?}")))
 }
 
 /// What a panic says.
@@ -102,7 +102,7 @@ fn put(keyspace: &Keyspace, key: &str, value: impl Into<bytes::Bytes>) -> Result
 }
 
 /// What is wrong with the directory, the first of it.
-fn look(disk: &SimFs) -> Result<(), Error> {
+fn verify_directory(disk: &SimFs) -> Result<(), Error> {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
     storage::verify(Path::new(DIR), &fs, 1 << 20)?.damage.into_iter().next().map_or(Ok(()), Err)
 }

@@ -23,7 +23,7 @@ type Suite = fn(&Arc<Scope>, u64) -> Checked;
 /// The cheap ones first.
 const ALL: [(&str, Suite); 10] = [
     ("life", life),
-    ("histories", histories),
+    ("histories", recordings),
     ("model", model),
     ("leases", leases::suite),
     ("strangers", strangers::suite),
@@ -61,7 +61,7 @@ fn life(_: &Arc<Scope>, seed: u64) -> Checked {
 
 /// Many clients and watches, power cuts and failing disks, held against the checker. With delays where threads hand over, so that those
 /// who come in between are met.
-fn histories(scope: &Arc<Scope>, seed: u64) -> Checked {
+fn recordings(scope: &Arc<Scope>, seed: u64) -> Checked {
     if seed.is_multiple_of(2) {
         for (point, micros) in
             [(Point::HubStep, 300), (Point::CaughtUp, 300), (Point::Publish, 50), (Point::FlushPublish, 500)]
@@ -70,16 +70,16 @@ fn histories(scope: &Arc<Scope>, seed: u64) -> Checked {
         }
     }
     let options = history::Options { session_monotone: true, prev_kv_always: false };
-    let (record, _) = recordings::Run::new(seed, 4 + (seed % 13) as u32).record(4000, 5);
+    let (recording, _) = recordings::Run::new(seed, 4 + (seed % 13) as u32).record(4000, 5);
     scope.disarm();
-    history::check(&record, &options).map_err(|violation| violation.to_string())?;
+    history::check(&recording, &options).map_err(|violation| violation.to_string())?;
     Ok(())
 }
 
 /// Images of power cuts at any moment of a history.
 fn images(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut tally = images::Tally::default();
-    Ok(images::History::new(seed, None, &mut tally).run().map_err(|stop| stop.to_string())?)
+    Ok(images::Scenario::new(seed, None, &mut tally).run().map_err(|stop| stop.to_string())?)
 }
 
 /// The same history, flushed at every position.

@@ -55,10 +55,10 @@ fn case(scope: &Arc<Scope>, seed: u64, point: Point, nth: u64, action: Action) -
     guarded(scope, move || {
         let mut life = Life::new();
         inside.arm(point, nth, action);
-        let (mut judged, mut rng) = (false, Rng::new(seed));
+        let (mut verified, mut rng) = (false, Rng::new(seed));
         life.live(&mut |life, killed| {
-            if !inside.is_armed() && !std::mem::replace(&mut judged, true) && !killed {
-                judge(life, point, action);
+            if !inside.is_armed() && !std::mem::replace(&mut verified, true) && !killed {
+                verify(life, point, action);
             }
             life.cut_power(&mut rng);
         });
@@ -71,7 +71,7 @@ fn case(scope: &Arc<Scope>, seed: u64, point: Point, nth: u64, action: Action) -
 }
 
 /// What must have become of the keyspace in which it happened.
-fn judge(life: &Life, point: Point, action: Action) {
+fn verify(life: &Life, point: Point, action: Action) {
     let (ended, told) = (!life.ended.is_empty(), life.panics > 0);
     match action {
         Action::Sleep(_) => assert!(!ended && !told && life.errors.is_empty(), "{:?}, {:?}", life.ended, life.errors),

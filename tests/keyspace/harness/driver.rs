@@ -28,7 +28,7 @@ pub struct Embedded {
     streams: BTreeMap<usize, Opened>,
     opened: usize,
     /// Rewrites of base that were not waited for.
-    rewrites: Vec<Pending<Shrunk>>,
+    defrags: Vec<Pending<Shrunk>>,
 }
 
 struct Opened {
@@ -41,7 +41,7 @@ impl Embedded {
     pub fn new(options: Options) -> Embedded {
         let (disk, clock) = (Arc::new(PlainFs::default()), Arc::new(HandClock::default()));
         let keyspace = open(&disk, &clock, options.clone());
-        Embedded { keyspace, disk, clock, options, streams: BTreeMap::new(), opened: 0, rewrites: Vec::new() }
+        Embedded { keyspace, disk, clock, options, streams: BTreeMap::new(), opened: 0, defrags: Vec::new() }
     }
 
     /// The limits from the next start on.
@@ -214,11 +214,11 @@ impl Driver for Embedded {
         true
     }
 
-    fn rewrite(&mut self, wait: bool) -> bool {
-        self.rewrites.push(self.keyspace.defragment());
+    fn defragment(&mut self, wait: bool) -> bool {
+        self.defrags.push(self.keyspace.defragment());
         if wait {
-            for rewrite in self.rewrites.drain(..) {
-                rewrite.wait().expect("there is room");
+            for defrag in self.defrags.drain(..) {
+                defrag.wait().expect("there is room");
             }
         }
         true
@@ -228,8 +228,8 @@ impl Driver for Embedded {
     fn reopen(&mut self, killed: bool) -> bool {
         let image = killed.then(|| Arc::new(self.disk.image()));
         self.keyspace.close().expect("it closes");
-        let stopped = |rewrite: Pending<Shrunk>| rewrite.wait().err().is_none_or(|error| error == Error::Stopped);
-        assert!(self.rewrites.drain(..).all(stopped));
+        let stopped = |defrag: Pending<Shrunk>| defrag.wait().err().is_none_or(|error| error == Error::Stopped);
+        assert!(self.defrags.drain(..).all(stopped));
         self.streams.clear();
         self.disk = image.unwrap_or_else(|| self.disk.clone());
         self.keyspace = open(&self.disk, &self.clock, self.options.clone());
@@ -288,11 +288,11 @@ fn response(message: &WatchMessage) -> WatchResponse {
         WatchMessage::Canceled { id, revision } => {
             WatchResponse { header: header(revision.0), watch_id: id.0, canceled: true, ..Default::default() }
         }
-        WatchMessage::Compacted { id, floor } => WatchResponse {
+        WatchMessage::Compacted { id, floor: compacted } => WatchResponse {
             header: header(0),
             watch_id: id.0,
             canceled: true,
-            compact_revision: floor.0,
+            compact_revision: compacted.0,
             ..Default::default()
         },
         WatchMessage::Ended => panic!("the keyspace ended"),

@@ -55,7 +55,7 @@ pub struct Run {
     /// The first is the journal's.
     viewers: Vec<Viewer>,
     journal: usize,
-    history: History,
+    recording: History,
     scene: Scene,
     dead: bool,
     pub ends: Ends,
@@ -93,7 +93,7 @@ impl Run {
             slots,
             viewers: Vec::new(),
             journal: 0,
-            history: History::default(),
+            recording: History::default(),
             scene,
             dead: false,
             ends,
@@ -110,14 +110,14 @@ impl Run {
     /// Opens the journal's watch where it broke off, and a few streams.
     fn view(&mut self) {
         self.viewers = (0..5).map(|_| Viewer::new(&self.keyspace)).collect();
-        let start = self.history.journal.last().map_or(2, |event| event.revision + 1);
+        let start = self.recording.journal.last().map_or(2, |event| event.revision + 1);
         let call = self.now();
         let prev_kv = self.rng.chance(50);
         let (span, told) = (Span::all(), Vec::new());
         let watch = Watch { span, start, no_put: false, no_delete: false, prev_kv, call, cancel_asked: false, told };
-        self.journal = self.history.watches.len();
-        self.history.watches.push(watch);
-        self.viewers[0].create(self.journal, &self.history.watches[self.journal]);
+        self.journal = self.recording.watches.len();
+        self.recording.watches.push(watch);
+        self.viewers[0].create(self.journal, &self.recording.watches[self.journal]);
     }
 
     /// So many steps, ended several times on the way; then everything is waited for. Returns the record.
@@ -135,7 +135,7 @@ impl Run {
             }
         }
         self.finish();
-        (self.history, self.ends)
+        (self.recording, self.ends)
     }
 
     fn step(&mut self) {
@@ -196,22 +196,22 @@ impl Run {
             }
         }
         self.slots[slot].client.learn(&request, &outcome);
-        self.history.operations.push(Operation { client: slot as u32, call, back, request, outcome });
+        self.recording.operations.push(Operation { client: slot as u32, call, back, request, outcome });
     }
 
     fn take(&mut self, viewer: usize) -> bool {
         let (order, clock) = (&mut self.order, &self.clock);
-        let before = self.history.watches[self.journal].told.len();
-        let did = self.viewers[viewer].take(&mut self.history.watches, || {
+        let before = self.recording.watches[self.journal].told.len();
+        let did = self.viewers[viewer].take(&mut self.recording.watches, || {
             *order += 1;
             moment(*order, clock)
         });
-        for (_, told) in &self.history.watches[self.journal].told[before..] {
+        for (_, told) in &self.recording.watches[self.journal].told[before..] {
             if let Told::Events(_, events) = told {
-                self.history.journal.extend(events.iter().cloned());
+                self.recording.journal.extend(events.iter().cloned());
             }
         }
-        self.scene.may_compact = self.history.journal.last().map_or(0, |event| event.revision);
+        self.scene.may_compact = self.recording.journal.last().map_or(0, |event| event.revision);
         did
     }
 
@@ -220,7 +220,7 @@ impl Run {
         match self.rng.below(8) {
             0 => {
                 if let Some(number) = self.viewers[viewer].cancel() {
-                    self.history.watches[number].cancel_asked = true;
+                    self.recording.watches[number].cancel_asked = true;
                 }
             }
             1 => self.viewers[viewer] = Viewer::new(&self.keyspace),
@@ -228,9 +228,9 @@ impl Run {
                 let slot = self.rng.below(self.slots.len());
                 let watch = self.slots[slot].client.watch(&self.scene);
                 let call = self.now();
-                self.history.watches.push(Watch { call, ..watch });
-                let number = self.history.watches.len() - 1;
-                self.viewers[viewer].create(number, &self.history.watches[number]);
+                self.recording.watches.push(Watch { call, ..watch });
+                let number = self.recording.watches.len() - 1;
+                self.viewers[viewer].create(number, &self.recording.watches[number]);
             }
             _ => {}
         }
@@ -340,11 +340,11 @@ impl Run {
         let (start, span, told) = (self.scene.compacted.max(2), Span::all(), Vec::new());
         let watch =
             Watch { span, start, no_put: false, no_delete: false, prev_kv: true, call, cancel_asked: false, told };
-        self.history.watches.push(watch);
-        let number = self.history.watches.len() - 1;
-        self.viewers[1].create(number, &self.history.watches[number]);
+        self.recording.watches.push(watch);
+        let number = self.recording.watches.len() - 1;
+        self.viewers[1].create(number, &self.recording.watches[number]);
         // Until everything is there, or is said to have been: then the checker finds what is missing.
-        while self.history.journal.last().map_or(1, |event| event.revision) < current && !self.told_of(current) {
+        while self.recording.journal.last().map_or(1, |event| event.revision) < current && !self.told_of(current) {
             if !self.take(0) {
                 self.viewers[0].ask_progress(true);
                 std::thread::yield_now();
@@ -355,7 +355,7 @@ impl Run {
             self.viewers[viewer].ask_progress(true);
             while self.take(viewer) {}
         }
-        self.history.end_at(current);
+        self.recording.end_at(current);
         self.viewers.clear();
         self.keyspace.close().expect("it closes");
     }
@@ -364,7 +364,7 @@ impl Run {
 impl Run {
     /// True if the journal's watch was told that nothing up to a revision is still to come.
     fn told_of(&self, revision: i64) -> bool {
-        let told = self.history.watches[self.journal].told.last();
+        let told = self.recording.watches[self.journal].told.last();
         told.is_some_and(|(_, told)| matches!(told, Told::Progress(reached) if *reached >= revision))
     }
 }

@@ -57,14 +57,14 @@ fn try_mixtures(role: Role) {
     use Mixture::*;
 
     let mut twins = 0;
-    for history in 0..kit::size(1, 8, 60) {
-        let rng = &mut Rng::new(kit::seed() << 32 | history);
+    for scenario in 0..kit::size(1, 8, 60) {
+        let rng = &mut Rng::new(kit::seed() << 32 | scenario);
         let (copies, ledgers) = live(role, rng);
         let (new, older) = copies.split_last().unwrap();
 
         for (moment, old) in older.iter().enumerate() {
             for mixture in [TwoPasses, SomeLeftovers, Interrupted, OldOverNew, Shuffled] {
-                println!("history {history}, moment {moment}: {mixture:?}");
+                println!("history {scenario}, moment {moment}: {mixture:?}");
                 let files = mixture.of(old, new, rng);
                 twins += files.keys().filter(|path| has_twin(&files, path)).count();
 

@@ -30,7 +30,7 @@ fn after_any_fault_a_member_answers_rightly_or_refuses() {
 }
 
 /// A small draw can miss an outcome, and then goes on for so many histories at most.
-const HISTORIES_MORE: u64 = 10;
+const SCENARIOS_MORE: u64 = 10;
 
 /// What became of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ enum Outcome {
 
 fn try_faults(role: Role) {
     let seed = kit::seed();
-    let (histories, faults_each) = kit::size((2, 30), (10, 250), (40, 250));
+    let (scenarios, faults_each) = kit::size((2, 30), (10, 250), (40, 250));
     let only: Option<u64> = std::env::var("STERNPOST_TEST_FAULT").ok().map(|number| number.parse().unwrap());
 
     let mut outcomes = BTreeMap::<Outcome, u64>::new();
@@ -55,15 +55,15 @@ fn try_faults(role: Role) {
             .iter()
             .all(|one| outcomes.contains_key(one))
     };
-    for history in
-        (0..histories + HISTORIES_MORE).filter(|history| only.is_none_or(|only| only / faults_each == *history))
+    for scenario in
+        (0..scenarios + SCENARIOS_MORE).filter(|scenario| only.is_none_or(|only| only / faults_each == *scenario))
     {
-        if history >= histories && is_covered(&outcomes) {
+        if scenario >= scenarios && is_covered(&outcomes) {
             break;
         }
 
-        let (images, ledger) = live(role, &mut Rng::new(seed << 32 | history), history % 2 == 0);
-        let numbers = history * faults_each..(history + 1) * faults_each;
+        let (images, ledger) = live(role, &mut Rng::new(seed << 32 | scenario), scenario % 2 == 0);
+        let numbers = scenario * faults_each..(scenario + 1) * faults_each;
 
         for number in numbers.filter(|number| only.is_none_or(|only| only == *number)) {
             let mut rng = Rng::new(!(seed << 32 | number));

@@ -90,12 +90,12 @@ async fn the_start_names_a_command_and_the_web_ui() {
 
 #[tokio::test]
 async fn with_tls_the_start_names_the_advertised_url_and_the_certificates() {
-    let (files, authority) = (tempfile::tempdir().unwrap(), kit::pki::Authority::new("clients"));
-    let (own, port) = (authority.server(), free_port());
+    let (files, ca) = (tempfile::tempdir().unwrap(), kit::pki::Authority::new("clients"));
+    let (own, port) = (ca.server(), free_port());
     let mut command = kit::support::program::sternpost(&format!(
         "--listen-client-urls https://127.0.0.1:{port} --advertise-client-urls https://localhost:{port} --client-cert-auth"
     ));
-    for (flag, pem) in [("cert-file", &own.cert), ("key-file", &own.key), ("trusted-ca-file", &authority.pem)] {
+    for (flag, pem) in [("cert-file", &own.cert), ("key-file", &own.key), ("trusted-ca-file", &ca.pem)] {
         std::fs::write(files.path().join(flag), pem).unwrap();
         command.arg(format!("--{flag}={flag}"));
     }

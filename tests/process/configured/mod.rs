@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kit::support::page::ask;
 use rustix::process::{Pid, Signal, kill_process};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Arguments, and variables of the environment.
 type Told<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)]);
@@ -51,7 +51,7 @@ impl Running {
                 return format!("http://127.0.0.1:{port}");
             }
             let ended = self.child.try_wait().expect("it is ours");
-            assert!(ended.is_none() && begun.elapsed() < PATIENCE, "{ended:?}\n{log}");
+            assert!(ended.is_none() && begun.elapsed() < TIMEOUT, "{ended:?}\n{log}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
@@ -117,7 +117,7 @@ async fn a_file_from_a_guide_for_an_older_etcd_starts_a_member() {
     let url = server.url().await;
     let begun = Instant::now();
     while ask(&url, "GET", "/readyz").await.0 != 200 {
-        assert!(begun.elapsed() < PATIENCE, "{}", server.log());
+        assert!(begun.elapsed() < TIMEOUT, "{}", server.log());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 

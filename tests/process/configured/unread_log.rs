@@ -10,7 +10,7 @@ use kit::support::server::free_port;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// A server with a log that is full.
 struct Unread {
@@ -38,7 +38,7 @@ async fn end(child: &mut Child) -> ExitStatus {
         if let Some(status) = child.try_wait().expect("it is ours") {
             return status;
         }
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             child.kill().expect("it is ours");
             panic!("it does not end");
         }
@@ -87,7 +87,7 @@ impl Drop for Unread {
 #[tokio::test]
 async fn a_server_whose_log_nobody_reads_serves_and_ends() {
     for to in ["stderr", "stdout"] {
-        let mut server = tokio::time::timeout(PATIENCE, Unread::start(to)).await.expect("it answers");
+        let mut server = tokio::time::timeout(TIMEOUT, Unread::start(to)).await.expect("it answers");
         server.terminate();
         assert_eq!(end(&mut server.child).await.code(), Some(0), "{to}");
     }
@@ -95,7 +95,7 @@ async fn a_server_whose_log_nobody_reads_serves_and_ends() {
 
 #[tokio::test]
 async fn lost_lines_are_told_of_and_the_last_line_says_why_the_server_ended() {
-    let mut server = tokio::time::timeout(PATIENCE, Unread::start("stderr")).await.expect("it answers");
+    let mut server = tokio::time::timeout(TIMEOUT, Unread::start("stderr")).await.expect("it answers");
     let mut lines = BufReader::new(server.log.try_clone().expect("a second handle")).lines().map_while(Result::ok);
     let notice = lines.find(|line| line.contains("lines of the log were lost")).expect("a notice");
     let told = notice.split("lines=").nth(1).and_then(|rest| rest.split(' ').next()).expect("a number");

@@ -19,7 +19,7 @@ use super::volume::{Cut, Volume};
 const SMALL: &[&str] =
     &["--recent-changes", "200", "--recent-bytes", "262144", "--segment-bytes", "65536", "--shrink-interval", "0"];
 /// How long the system call may take to come.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One server, its clients, and what befell it.
 pub struct Scene {
@@ -98,14 +98,14 @@ impl Scene {
                 self.server.answers_or_ends().await;
             }
         }
-        self.judge(phase);
+        self.verify(phase);
         self.crew.load.pause().await;
         // Killed again while it recovers, and again.
         while self.rng.chance(40) {
             let trap = self.tally.trap(Phase::Recovery, &mut self.rng);
             self.server.spawn_traced(Some(trap));
             self.server.answers_or_ends().await;
-            self.judge(Phase::Recovery);
+            self.verify(Phase::Recovery);
         }
         self.go_on().await;
     }
@@ -113,14 +113,14 @@ impl Scene {
     /// Waits until the trap has closed, or for what is not to come any more.
     async fn sprung(&mut self, asked: Option<JoinHandle<()>>) {
         let begun = Instant::now();
-        let through = || asked.as_ref().map_or(begun.elapsed() > PATIENCE, JoinHandle::is_finished);
+        let through = || asked.as_ref().map_or(begun.elapsed() > TIMEOUT, JoinHandle::is_finished);
         while self.server.exited().is_none() && !through() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
     /// The server has ended, or is ended now; what it leaves is sound.
-    fn judge(&mut self, phase: Phase) {
+    fn verify(&mut self, phase: Phase) {
         let Scene { seed, server, tally, .. } = self;
         let status = server.exited();
         let death = server.traced().death();

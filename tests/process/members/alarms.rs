@@ -39,7 +39,7 @@ impl Fleet {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_alarm_of_a_dead_or_removed_member_ends_and_that_of_a_live_one_or_an_operator_stays() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let full = fleet.id(2).await;
     let removed = fleet.add_silent_member().await;
     eventually(async || fleet.client(0).await.member_remove(removed).await).await;
@@ -75,7 +75,7 @@ async fn the_alarm_of_a_dead_or_removed_member_ends_and_that_of_a_live_one_or_an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_of_a_full_cluster_names_the_cause_of_a_refused_put() {
-    let fleet = Fleet::found("http", &["--quota-backend-bytes=8MiB"]).await;
+    let fleet = Fleet::bootstrap("http", &["--quota-backend-bytes=8MiB"]).await;
     let mut client = fleet.client(0).await;
     eventually(async || client.put("/hot", "", None).await).await;
     for nth in 0..60 {

@@ -9,7 +9,7 @@ use super::fleet::{Fleet, eventually};
 use crate::backups::mock_bucket::{Fault, MockBucket};
 use crate::backups::place::{Contents, Place};
 
-async fn found(place: &Place) -> Fleet {
+async fn bootstrap(place: &Place) -> Fleet {
     let mut fleet = Fleet::default();
     for nth in 0..3 {
         fleet.prepare("http", &[]).await;
@@ -18,7 +18,7 @@ async fn found(place: &Place) -> Fleet {
             place.attach(&mut fleet.servers[nth]);
         }
     }
-    fleet.start_founders().await;
+    fleet.start_initial_members().await;
     fleet
 }
 
@@ -41,7 +41,7 @@ fn has_older_members() -> bool {
 async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
-    let mut fleet = found(&place).await;
+    let mut fleet = bootstrap(&place).await;
     if has_older_members() {
         return check_beside_older_members(&place, &fleet).await;
     }
@@ -107,7 +107,7 @@ async fn check_beside_older_members(place: &Place, fleet: &Fleet) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
     let bucket = MockBucket::start();
-    let mut fleet = found(&Place::s3(bucket.port)).await;
+    let mut fleet = bootstrap(&Place::s3(bucket.port)).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -130,7 +130,7 @@ async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
 async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
-    let mut fleet = found(&place).await;
+    let mut fleet = bootstrap(&place).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -162,7 +162,7 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_changes() {
     let bucket = MockBucket::start();
-    let mut fleet = found(&Place::s3(bucket.port)).await;
+    let mut fleet = bootstrap(&Place::s3(bucket.port)).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -180,18 +180,18 @@ async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_cha
     upload(&fleet, follower).await;
     fleet.servers[follower].kill();
     fleet.servers[other].kill();
-    let pieces = bucket.names("/piece/");
+    let incrementals = bucket.names("/piece/");
 
     fleet.servers[leader].terminate();
     fleet.servers[leader].signal(Signal::CONT);
     fleet.servers[leader].wait().await;
-    assert_eq!(bucket.names("/piece/"), pieces, "{}", fleet.servers[leader].log());
+    assert_eq!(bucket.names("/piece/"), incrementals, "{}", fleet.servers[leader].log());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_user_stays_deleted_if_a_deposed_leader_gets_to_upload_the_last_changes() {
     let place = Place::directory();
-    let mut fleet = found(&place).await;
+    let mut fleet = bootstrap(&place).await;
     let [leader, follower, other] = fleet.roles().await;
     fleet.client(leader).await.user_add("gone", "password", None).await.unwrap();
     eventually(async || tokio::task::block_in_place(|| fleet.servers[leader].run("backup now --full"))).await;

@@ -14,14 +14,14 @@ use crate::machine::stalls::FrozenVolume;
 use crate::{machine, volume};
 
 /// Three members. The first has this directory.
-async fn founded_with(data: PathBuf, arguments: &[&str]) -> Fleet {
+async fn bootstrapped_with(data: PathBuf, arguments: &[&str]) -> Fleet {
     let mut fleet = Fleet::default();
     for _ in 0..3 {
         fleet.prepare("http", arguments).await;
     }
     let first = fleet.servers.remove(0).on(data);
     fleet.servers.insert(0, first);
-    fleet.start_founders().await;
+    fleet.start_initial_members().await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet
@@ -58,7 +58,7 @@ async fn renew_and_read_as_json(fleet: &Fleet, lease: i64) -> String {
 async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_has_a_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let mut fleet = founded_with(path.join("data"), &[]).await;
+    let mut fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
@@ -110,7 +110,7 @@ async fn a_follower_with_a_hung_disk_refuses_calls_but_renews_leases_while_it_ha
 async fn a_stalled_follower_renews_on_a_new_stream_and_under_a_new_leader() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
 
     // The follower may learn of the new leader after the transfer has ended. A linearizable read awaits that.
@@ -138,7 +138,7 @@ async fn a_stalled_follower_renews_on_a_new_stream_and_under_a_new_leader() {
 async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(0, &[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
@@ -158,7 +158,7 @@ async fn a_leader_with_a_hung_disk_hands_over_and_renews_through_its_successor()
 async fn a_deposed_leader_that_cannot_sync_the_new_term_renews_no_revoked_lease() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(0, &[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
@@ -181,7 +181,7 @@ async fn a_deposed_leader_that_cannot_sync_the_new_term_renews_no_revoked_lease(
 async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
 
     let mut client = fleet.client(0).await;
@@ -209,7 +209,7 @@ async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
 async fn known_fault_a_watch_survives_a_compaction_while_its_only_member_is_stalled() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
-    let fleet = founded_with(path.join("data"), &[]).await;
+    let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
     let mut client = fleet.client(0).await;
     let mut events = client.watch("b", None).await.unwrap();
@@ -233,7 +233,7 @@ async fn the_files_of_a_replaced_member_yield_to_puts_only_while_the_others_serv
         return skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");
     }
     let volume = volume::fixture::Volume::new();
-    let mut fleet = founded_with(volume.data(), &["--recent-bytes=1MiB", "--compress-values=false"]).await;
+    let mut fleet = bootstrapped_with(volume.data(), &["--recent-bytes=1MiB", "--compress-values=false"]).await;
     let value = "x".repeat(100_000);
     let put = async |fleet: &Fleet, key: &str| fleet.client(0).await.put(key, value.as_str(), None).await;
 

@@ -6,7 +6,7 @@ use kit::support::server::{Server, free_port};
 use super::fleet::eventually;
 
 /// The id that etcd gives a founder with the default peer URL and token.
-const FOUNDER: &str = "8e9e05c52164694d";
+const INITIAL_MEMBER: &str = "8e9e05c52164694d";
 
 /// The server, not started, and the URL at which it listens for peers.
 fn first_member(flags: &[&str]) -> (Server, String) {
@@ -44,7 +44,7 @@ async fn a_new_store_gives_way_only_to_an_etcd_that_means_it() {
         call_as_etcd(&url, "a").await;
         server.await_line("serves on").await;
 
-        call_as_etcd(&url, FOUNDER).await;
+        call_as_etcd(&url, INITIAL_MEMBER).await;
         assert_eq!(server.wait().await.code(), Some(1));
         assert!(server.data().join("never-vote").exists());
     }

@@ -9,7 +9,7 @@ use super::fleet::{Fleet, check_refusal, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_member_is_refused_and_replaced() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(2, "a", "1").await;
     let (id, mut client) = (fleet.id(2).await, fleet.client(0).await);
     fleet.servers[2].kill();
@@ -29,7 +29,7 @@ async fn a_wiped_member_is_refused_and_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_far_behind_fetches_the_state_by_itself() {
-    let mut fleet = Fleet::found("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
     let [leader, _, absent] = fleet.roles().await;
     fleet.servers[absent].kill();
     let mut client = fleet.client(leader).await;
@@ -43,7 +43,7 @@ async fn a_member_far_behind_fetches_the_state_by_itself() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_member_goes_on_alone_only_by_force() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(|server| server.kill());
     verify(&fleet.servers[0].data());
@@ -75,7 +75,7 @@ async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_absent_member_forgets_too_and_a_new_one_gets_the_history() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     for (key, value) in [("a", "old"), ("secret", "old"), ("a", "new"), ("secret", "new")] {
         fleet.put(2, key, value).await;
     }

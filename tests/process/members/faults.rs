@@ -27,7 +27,7 @@ enum MemberFault {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_three_members_see_one_history_through_all_faults() {
     use MemberFault::*;
-    let (seed, mut fleet) = (seed(), Fleet::found("http", HURRIED).await);
+    let (seed, mut fleet) = (seed(), Fleet::bootstrap("http", HURRIED).await);
     let (recording, mut rng) = (Recording::begin(&fleet.servers, seed), Rng::new(seed));
     let rounds = 0..size(1, 2, 24);
     for (round, fault) in rounds.flat_map(|round| {
@@ -88,8 +88,8 @@ async fn a_single_node_becomes_three_members_and_a_single_node_again() {
     let (leader, last) = (fleet.roles().await[0], fleet.id(2).await);
     fleet.client(leader).await.move_leader(last).await.unwrap();
     recording.answer_more(300).await;
-    fleet.shrink(2, 1).await;
-    fleet.shrink(1, 0).await;
+    fleet.remove_member(2, 1).await;
+    fleet.remove_member(1, 0).await;
     recording.answer_more(300).await;
     fleet.servers[0].kill();
     fleet.servers[0].give(&["--replicated=false"]);

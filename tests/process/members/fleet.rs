@@ -44,17 +44,17 @@ pub(super) fn check_refusal<T: Debug>(outcome: Result<T, etcd_client::Error>, te
 
 impl Fleet {
     /// Founds a cluster of three.
-    pub(super) async fn found(scheme: &str, arguments: &[&str]) -> Fleet {
+    pub(super) async fn bootstrap(scheme: &str, arguments: &[&str]) -> Fleet {
         let mut fleet = Fleet::default();
         for _ in 0..3 {
             fleet.prepare(scheme, arguments).await;
         }
-        fleet.start_founders().await;
+        fleet.start_initial_members().await;
         fleet
     }
 
     /// Starts three prepared servers as a new cluster.
-    pub(super) async fn start_founders(&mut self) {
+    pub(super) async fn start_initial_members(&mut self) {
         let all = self.initial_cluster();
         self.servers.iter_mut().for_each(|server| server.give(&[&all]));
         self.start(&[0, 1, 2]).await;
@@ -127,7 +127,7 @@ impl Fleet {
     }
 
     /// Removes a running member through another, and waits for its end.
-    pub(super) async fn shrink(&mut self, nth: usize, through: usize) {
+    pub(super) async fn remove_member(&mut self, nth: usize, through: usize) {
         let (id, mut client) = (self.id(nth).await, self.client(through).await);
         eventually(async || client.member_remove(id).await).await;
         assert!(self.servers[nth].wait().await.success());

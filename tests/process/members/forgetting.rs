@@ -79,7 +79,7 @@ async fn a_failed_rewrite_is_named_and_the_next_forget_makes_up_for_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_erases_a_forgotten_value_or_is_named() {
-    let mut fleet = Fleet::found("http", &SMALL).await;
+    let mut fleet = Fleet::bootstrap("http", &SMALL).await;
     let [leader, asked, down] = fleet.roles().await;
     leak(&mut fleet.client(leader).await, "/a").await;
     assert_eq!(fleet.get(down, "/a").await.unwrap(), "new");

@@ -35,16 +35,16 @@ impl Fleet {
     fn corrupt(&self, nth: usize, text: &str) {
         let file = self.servers[nth].data().join("base.redb");
         let mut bytes = std::fs::read(&file).unwrap();
-        let places: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
-        assert!(!places.is_empty());
-        places.iter().for_each(|at| bytes[*at] ^= 1);
+        let offsets: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
+        assert!(!offsets.is_empty());
+        offsets.iter().for_each(|at| bytes[*at] ^= 1);
         std::fs::write(file, bytes).unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_with_another_token_or_name_gets_no_entry() {
-    let mut fleet = Fleet::found("http", &[QUICK, &["--initial-cluster-token=production"]].concat()).await;
+    let mut fleet = Fleet::bootstrap("http", &[QUICK, &["--initial-cluster-token=production"]].concat()).await;
     fleet.put(2, "a", "1").await;
     let id = fleet.id(2).await;
     fleet.wipe(2);
@@ -71,7 +71,7 @@ async fn a_server_with_another_token_or_name_gets_no_entry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leftover_of_an_earlier_installation_ends_nobody() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(2, "a", "earlier").await;
     fleet.servers.iter_mut().for_each(Server::kill);
     let leftover = fleet.copy_of(2);
@@ -107,14 +107,14 @@ async fn a_leftover_of_an_earlier_installation_ends_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_founder_with_an_empty_directory_believes_the_successor_of_another() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.wipe(1);
     fleet.servers[1].give(&["--rejoin"]);
     fleet.start(&[1]).await;
     fleet.await_voters(&[0, 1, 2]).await;
-    fleet.shrink(0, 1).await;
+    fleet.remove_member(0, 1).await;
     fleet.await_voters(&[1, 2]).await;
 
     fleet.servers[2].kill();
@@ -124,7 +124,7 @@ async fn a_removed_founder_with_an_empty_directory_believes_the_successor_of_ano
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_on_the_directory_of_another_says_so() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(1).await;
@@ -140,7 +140,7 @@ async fn a_member_on_the_directory_of_another_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_forced_by_mistake_ends_no_quorum_even_at_a_restart() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(2).await;
@@ -177,7 +177,7 @@ async fn a_member_that_was_forced_by_mistake_ends_no_quorum_even_at_a_restart() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_found_to_have_lost_its_log_never_starts_again() {
     // An election would make the leader forget what the member has confirmed.
-    let mut fleet = Fleet::found("http", &["--election-timeout=3000"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--election-timeout=3000"]).await;
     let [leader, back, other] = fleet.roles().await;
     fleet.stop(other).await;
     fleet.stop(back).await;
@@ -196,7 +196,7 @@ async fn a_member_that_was_found_to_have_lost_its_log_never_starts_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_contradicted_member_keeps_the_writes_that_the_others_have_lost() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     let [complete, back, absent] = fleet.roles().await;
     fleet.stop(absent).await;
     fleet.stop(back).await;
@@ -241,7 +241,7 @@ async fn a_contradicted_member_keeps_the_writes_that_the_others_have_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_members_with_corrupt_rows_heal_in_turn_under_their_ids() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     let mut ids = Vec::new();
     for nth in [1, 2] {
         ids.push(fleet.id(nth).await);
@@ -273,7 +273,7 @@ async fn two_members_with_corrupt_rows_heal_in_turn_under_their_ids() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_corrupt_database_files_stay_until_a_snapshot_comes_from_a_member_without_a_leader() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(0).await;
@@ -298,7 +298,8 @@ async fn resize_needs_the_names_the_token_and_with_authentication_root() {
     let audit_log = tempfile::NamedTempFile::new().unwrap();
     let audit_flag = format!("--audit-log={}", audit_log.path().display());
     let fleet =
-        Fleet::found("http", &[QUICK, &["--rejoin", &audit_flag, "--initial-cluster-token=production"]].concat()).await;
+        Fleet::bootstrap("http", &[QUICK, &["--rejoin", &audit_flag, "--initial-cluster-token=production"]].concat())
+            .await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     let mut client = fleet.client(0).await;

@@ -21,7 +21,7 @@ async fn await_unready(server: &Server, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_that_timed_out_at_a_member_that_is_cut_off_never_apply() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, alone, other] = fleet.roles().await;
     fleet.put(alone, "a", "first").await;
     let (mut putting, mut deleting) = (fleet.client(alone).await, fleet.client(alone).await);
@@ -38,7 +38,7 @@ async fn writes_that_timed_out_at_a_member_that_is_cut_off_never_apply() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_another_database_file_fetches_a_copy_before_it_serves() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, odd, other] = fleet.roles().await;
     fleet.put(odd, "a", "right").await;
     for nth in [odd, other, leader] {
@@ -78,7 +78,7 @@ async fn a_leader_with_a_full_volume_steps_aside_and_comes_back() {
     }
     let small = fleet.servers.remove(0).on(volume.data());
     fleet.servers.insert(0, small);
-    fleet.start_founders().await;
+    fleet.start_initial_members().await;
     let id = fleet.id(0).await;
     eventually(async || fleet.client(fleet.roles().await[0]).await.move_leader(id).await).await;
     let mut watch = fleet.client(0).await.watch("watched", None).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_leader_with_a_full_volume_steps_aside_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_outlives_the_member_that_issued_it() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, issuer, other] = fleet.roles().await;
     let mut client = fleet.client(leader).await;
     client.user_add("root", "secret", None).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_token_outlives_the_member_that_issued_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewals_through_a_follower_keep_their_order_and_need_the_right_to_the_keys() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
     let mut client = fleet.client(follower).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();

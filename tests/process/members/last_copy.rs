@@ -13,8 +13,8 @@ use super::forgetting::files_with;
 const LOST: &str = "LOST-5d21e8";
 const DIVERGED_FOLDERS: &str = "sternpost_member_diverged_folders";
 
-async fn founded() -> Fleet {
-    let fleet = Fleet::found("http", &[]).await;
+async fn bootstrapped() -> Fleet {
+    let fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet
@@ -139,7 +139,7 @@ impl Fleet {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_a_corrupt_file_keeps_lost_writes_whichever_history_is_longer() {
     for count in [1, 40] {
-        let mut fleet = founded().await;
+        let mut fleet = bootstrapped().await;
         fleet.lose_writes(count).await;
         std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
 
@@ -151,7 +151,7 @@ async fn a_member_with_a_corrupt_file_keeps_lost_writes_whichever_history_is_lon
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_has_skipped_terms_by_a_snapshot_raises_no_alert() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.announce_new_member().await;
     fleet.move_leader(0, &[0, 1, 2]).await;
     fleet.servers[0].kill();
@@ -162,7 +162,7 @@ async fn a_leader_that_has_skipped_terms_by_a_snapshot_raises_no_alert() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_removed_while_it_was_down_raises_no_alert() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     let id = fleet.id(0).await;
     fleet.stop(0).await;
     fleet.remove_stopped(id).await;
@@ -174,7 +174,7 @@ async fn a_member_that_was_removed_while_it_was_down_raises_no_alert() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_removed_by_a_forgetful_quorum_keeps_its_writes() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     let id = fleet.id(0).await;
     fleet.lose_writes(1).await;
     fleet.remove_stopped(id).await;
@@ -185,7 +185,7 @@ async fn a_member_that_was_removed_by_a_forgetful_quorum_keeps_its_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_ahead_in_a_term_that_was_used_again_is_replaced() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.lose_term(40).await;
 
     fleet.servers[0].give(&["--rejoin"]);
@@ -195,7 +195,7 @@ async fn a_member_that_is_ahead_in_a_term_that_was_used_again_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unusable_directory_keeps_the_writes_that_a_forced_cluster_lacks() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.stop(1).await;
     fleet.put(0, "lost", LOST).await;
     fleet.servers[2].kill();
@@ -211,7 +211,7 @@ async fn an_unusable_directory_keeps_the_writes_that_a_forced_cluster_lacks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
     for entry in ["raft", "identity"].into_iter().take(kit::size(1, 2, 2)) {
-        let mut fleet = founded().await;
+        let mut fleet = bootstrapped().await;
         fleet.lose_writes(1).await;
         std::fs::rename(fleet.servers[0].data().join(entry), fleet.servers[0].scratch().join(entry)).unwrap();
 
@@ -231,7 +231,7 @@ async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_replaced_member_expire_only_in_a_healthy_cluster() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.stop(0).await;
     fleet.stop(2).await;
     let expired = fleet.servers[0].data().join("replaced/1");

@@ -21,7 +21,7 @@ pub(super) async fn await_ttl_below(client: &mut Client, lease: i64, limit: i64)
 
 /// Lets a lease get ten seconds old, perhaps renews it, and kills the leader. Answers the TTL under the next one.
 async fn ttl_after_an_election(flags: &[&str], renews: bool) -> i64 {
-    let mut fleet = Fleet::found("http", flags).await;
+    let mut fleet = Fleet::bootstrap("http", flags).await;
     let [leader, follower, other] = fleet.roles().await;
     let mut client = fleet.client(follower).await;
     let before_grant = Instant::now();
@@ -54,7 +54,7 @@ async fn only_with_checkpoints_a_lease_keeps_its_age_and_no_renewal_is_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_has_the_revision_with_which_it_answers_a_renewal() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
     let mut client = fleet.client(follower).await;
     let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();
@@ -101,7 +101,7 @@ enum Follower {
 /// the TTL of the last renewal. True if there was a renewal without a quorum.
 async fn renews_while_cut_off(kind: Follower) -> bool {
     const TTL: i64 = 10;
-    let mut fleet = Fleet::found("http", &["--election-timeout=2000"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--election-timeout=2000"]).await;
     let [leader, follower, other] = fleet.roles().await;
     if matches!(kind, Follower::HasCheckpoints | Follower::ReturnsWithCheckpoints) {
         fleet.stop(follower).await;

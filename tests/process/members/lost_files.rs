@@ -22,7 +22,7 @@ async fn three_members_outlast_the_loss_of_all_their_wals() {
         (|file| fs::remove_file(file).unwrap(), "has written it again"),
         (|file| fs::write(file, "").unwrap(), "begins a new WAL"),
     ];
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let mut keys = Vec::new();
     for (harm, report) in harms {
         keys.extend([format!("before: {report}"), format!("after: {report}")]);
@@ -95,7 +95,7 @@ async fn a_single_node_without_its_directory_stays_readable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_its_directory_stays_readable_and_the_others_go_on() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
     fleet.put(leader, "a", "1").await;
     check_last_copy(&mut fleet.servers[leader]).await;
@@ -104,7 +104,7 @@ async fn a_leader_without_its_directory_stays_readable_and_the_others_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_without_its_directory_ends_its_watches_and_is_passed_over() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
     fleet.put(follower, "a", "1").await;
     let mut watch = fleet.client(follower).await.watch("a", None).await.unwrap();

@@ -10,7 +10,7 @@ use super::fleet::Fleet;
 
 /// Three stopped members with etcd's files, which hold the key `a`.
 async fn handed_back() -> Fleet {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(2, "a", "1").await;
     fleet.servers.iter_mut().for_each(Server::kill);
 

@@ -39,7 +39,7 @@ async fn serve_names(socket: UdpSocket, zone: Arc<Zone>) {
     }
 }
 
-async fn founded() -> Option<(Fleet, Arc<Zone>)> {
+async fn bootstrapped() -> Option<(Fleet, Arc<Zone>)> {
     if std::env::var_os("STERNPOST_TEST_NAMESPACES").is_none() {
         skip("needs its own network: run tests/process/members/namespaces");
         return None;
@@ -54,7 +54,7 @@ async fn founded() -> Option<(Fleet, Arc<Zone>)> {
         fleet.servers[nth].give(&["--initial-advertise-peer-urls", &url, "--listen-peer-urls=http://0.0.0.0:2380"]);
         fleet.wiring.send_modify(|wiring| wiring.urls[nth] = url);
     }
-    fleet.start_founders().await;
+    fleet.start_initial_members().await;
     fleet.put(0, "a", "1").await;
     Some((fleet, zone))
 }
@@ -71,7 +71,7 @@ impl Fleet {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_a_stale_name_has_led_to_another_member_is_dropped() {
-    let Some((mut fleet, zone)) = founded().await else { return };
+    let Some((mut fleet, zone)) = bootstrapped().await else { return };
     fleet.servers[1].kill();
     zone.send_replace(Some([0, 2, 2]));
     fleet.start(&[1]).await;
@@ -83,7 +83,7 @@ async fn a_connection_that_a_stale_name_has_led_to_another_member_is_dropped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_ready_once_the_others_can_call_it() {
-    let Some((mut fleet, zone)) = founded().await else { return };
+    let Some((mut fleet, zone)) = bootstrapped().await else { return };
     zone.send_replace(Some([0, 1, NOWHERE]));
     fleet.stop(2).await;
 
@@ -98,7 +98,7 @@ async fn a_member_is_ready_once_the_others_can_call_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_call_the_last_address_while_the_name_server_is_silent() {
-    let Some((fleet, zone)) = founded().await else { return };
+    let Some((fleet, zone)) = bootstrapped().await else { return };
     zone.send_replace(None);
 
     fleet.cut(&[(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)]);

@@ -3,7 +3,7 @@
 use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
-use super::rejoining::{REJOIN, founded};
+use super::rejoining::{REJOIN, bootstrapped};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_from_before_the_cluster_grew_never_serves_alone() {
@@ -34,7 +34,7 @@ async fn a_disk_from_before_the_cluster_grew_never_serves_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_disk_finds_the_successors_of_its_peers() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(0).await;
     let old = fleet.copy_of(0);
@@ -53,7 +53,7 @@ async fn an_old_disk_finds_the_successors_of_its_peers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_gives_way_to_the_server_at_the_members_url() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(2).await;
 
@@ -76,8 +76,8 @@ async fn a_copy_gives_way_to_the_server_at_the_members_url() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forced_member_that_was_removed_has_the_urls_of_its_flags() {
-    let mut fleet = Fleet::found("http", &[]).await;
-    fleet.shrink(2, 0).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
+    fleet.remove_member(2, 0).await;
     fleet.servers[..2].iter_mut().for_each(Server::kill);
 
     fleet.servers[2].give(&["--force-new-cluster"]);
@@ -88,7 +88,7 @@ async fn a_forced_member_that_was_removed_has_the_urls_of_its_flags() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_leftover_ends_a_member_that_was_forced_on_an_old_disk() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(0).await;
     let old = fleet.copy_of(0);
@@ -112,7 +112,7 @@ async fn no_leftover_ends_a_member_that_was_forced_on_an_old_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_names_the_step_that_changes_its_stored_peer_urls() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.stop(2).await;
 
     fleet.servers[2].give(&["--initial-advertise-peer-urls=http://127.0.0.1:1"]);

@@ -19,19 +19,19 @@ const SUSPENDED: &str = "certificates for other hosts are still admitted";
 
 struct Cluster {
     fleet: Fleet,
-    authority: Authority,
+    ca: Authority,
 }
 
 impl Cluster {
     /// Three members that call each other with a certificate for `host`.
     async fn prepare(host: &str) -> Cluster {
-        let mut cluster = Cluster { fleet: Fleet::default(), authority: Authority::new("peers") };
+        let mut cluster = Cluster { fleet: Fleet::default(), ca: Authority::new("peers") };
         for nth in 0..3 {
             cluster.fleet.prepare("https", &[]).await;
             let server = &mut cluster.fleet.servers[nth];
             server.program = program();
-            server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.authority.pem)]);
-            give_pair(server, "peer", &cluster.authority.server());
+            server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.ca.pem)]);
+            give_pair(server, "peer", &cluster.ca.server());
         }
         cluster.call_as(host);
         cluster
@@ -39,7 +39,7 @@ impl Cluster {
 
     fn call_as(&mut self, host: &str) {
         for server in &mut self.fleet.servers {
-            give_pair(server, "peer-client", &self.authority.issue("member", &[host], |_| ()));
+            give_pair(server, "peer-client", &self.ca.issue("member", &[host], |_| ()));
         }
     }
 
@@ -53,7 +53,7 @@ impl Cluster {
                 None => server.give(&[SKIP]),
             }
         }
-        cluster.fleet.start_founders().await;
+        cluster.fleet.start_initial_members().await;
 
         for nth in 0..3 {
             let server = &mut cluster.fleet.servers[nth];
@@ -78,7 +78,7 @@ impl Cluster {
 
     /// True if the member's peer URL answers a certificate for these hosts.
     async fn admits(&self, nth: usize, hosts: &[&str]) -> bool {
-        let mut config = self.authority.client_config(Some(&self.authority.issue("guest", hosts, |_| ())));
+        let mut config = self.ca.client_config(Some(&self.ca.issue("guest", hosts, |_| ())));
         config.alpn_protocols.clear();
         let address = self.fleet.wiring.borrow().urls[nth].replace("https://", "");
         let socket = TcpStream::connect(address).await.unwrap();
@@ -92,7 +92,7 @@ impl Cluster {
 async fn a_new_cluster_refuses_a_certificate_for_another_host() {
     let mut cluster = Cluster::prepare("localhost").await;
     cluster.fleet.servers[1].give(&[SKIP]);
-    cluster.fleet.start_founders().await;
+    cluster.fleet.start_initial_members().await;
 
     assert!(cluster.admits(0, &[ELSEWHERE, HERE]).await && cluster.admits(0, &[]).await);
     assert!(!cluster.admits(0, &[ELSEWHERE]).await);

@@ -14,8 +14,8 @@ use super::fleet::{Fleet, eventually};
 pub(super) const REJOIN: &[&str] = &["--rejoin", "--election-timeout=500", "--heartbeat-interval=50"];
 
 /// Three members with the key `a`.
-pub(super) async fn founded() -> Fleet {
-    let fleet = Fleet::found("http", REJOIN).await;
+pub(super) async fn bootstrapped() -> Fleet {
+    let fleet = Fleet::bootstrap("http", REJOIN).await;
     fleet.put(0, "a", "1").await;
     fleet
 }
@@ -104,7 +104,7 @@ async fn founders_wait_for_all_and_a_wiped_member_returns_with_a_new_id() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_wiped_members_found_no_second_cluster_and_return_to_a_forced_survivor() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.servers[2].kill();
     fleet.wipe(0);
@@ -125,7 +125,7 @@ async fn two_wiped_members_found_no_second_cluster_and_return_to_a_forced_surviv
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_url_in_the_list_removes_no_member() {
-    let fleet = founded().await;
+    let fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     let all = fleet.initial_cluster();
     let (first_two, _) = all.trim_start_matches("--initial-cluster=").rsplit_once(',').unwrap();
@@ -151,7 +151,7 @@ async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
         |dir| std::fs::remove_file(dir.join("identity")).unwrap(),
         |dir| std::fs::remove_dir_all(dir.join("raft")).unwrap(),
     ];
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     let dir = fleet.servers[1].data();
     let mut keeps_id_after = async |damage: fn(&Path)| {
         fleet.await_voters(&[0, 1, 2]).await;
@@ -176,7 +176,7 @@ async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_read_meets_damage_fetches_a_snapshot_once_it_can_be_spared() {
     const VALUE: &str = "RIGHT-7f3a9c";
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.put(1, "k", VALUE).await;
     let old = fleet.id(1).await;
@@ -184,8 +184,8 @@ async fn a_member_whose_read_meets_damage_fetches_a_snapshot_once_it_can_be_spar
     fleet.servers[1].wait().await;
     let file = fleet.servers[1].data().join("base.redb");
     let mut bytes = std::fs::read(&file).unwrap();
-    let places: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(VALUE.as_bytes())).collect();
-    places.iter().for_each(|at| bytes[*at] = b'L');
+    let offsets: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(VALUE.as_bytes())).collect();
+    offsets.iter().for_each(|at| bytes[*at] = b'L');
     std::fs::write(file, bytes).unwrap();
     fleet.servers[2].kill();
     fleet.start(&[1]).await;
@@ -203,7 +203,7 @@ async fn a_member_whose_read_meets_damage_fetches_a_snapshot_once_it_can_be_spar
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_directory_stays_without_a_majority_and_a_stray_server_displaces_nobody() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     let id = fleet.id(1).await;
     fleet.servers[1].kill();
@@ -277,7 +277,7 @@ async fn the_directory_of_a_single_node_is_neither_empty_nor_damaged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_a_directory_is_replaced() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     let follower = fleet.roles().await[1];
     let dir = fleet.servers[follower].data();
@@ -296,7 +296,7 @@ async fn an_old_copy_of_a_directory_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_was_added_by_hand_stays_a_learner() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     let url = fleet.prepare("http", REJOIN).await;
     let all = fleet.initial_cluster();
     fleet.servers[3].give(&[&all]);
@@ -317,7 +317,7 @@ async fn a_learner_that_was_added_by_hand_stays_a_learner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_with_remains_of_a_store_completes_no_quorum_of_an_empty_cluster() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     (0..3).for_each(|nth| fleet.wipe(nth));
     std::fs::create_dir_all(fleet.servers[1].data().join("replaced/1")).unwrap();
 
@@ -332,7 +332,7 @@ async fn a_directory_with_remains_of_a_store_completes_no_quorum_of_an_empty_clu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_with_remains_of_a_store_rejoins_but_bootstraps_nothing() {
-    let mut fleet = founded().await;
+    let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     let leave_remains = |fleet: &mut Fleet| {
         fleet.wipe(2);

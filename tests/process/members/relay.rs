@@ -34,10 +34,10 @@ async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch:
         let (mut buffer, mut from) = (vec![0; 64 << 10], None);
         while let len @ 1.. = calls.read(&mut buffer).await? {
             // The greeting has the sender's URL.
-            let place =
+            let index_of =
                 |url: &String| buffer[..len.min(1024)].windows(url.len()).position(|part| part == url.as_bytes());
             from = from.or_else(|| {
-                wiring.borrow().urls.iter().zip(0..).filter_map(|(url, nth)| Some((place(url)?, nth))).min()
+                wiring.borrow().urls.iter().zip(0..).filter_map(|(url, nth)| Some((index_of(url)?, nth))).min()
             });
             if let Some((_, from)) = from {
                 caller_nth.get_or_init(|| from);

@@ -37,7 +37,7 @@ async fn guard(server: &Server, users: &[&str], password: &str) -> Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lags_obeys_nobody_who_has_lost_the_role_root() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, lagging, other] = fleet.roles().await;
     let mut root = guard(&fleet.servers[leader], &["root", "ann"], "secret").await;
     let follower = &fleet.servers[lagging];
@@ -104,11 +104,10 @@ pub(super) fn give_pair(server: &mut Server, prefix: &str, pair: &Pair) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
     let files = tempfile::tempdir().unwrap();
-    let authority = Authority::new("peers");
-    let issue =
-        |name, serial: u64| authority.issue(name, &["127.0.0.1"], |params| params.serial_number = Some(serial.into()));
-    let trusted = file_flag(files.path(), "peer-trusted-ca-file", &authority.pem);
-    let revoked = file_flag(files.path(), "peer-crl-file", &authority.revoke(&[]));
+    let ca = Authority::new("peers");
+    let issue = |name, serial: u64| ca.issue(name, &["127.0.0.1"], |params| params.serial_number = Some(serial.into()));
+    let trusted = file_flag(files.path(), "peer-trusted-ca-file", &ca.pem);
+    let revoked = file_flag(files.path(), "peer-crl-file", &ca.revoke(&[]));
     let mut fleet = Fleet::default();
     for nth in 0..3 {
         fleet.prepare("https", &[&trusted, &revoked, "--peer-cert-allowed-cn=member"]).await;
@@ -116,7 +115,7 @@ async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
         // Its calls stay welcome, so only the side that dials can refuse it.
         give_pair(&mut fleet.servers[nth], "peer-client", &issue("member", 20));
     }
-    fleet.start_founders().await;
+    fleet.start_initial_members().await;
     let [leader, outcast, _] = fleet.roles().await;
     fleet.put(outcast, "a", "1").await;
     let check_cut_off = async |value, reason| {
@@ -131,7 +130,7 @@ async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
         file_flag(fleet.servers[outcast].scratch(), "peer-key-file", &pair.key);
         file_flag(fleet.servers[outcast].scratch(), "peer-cert-file", &pair.cert);
     };
-    file_flag(files.path(), "peer-crl-file", &authority.revoke(&[10 + outcast as u64]));
+    file_flag(files.path(), "peer-crl-file", &ca.revoke(&[10 + outcast as u64]));
     check_cut_off("2", "the member's certificate is refused: it is revoked").await;
     renew(issue("guest", 30));
     check_cut_off("3", "is not among those allowed").await;
@@ -141,14 +140,14 @@ async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
 
 #[tokio::test]
 async fn an_error_names_the_flag_for_peers_and_the_path_as_it_is() {
-    let authority = Authority::new("peers");
+    let ca = Authority::new("peers");
     for flag in ["peer-crl-file", "peer-trusted-ca-file", "peer-cert-file", "peer-client-cert-file"] {
         let mut fleet = Fleet::default();
         fleet.prepare("https", &["--replicated"]).await;
         let server = &mut fleet.servers[0];
-        give_pair(server, "peer", &authority.server());
-        give_pair(server, "peer-client", &authority.server());
-        let trusted = file_flag(server.scratch(), "peer-trusted-ca-file", &authority.pem);
+        give_pair(server, "peer", &ca.server());
+        give_pair(server, "peer-client", &ca.server());
+        let trusted = file_flag(server.scratch(), "peer-trusted-ca-file", &ca.pem);
         let wrong = format!("--{flag}={}/a--b.crt", server.scratch().display());
         server.give(&[&trusted, &wrong]);
         fleet.check_no_start(0, &format!("{wrong}: ")).await;

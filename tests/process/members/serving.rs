@@ -10,7 +10,7 @@ use super::fleet::{Fleet, check_refusal, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_lives_while_any_member_renews_it_and_ends_once() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, one, two] = fleet.roles().await;
     let mut client = fleet.client(one).await;
     let (lease, granted) = (client.lease_grant(4, None).await.unwrap().id(), Instant::now());
@@ -32,7 +32,7 @@ async fn a_lease_lives_while_any_member_renews_it_and_ends_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_a_majority_says_so() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [alone, one, two] = fleet.roles().await;
     let (url, mut patient) = (fleet.servers[alone].url(), fleet.client(alone).await);
     let mut strict = Client::connect([&url], Some(ConnectOptions::new().with_require_leader(true))).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_member_without_a_majority_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_requires_a_leader_waits_three_election_timeouts_for_one() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, alone, other] = fleet.roles().await;
     let options = ConnectOptions::new().with_require_leader(true);
     let mut strict = Client::connect([fleet.servers[alone].url()], Some(options)).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_watch_that_requires_a_leader_waits_three_election_timeouts_for_one() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_holds_at_every_member_until_the_password_changes() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let mut client = fleet.client(0).await;
     client.user_add("root", "old", None).await.unwrap();
     client.user_grant_role("root", "root").await.unwrap();
@@ -98,22 +98,20 @@ async fn a_login_holds_at_every_member_until_the_password_changes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_mutual_tls_admit_only_their_own() {
-    let (files, authority) = (tempfile::tempdir().unwrap(), Authority::new("peers"));
+    let (files, ca) = (tempfile::tempdir().unwrap(), Authority::new("peers"));
     let flag = |name: &str, pem: &str| {
         std::fs::write(files.path().join(name), pem).unwrap();
         format!("--{name}={}", files.path().join(name).display())
     };
-    let own = authority.server();
-    let flags = [
-        flag("peer-cert-file", &own.cert),
-        flag("peer-key-file", &own.key),
-        flag("peer-trusted-ca-file", &authority.pem),
-    ];
-    let mut fleet = Fleet::found("https", &[&flags[0], &flags[1], &flags[2], "--peer-cert-allowed-cn=server"]).await;
+    let own = ca.server();
+    let flags =
+        [flag("peer-cert-file", &own.cert), flag("peer-key-file", &own.key), flag("peer-trusted-ca-file", &ca.pem)];
+    let mut fleet =
+        Fleet::bootstrap("https", &[&flags[0], &flags[1], &flags[2], "--peer-cert-allowed-cn=server"]).await;
     fleet.put(2, "a", "1").await;
 
     // A new key that does not fit breaks no new connection.
-    flag("peer-key-file", &authority.server().key);
+    flag("peer-key-file", &ca.server().key);
     std::fs::write(files.path().join("fitting"), &own.key).unwrap();
     fleet.servers[2].kill();
     fleet.servers[2].give(&[&format!("--peer-key-file={}", files.path().join("fitting").display())]);
@@ -126,7 +124,7 @@ async fn members_with_mutual_tls_admit_only_their_own() {
     flag("peer-key-file", &own.key);
 
     // The others refuse its calls. It still takes part, over their connections to its valid server certificate.
-    for (round, wrong) in [Authority::new("strangers").server(), authority.client("guest")].iter().enumerate() {
+    for (round, wrong) in [Authority::new("strangers").server(), ca.client("guest")].iter().enumerate() {
         let server = &mut fleet.servers[2];
         server.kill();
         server.give(&[&flag("peer-client-cert-file", &wrong.cert), &flag("peer-client-key-file", &wrong.key)]);
@@ -156,14 +154,15 @@ async fn members_with_mutual_tls_admit_only_their_own() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_their_own_certificates_compare_their_keys() {
-    let fleet = Fleet::found("https", &["--peer-auto-tls", "--corrupt-check-time=100ms", "--log-level=debug"]).await;
+    let fleet =
+        Fleet::bootstrap("https", &["--peer-auto-tls", "--corrupt-check-time=100ms", "--log-level=debug"]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers[1].await_line("compared the keys revision=2 members=3").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_passes_over_an_endpoint_without_a_leader() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(0, "/a", "of the members").await;
     fleet.servers[1].kill();
     fleet.servers[2].kill();
@@ -192,7 +191,7 @@ async fn a_member_serves_with_a_heartbeat_of_several_seconds() {
 
 #[tokio::test]
 async fn a_leader_without_followers_flushes_at_its_stop_whatever_its_election_timeout() {
-    let mut fleet = Fleet::found("http", &["--heartbeat-interval=250", "--election-timeout=5000"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--heartbeat-interval=250", "--election-timeout=5000"]).await;
     let [leader, one, two] = fleet.roles().await;
     fleet.put(leader, "a", "1").await;
 

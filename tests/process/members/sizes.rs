@@ -7,7 +7,7 @@ use super::fleet::{Fleet, eventually};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_size_of_a_member_falls_after_defrag_although_it_keeps_its_log() {
     const VALUE_BYTES: i64 = 500_000;
-    let mut fleet = Fleet::found("http", &["--history-retention=0", "--compress-values=false"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--history-retention=0", "--compress-values=false"]).await;
     let value = "v".repeat(usize::try_from(VALUE_BYTES).unwrap());
     for _ in 0..12 {
         fleet.put(0, "key", &value).await;

@@ -204,7 +204,7 @@ async fn a_single_node_serves_without_its_peer_port_and_says_why_it_cannot_grow(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_a_majority_is_alive_and_not_ready() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(Server::kill);
     let socket = fleet.servers[0].scratch().join("notify");
@@ -239,7 +239,7 @@ async fn a_member_without_a_majority_is_alive_and_not_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_from_a_slow_start_stays_until_the_server_stops() {
-    let mut fleet = Fleet::found("http", QUICK).await;
+    let mut fleet = Fleet::bootstrap("http", QUICK).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(Server::kill);
     fleet.servers[0].spawn();
@@ -263,7 +263,7 @@ async fn a_connection_from_a_slow_start_stays_until_the_server_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn force_is_refused_beside_a_majority_and_without_a_state() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.stop(0).await;
     fleet.servers[0].give(&["--force-new-cluster"]);
     fleet.check_no_start(0, "refused while a majority answers").await;
@@ -335,7 +335,7 @@ async fn founders_may_spell_their_urls_otherwise_and_a_late_one_is_told_to_join(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_for_a_copy_runs_the_same_program_and_finds_members_that_have_moved() {
-    let mut fleet = Fleet::found("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
     let [leader, follower, absent] = fleet.roles().await;
     fleet.stop(absent).await;
     for nth in [leader, follower] {

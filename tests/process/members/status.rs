@@ -17,7 +17,7 @@ async fn await_status(fleet: &Fleet, code: i32, present: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn defrag_gives_its_advice_once_for_all_members() {
-    let fleet = Fleet::found("http", &[]).await;
+    let fleet = Fleet::bootstrap("http", &[]).await;
     let mut client = etcd_client::Client::connect([fleet.servers[0].url()], None).await.unwrap();
     let mut rng = kit::Rng::new(1);
     for _ in 0..6 {
@@ -31,7 +31,7 @@ async fn defrag_gives_its_advice_once_for_all_members() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_follows_the_members_also_without_a_majority() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     await_status(&fleet, 0, &["is healthy", "\nm0 ", "\nm1 ", "\nm2 ", " leader "]).await;
     assert_eq!(fleet.servers[0].run("defrag --cluster").unwrap().lines().count(), 3);
 

@@ -47,7 +47,7 @@ async fn export(member: &Server) -> Export {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_export_of_a_killed_leader_has_every_write_that_it_acknowledged() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     let leader = fleet.leader_among(&[0, 1, 2]).await;
     for number in 1..=5 {
         fleet.put(leader, &format!("k{number}"), "acknowledged").await;
@@ -68,7 +68,7 @@ async fn the_export_of_a_killed_leader_has_every_write_that_it_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_export_names_the_writes_that_are_not_known_to_be_committed() {
     // The leader must outlast the others long enough to log one more write.
-    let mut fleet = Fleet::found("http", &["--election-timeout=3000"]).await;
+    let mut fleet = Fleet::bootstrap("http", &["--election-timeout=3000"]).await;
     let [leader, first, second] = fleet.roles().await;
     let mut client = fleet.client(leader).await;
     let committed = client.put("sure", "1", None).await.unwrap().header().unwrap().revision();

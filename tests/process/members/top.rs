@@ -20,7 +20,7 @@ pub(super) async fn await_table(fleet: &Fleet, asked: usize, readers: &[usize], 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_counts_or_is_named_also_without_a_majority() {
-    let mut fleet = Fleet::found("http", &[]).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(1, "/stored/once/a", "1").await;
     assert!(fleet.get(0, "/stored/once/a").await.is_some());
     let all = ["at 3 of 3 members", "/read/at-m0/", "/read/at-m1/", "/read/at-m2/"];

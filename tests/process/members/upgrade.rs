@@ -84,7 +84,7 @@ impl Upgrade {
             fleet.prepare("http", FLAGS).await;
             fleet.servers[nth].program.clone_from(&older);
         }
-        fleet.start_founders().await;
+        fleet.start_initial_members().await;
 
         let is_from_0_2 = is_release(&older, "0.2");
         Some(Upgrade { fleet, older, is_from_0_2, begun: Instant::now() })

@@ -47,7 +47,7 @@ async fn await_value_files(server: &Server, count: Range<usize>) {
 
 /// Three members with 200 values, most of them in value files.
 async fn filled() -> Fleet {
-    let fleet = Fleet::found("http", &SMALL).await;
+    let fleet = Fleet::bootstrap("http", &SMALL).await;
     fill(&mut fleet.client(0).await, 0..100).await;
     fill(&mut fleet.client(1).await, 100..200).await;
     // The other members may be of an earlier release.
@@ -108,8 +108,8 @@ async fn without_compression_a_rewrite_takes_all_values_out_of_the_log_for_good(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_becomes_a_single_node_keeps_the_values_of_its_log() {
     let mut fleet = filled().await;
-    fleet.shrink(1, 0).await;
-    fleet.shrink(2, 0).await;
+    fleet.remove_member(1, 0).await;
+    fleet.remove_member(2, 0).await;
     fleet.stop(0).await;
     fleet.servers[0].give(&["--replicated=false"]);
     fleet.start(&[0]).await;

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 const VALUE_BYTES: usize = 1_000_000;
 /// Their replies are more than the server's memory.
 const CALLS: usize = 600;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server with 512 MiB whose key `a` has a large value since revision 2.
 async fn filled() -> Server {
@@ -41,7 +41,7 @@ async fn check<F: Future<Output = usize> + Send + 'static>(call: impl Fn(Channel
     for connections in [1, 100] {
         let channels: Vec<Channel> = (0..connections).map(|_| server.channel()).collect();
         let mut calls: JoinSet<usize> = channels.iter().cycle().take(CALLS).cloned().map(&call).collect();
-        while let Some(bytes) = timeout(PATIENCE, calls.join_next()).await.expect("no call hangs") {
+        while let Some(bytes) = timeout(TIMEOUT, calls.join_next()).await.expect("no call hangs") {
             assert_eq!(bytes.ok(), Some(VALUE_BYTES), "{}", server.log());
         }
     }
@@ -59,9 +59,9 @@ async fn lists_wait_for_memory() {
 #[tokio::test]
 async fn streamed_ranges_wait_for_memory() {
     check(|channel| async move {
-        let pieces = server_streaming::<_, RangeStreamResponse>(&channel, "/etcdserverpb.KV/RangeStream", list());
-        let piece = pieces.await.expect("it begins").message().await.expect("it is answered").expect("a piece");
-        piece.range_response.expect("a range").kvs[0].value.len()
+        let chunks = server_streaming::<_, RangeStreamResponse>(&channel, "/etcdserverpb.KV/RangeStream", list());
+        let chunk = chunks.await.expect("it begins").message().await.expect("it is answered").expect("a piece");
+        chunk.range_response.expect("a range").kvs[0].value.len()
     })
     .await;
 }
@@ -103,7 +103,7 @@ async fn watches_get_large_events_and_keep_no_buffer() {
         });
     }
     put(&channel).await;
-    let _idle = timeout(PATIENCE, readers.join_all()).await.expect("no watch hangs");
+    let _idle = timeout(TIMEOUT, readers.join_all()).await.expect("no watch hangs");
     put(&server.channel()).await;
 }
 

@@ -128,11 +128,11 @@ async fn the_file_is_rewritten_while_writers_and_readers_go_on() {
         [tokio::spawn(tally.clone().write(server.channel())), tokio::spawn(tally.clone().read(server.channel()))];
     let before = (disk_bytes(&server, "base.redb"), server.resident_bytes());
     let begun = Instant::now();
-    let mut rewritten = tokio::spawn(defragment(channel.clone()));
+    let mut defragmented = tokio::spawn(defragment(channel.clone()));
     let mut peak = before.1;
     let done = loop {
         peak = peak.max(server.resident_bytes());
-        if let Ok(done) = tokio::time::timeout(Duration::from_millis(5), &mut rewritten).await {
+        if let Ok(done) = tokio::time::timeout(Duration::from_millis(5), &mut defragmented).await {
             break done;
         }
     };
@@ -148,8 +148,8 @@ async fn the_file_is_rewritten_while_writers_and_readers_go_on() {
         tally.slowest_read.load(Ordering::SeqCst) / 1000,
     );
     println!("{} MiB of memory before, {} at most", before.1 / MIB, peak / MIB);
-    let floor = if mib >= 100 { 100 } else { 5 };
-    assert!(writes >= floor && reads >= floor, "clients stood still");
+    let calls_min = if mib >= 100 { 100 } else { 5 };
+    assert!(writes >= calls_min && reads >= calls_min, "clients stood still");
     assert!(before.0 >= mib * MIB && after < before.0 / 4 * 3, "{} bytes before, {after} after", before.0);
     assert!(peak < before.1 + 192 * MIB, "memory grew from {} to {peak} bytes", before.1);
     assert_eq!(disk_bytes(&server, "base.new"), 0);
@@ -181,10 +181,10 @@ async fn a_server_that_is_killed_while_it_rewrites_loses_nothing() {
         let clients =
             [tokio::spawn(tally.clone().write(server.channel())), tokio::spawn(tally.clone().read(server.channel()))];
         let begun = disk_bytes(&server, "base.redb");
-        let rewritten = tokio::spawn(defragment(server.endpoint().connect().await.expect("a connection")));
+        let defragmented = tokio::spawn(defragment(server.endpoint().connect().await.expect("a connection")));
         // Killed when so much of the new file is there, or when it has taken its place.
         let far = rng.below(size as usize) as u64;
-        while disk_bytes(&server, "base.new") <= far && !rewritten.is_finished() {
+        while disk_bytes(&server, "base.new") <= far && !defragmented.is_finished() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let unfinished = disk_bytes(&server, "base.new") > 0;
@@ -194,7 +194,7 @@ async fn a_server_that_is_killed_while_it_rewrites_loses_nothing() {
         } else {
             too_late += 1
         }
-        drop(rewritten.await);
+        drop(defragmented.await);
         for client in clients {
             client.await.expect("a client ends in order");
         }
@@ -221,10 +221,10 @@ fn log_bytes(server: &Server) -> u64 {
 }
 
 /// The seconds that rewrites took since the last start, as the server says.
-fn rewriting_seconds(server: &Server) -> f64 {
+fn defrag_seconds(server: &Server) -> f64 {
     let log = server.log();
-    let rewritten = log.lines().filter(|line| line.contains("rewrote the database file"));
-    rewritten.filter_map(|line| line.rsplit_once("seconds=")?.1.parse::<f64>().ok()).sum()
+    let defragmented = log.lines().filter(|line| line.contains("rewrote the database file"));
+    defragmented.filter_map(|line| line.rsplit_once("seconds=")?.1.parse::<f64>().ok()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -260,7 +260,7 @@ async fn what_settles_takes_half_as_much_again_as_its_data_and_gives_back_what_i
     let begun = Instant::now();
     while disk_bytes(&server, "base.redb") > least.0 / 4 {
         // The next rewrite is not before ten times as long as the last one took.
-        let limit = 180.0 + 10.0 * rewriting_seconds(&server);
+        let limit = 180.0 + 10.0 * defrag_seconds(&server);
         assert!(begun.elapsed().as_secs_f64() < limit, "it does not shrink in {limit} s:\n{}", server.log());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -49,7 +49,7 @@ async fn an_expiry_is_announced_until_the_certificate_is_renewed() {
     assert!(status.contains("is degraded") && status.contains(&format!("{file} expires in ")), "{status}");
 
     // No handshake is needed to notice a new file.
-    secured.show(&secured.authority.issue("server", &["127.0.0.1"], expired));
+    secured.show(&secured.ca.issue("server", &["127.0.0.1"], expired));
     let error = secured.server.await_line("a certificate has expired").await;
     assert!(error.contains("ERROR") && error.contains(&file) && error.contains("not_after=20"), "{error}");
     let shown = problems(&ui).await;
@@ -61,7 +61,7 @@ async fn an_expiry_is_announced_until_the_certificate_is_renewed() {
     assert!(refusal.contains(&format!("in {file} has expired on 20")), "{refusal}");
 
     let end = SystemTime::now() + Duration::from_secs(31 * 24 * 3600);
-    secured.show(&secured.authority.issue("server", &["127.0.0.1"], |own| own.not_after = end.into()));
+    secured.show(&secured.ca.issue("server", &["127.0.0.1"], |own| own.not_after = end.into()));
     sternpost(&health).run().check(0, "is healthy");
     assert_eq!(problems(&ui).await, "[]");
     let seconds = end.duration_since(UNIX_EPOCH).unwrap().as_secs() as f64;
@@ -78,12 +78,12 @@ async fn an_unusable_file_is_announced_until_it_is_replaced() {
     secured.server.await_line("cannot be loaded").await;
     sternpost(&status).run().check(0, "a TLS file has a problem");
 
-    secured.show(&secured.authority.issue("server", &["127.0.0.1"], |own| own.not_before = own.not_after));
+    secured.show(&secured.ca.issue("server", &["127.0.0.1"], |own| own.not_before = own.not_after));
     secured.server.await_line("new connections may refuse").await;
     let shown = problems(&ui).await;
     assert!(shown.contains("not valid yet") && !shown.contains("cannot be loaded"), "{shown}");
 
-    secured.show(&secured.authority.server());
+    secured.show(&secured.ca.server());
     assert!(!sternpost(&status).run().printed().contains("a TLS file"));
 }
 
@@ -99,7 +99,7 @@ async fn every_loaded_file_has_its_metric_on_a_single_node_and_on_a_member() {
         );
         let mut secured = Secured::prepare(&flags.split(' ').collect::<Vec<_>>());
         // Two samples with the same labels would fail the scrape.
-        write(&secured.file("ca"), &secured.authority.pem.repeat(2));
+        write(&secured.file("ca"), &secured.ca.pem.repeat(2));
         secured.server.start_again().await;
 
         let found: Vec<_> = expiries(&secured).await.into_keys().collect();
@@ -135,8 +135,8 @@ async fn the_ca_of_the_backup_has_its_metric_and_is_replaced_without_a_restart()
 }
 
 /// A port that only shakes hands, and whether its last handshake has succeeded.
-async fn bucket_of(authority: &Authority) -> (u16, watch::Receiver<Option<bool>>) {
-    let pair = authority.server();
+async fn bucket_of(ca: &Authority) -> (u16, watch::Receiver<Option<bool>>) {
+    let pair = ca.server();
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![pair.der()], key).unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));

@@ -22,7 +22,7 @@ use client::{Target, channel, page, shown};
 /// A server that also listens with TLS, and the files that it reads.
 struct Secured {
     server: Server,
-    authority: Authority,
+    ca: Authority,
     target: Target,
 }
 
@@ -36,19 +36,19 @@ fn write(path: &Path, content: &str) {
 impl Secured {
     /// Prepares one; `flags` may name files in `PKI`.
     fn prepare(flags: &[&str]) -> Secured {
-        let authority = Authority::new("authority");
+        let ca = Authority::new("authority");
         let mut server = Server::prepare(&[]);
         let port = free_port();
-        let secured = |server: Server| Secured { server, authority, target: Target::Port(port) };
+        let secured = |server: Server| Secured { server, ca, target: Target::Port(port) };
         server.listen_too(format!("https://127.0.0.1:{port}"));
         let directory = server.scratch().to_str().expect("text").to_owned();
         for flag in ["--cert-file=PKI/cert", "--key-file=PKI/key"].iter().chain(flags) {
             server.give(&[&flag.replace("PKI", &directory)]);
         }
         let secured = secured(server);
-        secured.show(&secured.authority.server());
-        write(&secured.file("ca"), &secured.authority.pem);
-        write(&secured.file("list"), &secured.authority.revoke(&[7]));
+        secured.show(&secured.ca.server());
+        write(&secured.file("ca"), &secured.ca.pem);
+        write(&secured.file("list"), &secured.ca.revoke(&[7]));
         secured
     }
 
@@ -69,7 +69,7 @@ impl Secured {
     }
 
     fn channel(&self, own: Option<&Pair>) -> Channel {
-        channel(&self.target, self.authority.client_config(own))
+        channel(&self.target, self.ca.client_config(own))
     }
 
     /// True if a client with this certificate is served.
@@ -79,7 +79,7 @@ impl Secured {
 
     /// The certificate that a new handshake shows, in DER.
     async fn shown(&self) -> Vec<u8> {
-        shown(&self.target, self.authority.client_config(None)).await.expect("a handshake")
+        shown(&self.target, self.ca.client_config(None)).await.expect("a handshake")
     }
 }
 
@@ -99,24 +99,24 @@ async fn only_clients_with_a_good_certificate_get_through() {
     let socket = secured.file("a.sock");
     secured.server.listen_too(format!("unixs://{}", socket.display()));
     secured.server.start_again().await;
-    let good = secured.authority.client("alice");
+    let good = secured.ca.client("alice");
     put(&secured.channel(Some(&good)), b"b").await.expect("a good certificate");
-    let over_the_file = channel(&Target::File(socket), secured.authority.client_config(Some(&good)));
+    let over_the_file = channel(&Target::File(socket), secured.ca.client_config(Some(&good)));
     assert_eq!(get(&over_the_file).await.expect("a good certificate").kvs[0].value, b"b");
     assert_eq!(get(&secured.server.channel()).await.expect("the address in the clear goes on").count, 1);
     let foreign = Authority::new("authority").client("alice");
     for (what, bad) in [
         ("none", None),
         ("foreign", Some(foreign)),
-        ("expired", Some(secured.authority.issue("alice", &[], expired))),
-        ("revoked", Some(secured.authority.numbered("alice", 7))),
+        ("expired", Some(secured.ca.issue("alice", &[], expired))),
+        ("revoked", Some(secured.ca.numbered("alice", 7))),
     ] {
         assert!(!secured.serves(bad.as_ref()).await, "{what}");
     }
     // A list that grows counts from the next handshake on; so does an authority that is replaced.
-    let later = secured.authority.numbered("alice", 8);
+    let later = secured.ca.numbered("alice", 8);
     assert!(secured.serves(Some(&later)).await);
-    write(&secured.file("list"), &secured.authority.revoke(&[7, 8]));
+    write(&secured.file("list"), &secured.ca.revoke(&[7, 8]));
     assert!(!secured.serves(Some(&later)).await && secured.serves(Some(&good)).await);
     write(&secured.file("ca"), &Authority::new("another").pem);
     assert!(!secured.serves(Some(&good)).await);
@@ -146,7 +146,7 @@ async fn certificates_change_under_traffic_and_bad_ones_are_not_taken() {
     };
     more(20).await;
     for _ in 0..5 {
-        let pair = secured.authority.server();
+        let pair = secured.ca.server();
         secured.show(&pair);
         assert_eq!(secured.shown().await, *pair.der());
         more(20).await;
@@ -168,7 +168,7 @@ async fn certificates_change_under_traffic_and_bad_ones_are_not_taken() {
     let so_far = secured.server.log().matches("the old ones stay in use").count();
     assert_eq!(complaints(), 1, "{}", secured.server.log());
     // Half a change is no change.
-    let pair = secured.authority.server();
+    let pair = secured.ca.server();
     write(&secured.file("cert"), &pair.cert);
     assert_eq!(secured.shown().await, last);
     secured.server.await_nth_line("the old ones stay in use", so_far).await;
@@ -187,18 +187,18 @@ async fn each_address_serves_what_its_flag_says() {
     let (metrics, secure_metrics, pages) = (free_port(), free_port(), free_port());
     let metrics_urls = format!("http://127.0.0.1:{metrics},https://127.0.0.1:{secure_metrics}");
     let secured = Secured::start(&["--trusted-ca-file=PKI/ca", "--listen-metrics-urls", &metrics_urls]).await;
-    let own = secured.authority.client("prometheus");
-    let config = |own| Some(secured.authority.client_config(own));
+    let own = secured.ca.client("prometheus");
+    let config = |own| Some(secured.ca.client_config(own));
     let secure = Target::Port(secure_metrics);
     assert_eq!(page(&Target::Port(metrics), "/health", None).await, Some(200));
     assert_eq!(page(&Target::Port(metrics), "/version", None).await, Some(404));
     assert_eq!(page(&secure, "/health", config(Some(&own))).await, Some(200));
     assert_eq!(page(&secure, "/health", config(None)).await, None, "one verifier for all");
     assert_eq!(page(&secured.target, "/version", config(Some(&own))).await, Some(200));
-    get(&channel(&secure, secured.authority.client_config(Some(&own)))).await.expect_err("no gRPC there");
+    get(&channel(&secure, secured.ca.client_config(Some(&own)))).await.expect_err("no gRPC there");
     let secured = Secured::start(&["--listen-client-http-urls", &format!("http://127.0.0.1:{pages}")]).await;
     assert_eq!(page(&Target::Port(pages), "/version", None).await, Some(200));
-    assert_eq!(page(&secured.target, "/version", Some(secured.authority.client_config(None))).await, Some(404));
+    assert_eq!(page(&secured.target, "/version", Some(secured.ca.client_config(None))).await, Some(404));
     assert!(secured.serves(None).await);
 }
 
@@ -222,7 +222,7 @@ async fn a_certificate_of_its_own_making_outlives_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_is_saved_over_tls() {
     let secured = Secured::start(&["--trusted-ca-file=PKI/ca", "--client-cert-auth"]).await;
-    let own = secured.authority.client("backup");
+    let own = secured.ca.client("backup");
     put(&secured.channel(Some(&own)), b"b").await.expect("a good certificate");
     write(&secured.file("own.cert"), &own.cert);
     write(&secured.file("own.key"), &own.key);
@@ -287,7 +287,7 @@ async fn silent_connections_to_an_open_port_keep_no_client_out() {
     // Room for 50 connections.
     secured.server.limit(Some("ulimit -n 200".to_owned()));
     secured.server.start_again().await;
-    let own = secured.authority.client("apiserver");
+    let own = secured.ca.client("apiserver");
     let channel = secured.channel(Some(&own));
     let mut watches = vec![watch(&channel).await];
     let mut silent = Vec::new();
@@ -315,7 +315,7 @@ const WITH_LIST: &[&str] = &["--trusted-ca-file=PKI/ca", "--client-crl-file=PKI/
 async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
     let secured = Secured::start(WITH_LIST).await;
     let [mut revoked, mut other] = [8, 9].map(|serial| {
-        let channel = secured.channel(Some(&secured.authority.numbered("alice", serial)));
+        let channel = secured.channel(Some(&secured.ca.numbered("alice", serial)));
         kit::support::client::Duplex::<WatchRequest, WatchResponse>::open(&channel, "/etcdserverpb.Watch/Watch")
     });
     // A request to watch the key `a`.
@@ -326,7 +326,7 @@ async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
     }
     // A damaged key does not hold the list back, and no handshake is needed to notice it.
     write(&secured.file("key"), "damaged");
-    write(&secured.file("list"), &secured.authority.revoke(&[8]));
+    write(&secured.file("list"), &secured.ca.revoke(&[8]));
     assert!(secured.server.await_line("an open connection is closed").await.contains("it is revoked"));
     assert!(matches!(revoked.next().await, Some(Err(_))));
     other.send(create());
@@ -341,13 +341,13 @@ async fn a_foreign_older_or_expired_list_is_logged_and_lifts_no_revocation() {
     secured.server.spawn();
     assert_eq!(secured.server.wait().await.code(), Some(1));
     secured.server.await_line("no authority of --trusted-ca-file signed this list").await;
-    write(&secured.file("list"), &secured.authority.revoke_days_ago(3, &[7]));
+    write(&secured.file("list"), &secured.ca.revoke_days_ago(3, &[7]));
     secured.server.start_again().await;
     secured.server.await_line("--client-crl-file has expired").await;
-    for (list, line) in [(foreign, "signed this list"), (secured.authority.revoke_days_ago(4, &[]), "is older than")] {
+    for (list, line) in [(foreign, "signed this list"), (secured.ca.revoke_days_ago(4, &[]), "is older than")] {
         write(&secured.file("list"), &list);
         secured.server.await_line(line).await;
-        assert!(!secured.serves(Some(&secured.authority.numbered("alice", 7))).await, "{line}");
-        assert!(secured.serves(Some(&secured.authority.numbered("alice", 8))).await, "{line}");
+        assert!(!secured.serves(Some(&secured.ca.numbered("alice", 7))).await, "{line}");
+        assert!(secured.serves(Some(&secured.ca.numbered("alice", 8))).await, "{line}");
     }
 }

@@ -102,9 +102,9 @@ impl Volume {
         let mut others: File = OpenOptions::new().append(true).create(true).open(path).expect("a file");
         // Btrfs and XFS free the space of a deleted file only later.
         assert!(Command::new("sync").arg("-f").arg(&self.path).status().expect("sync is there").success());
-        for piece in [256 << 10, 4096] {
-            let filler = vec![1; piece];
-            while self.free() >= piece as u64 {
+        for chunk in [256 << 10, 4096] {
+            let filler = vec![1; chunk];
+            while self.free() >= chunk as u64 {
                 match others.write_all(&filler).and_then(|()| others.sync_data()) {
                     Ok(()) => {}
                     Err(error) if error.kind() == ErrorKind::StorageFull => break,

@@ -29,7 +29,7 @@ const CLIENTS: u64 = 16;
 /// Puts in a transaction.
 const BATCH: u64 = 8;
 /// How long writes may take to come back.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often; `None` and a skipped test at the small size, or without a volume.
 fn cycles() -> Option<u64> {
@@ -115,7 +115,7 @@ async fn writes_come_back(server: &mut Server, channel: &Channel) -> Duration {
             Ok(_) => return begun.elapsed(),
             Err(status) => check_refusal(&status, server),
         }
-        assert!(begun.elapsed() < PATIENCE, "nothing may be written:\n{}", server.log());
+        assert!(begun.elapsed() < TIMEOUT, "nothing may be written:\n{}", server.log());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -167,7 +167,7 @@ async fn others_take_the_rest(volume: &Volume, server: &Server) {
     let (begun, whole) = (Instant::now(), (volume.total() / 2).min(64 * MIB));
     // A few free blocks are too few to be taken for the ballast.
     while disk_bytes(server, "ballast") < whole / 10 * 9 && volume.free() > MIB / 4 {
-        assert!(begun.elapsed() < PATIENCE, "the ballast is not filled up");
+        assert!(begun.elapsed() < TIMEOUT, "the ballast is not filled up");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     volume.fill();

@@ -12,7 +12,7 @@ async fn await_status(server: &Server, part: &str, is_there: bool) {
         if status.contains(part) == is_there {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "{status}");
+        assert!(begun.elapsed() < TIMEOUT, "{status}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -55,13 +55,13 @@ async fn every_command_takes_endpoints_as_etcdctl_does() {
 async fn a_failure_of_tls_names_its_cause_and_the_next_step() {
     let mut server = Server::prepare(&[]);
     let here = &server.scratch().to_owned();
-    let authority = Authority::new("ours");
+    let ca = Authority::new("ours");
     let stranger = Authority::new("theirs");
-    std::fs::write(here.join("ca"), &authority.pem).unwrap();
+    std::fs::write(here.join("ca"), &ca.pem).unwrap();
     std::fs::write(here.join("other-ca"), &stranger.pem).unwrap();
-    save(here, "server", &authority.issue("server", &["127.0.0.1"], |_| {}));
-    save(here, "good", &authority.client("good"));
-    save(here, "old", &authority.issue("old", &[], expired));
+    save(here, "server", &ca.issue("server", &["127.0.0.1"], |_| {}));
+    save(here, "good", &ca.client("good"));
+    save(here, "old", &ca.issue("old", &[], expired));
     save(here, "foreign", &stranger.client("foreign"));
     for (flag, file) in [("cert-file", "server.crt"), ("key-file", "server.key"), ("trusted-ca-file", "ca")] {
         server.give(&[&format!("--{flag}={}", here.join(file).display())]);

@@ -145,16 +145,16 @@ async fn a_large_revision_comes_in_fragments_to_those_who_asked_for_it() {
     client.txn(both(b'1')).await.unwrap();
     let watch = |options: WatchOptions| options.with_prev_key().with_prefix();
     let mut whole = client.watch("", Some(watch(WatchOptions::new()).with_all_keys())).await.unwrap();
-    let mut pieces = client.watch("", Some(watch(WatchOptions::new()).with_all_keys().with_fragment())).await.unwrap();
-    assert!(next(&mut whole).await.created() && next(&mut pieces).await.created());
+    let mut chunks = client.watch("", Some(watch(WatchOptions::new()).with_all_keys().with_fragment())).await.unwrap();
+    assert!(next(&mut whole).await.created() && next(&mut chunks).await.created());
     client.txn(both(b'2')).await.unwrap();
     let message = next(&mut whole).await;
     assert_eq!(message.events().len(), 2, "without fragments a revision is one message");
-    let (first, second) = (next(&mut pieces).await, next(&mut pieces).await);
-    for (piece, key) in [(&first, b"a"), (&second, b"b")] {
-        let event = piece.events().first().expect("an event");
+    let (first, second) = (next(&mut chunks).await, next(&mut chunks).await);
+    for (chunk, key) in [(&first, b"a"), (&second, b"b")] {
+        let event = chunk.events().first().expect("an event");
         assert_eq!(
-            (piece.events().len(), event.kv().unwrap().key(), event.kv().unwrap().mod_revision()),
+            (chunk.events().len(), event.kv().unwrap().key(), event.kv().unwrap().mod_revision()),
             (1, &key[..], 3)
         );
         assert_eq!(event.prev_kv().unwrap().value(), large(b'1'));

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::others_are_served;
-use super::sockets::{DATA, END_HEADERS, END_STREAM, HEADERS, PATIENCE, frame, greeting, next_frame, open};
+use super::sockets::{DATA, END_HEADERS, END_STREAM, HEADERS, TIMEOUT, frame, greeting, next_frame, open};
 
 /// Symbols with the lengths of their Huffman codes, in the order of the codes (RFC 7541, appendix B).
 const CODES: [(usize, &str); 8] = [
@@ -110,14 +110,14 @@ impl Encoder {
         cuts.sort_unstable();
         let mut frames = Vec::new();
         for (number, cut) in cuts.windows(2).enumerate() {
-            let piece = &block[cut[0]..cut[1]];
+            let chunk = &block[cut[0]..cut[1]];
             let flags = if cut[1] == block.len() { END_HEADERS } else { 0 };
             frames.extend(match number {
                 0 if self.rng.chance(30) => {
-                    frame(HEADERS, flags | 0x28, stream, &[&[2, 0, 0, 0, 0, 9], piece, &[0, 0]].concat())
+                    frame(HEADERS, flags | 0x28, stream, &[&[2, 0, 0, 0, 0, 9], chunk, &[0, 0]].concat())
                 }
-                0 => frame(HEADERS, flags, stream, piece),
-                _ => frame(9, flags, stream, piece),
+                0 => frame(HEADERS, flags, stream, chunk),
+                _ => frame(9, flags, stream, chunk),
             });
         }
         frames
@@ -152,8 +152,8 @@ async fn every_spelling_of_every_authority_is_answered() {
         let authority = *encoder.rng.pick(&AUTHORITIES);
         let block = encoder.block("/grpc.health.v1.Health/Check", authority);
         let sent = [encoder.frames(number, &block), frame(DATA, END_STREAM, number, &[0; 5])].concat();
-        for piece in sent.chunks(1 + encoder.rng.below(sent.len())) {
-            stream.write_all(piece).await.unwrap();
+        for chunk in sent.chunks(1 + encoder.rng.below(sent.len())) {
+            stream.write_all(chunk).await.unwrap();
         }
         assert_eq!(reply(&mut stream).await, [0, 0, 0, 0, 2, 8, 1], "{authority}");
     }
@@ -188,7 +188,7 @@ async fn damaged_headers_end_only_their_connection() {
         }
         let mut stream = open(&server, &[greeting(), sent].concat()).await;
         drop(stream.shutdown().await);
-        drop(timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.expect("the connection ends"));
+        drop(timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await.expect("the connection ends"));
     }
     others_are_served(&server.channel()).await;
 }

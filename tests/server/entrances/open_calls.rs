@@ -66,7 +66,7 @@ async fn a_watch_too_many_is_refused_and_the_others_go_on() {
         // The server learns of the ended streams a little later.
         while client.watch("other", None).await.is_err() {}
     };
-    timeout(PATIENCE, served).await.expect("no call hangs");
+    timeout(TIMEOUT, served).await.expect("no call hangs");
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn one_connection_carries_10_000_watch_streams() {
             assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
         }
     };
-    timeout(2 * PATIENCE, served).await.expect("no call hangs");
+    timeout(2 * TIMEOUT, served).await.expect("no call hangs");
 }
 
 /// Opens many connections that each send `input`. The server may close any of them.

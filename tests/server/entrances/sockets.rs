@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Long enough for any machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
@@ -39,7 +39,7 @@ pub(super) async fn next_frame(stream: &mut TcpStream) -> (u8, u8, Vec<u8>) {
 /// The same, or `None` if the connection has ended.
 pub(super) async fn frame_or_end(stream: &mut (impl AsyncRead + Unpin)) -> Option<(u8, u8, Vec<u8>)> {
     let mut head = [0; 9];
-    tokio::time::timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("a frame in time").ok()?;
+    tokio::time::timeout(TIMEOUT, stream.read_exact(&mut head)).await.expect("a frame in time").ok()?;
     let [a, b, c, kind, flags, ..] = head;
     let mut payload = vec![0; usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c)];
     stream.read_exact(&mut payload).await.ok()?;
@@ -84,7 +84,7 @@ pub(super) fn message(kind: u8, payload: &[u8]) -> Vec<u8> {
 
 /// The first byte and the payload of the server's next websocket frame.
 pub(super) async fn next_message(stream: &mut TcpStream) -> (u8, Vec<u8>) {
-    let kind = tokio::time::timeout(PATIENCE, stream.read_u8()).await.expect("a frame in time").expect("a frame");
+    let kind = tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect("a frame in time").expect("a frame");
     let length = match stream.read_u8().await.unwrap() {
         126 => stream.read_u16().await.unwrap().into(),
         127 => stream.read_u64().await.unwrap().try_into().unwrap(),
@@ -106,14 +106,14 @@ pub(super) async fn farewell(stream: &mut TcpStream) -> (u16, String) {
 }
 
 /// Sends pieces until the server takes nothing for a second, or closes. Fails if it takes `bytes_max` bytes.
-pub(super) async fn send_until_blocked(stream: &mut TcpStream, bytes_max: usize, mut piece: impl FnMut() -> Vec<u8>) {
+pub(super) async fn send_until_blocked(stream: &mut TcpStream, bytes_max: usize, mut chunk: impl FnMut() -> Vec<u8>) {
     let mut sent = 0;
     while sent < bytes_max {
-        let piece = piece();
-        if !matches!(tokio::time::timeout(Duration::from_secs(1), stream.write_all(&piece)).await, Ok(Ok(()))) {
+        let chunk = chunk();
+        if !matches!(tokio::time::timeout(Duration::from_secs(1), stream.write_all(&chunk)).await, Ok(Ok(()))) {
             return;
         }
-        sent += piece.len();
+        sent += chunk.len();
     }
     panic!("the server took {sent} bytes from a client that reads nothing");
 }

@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use super::sockets::*;
 use super::{capped, others_are_served};
 
-const PLACES: usize = 16;
+const SLOTS: usize = 16;
 
-async fn with_few_places() -> Server {
+async fn with_few_slots() -> Server {
     let mut server = Server::prepare(&["--bcrypt-cost=4"]);
-    server.limit(Some(format!("ulimit -n {}", 150 + PLACES)));
+    server.limit(Some(format!("ulimit -n {}", 150 + SLOTS)));
     server.start_again().await;
     server
 }
@@ -22,7 +22,7 @@ async fn check_served_behind(server: &Server, login: Option<ConnectOptions>, ope
     let mut watches = Vec::new();
     for (number, opening) in openings.iter().enumerate() {
         let mut silent = Vec::new();
-        for _ in 0..PLACES + 2 {
+        for _ in 0..SLOTS + 2 {
             silent.push(open(server, opening).await);
         }
         let served = async {
@@ -35,7 +35,7 @@ async fn check_served_behind(server: &Server, login: Option<ConnectOptions>, ope
                 assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
             }
         };
-        timeout(PATIENCE, served).await.unwrap_or_else(|_| panic!("no place behind opening {number}"));
+        timeout(TIMEOUT, served).await.unwrap_or_else(|_| panic!("no place behind opening {number}"));
     }
 }
 
@@ -47,12 +47,12 @@ async fn unfinished_requests_leave_for_a_client() {
         [greeting(), call(1, "/etcdserverpb.KV/Range"), frame(DATA, 0, 1, &[0; 5])].concat(),
         [greeting(), call(1, "/etcdserverpb.Watch/Watch")].concat(),
     ];
-    check_served_behind(&with_few_places().await, None, &openings).await;
+    check_served_behind(&with_few_slots().await, None, &openings).await;
 }
 
 #[tokio::test]
 async fn streams_without_a_login_leave_for_a_user() {
-    let server = with_few_places().await;
+    let server = with_few_slots().await;
     let mut client = Client::connect([server.url()], None).await.unwrap();
     client.user_add("root", "hunter2", None).await.unwrap();
     client.user_grant_role("root", "root").await.unwrap();
@@ -68,13 +68,13 @@ async fn streams_without_a_login_leave_for_a_user() {
 
 #[tokio::test]
 async fn an_evicted_websocket_is_told_why_and_one_with_a_watch_stays() {
-    let server = with_few_places().await;
+    let server = with_few_slots().await;
     let mut watch = websocket(&server, "/v3/watch").await;
     watch.write_all(&message(0x81, br#"{"create_request":{"key":"b3RoZXI="}}"#)).await.unwrap();
     next_message(&mut watch).await;
     // Several fall silent in the same millisecond, so any of them may be the first to go.
     let mut farewells = tokio::task::JoinSet::new();
-    for _ in 0..PLACES {
+    for _ in 0..SLOTS {
         let mut idle = websocket(&server, "/v3/kv/range").await;
         farewells.spawn(async move { farewell(&mut idle).await });
     }

@@ -7,7 +7,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::capped;
-use super::sockets::{DATA, END_STREAM, PATIENCE, call, frame, greeting, open};
+use super::sockets::{DATA, END_STREAM, TIMEOUT, call, frame, greeting, open};
 
 #[tokio::test]
 async fn many_unread_replies_of_one_connection_leave_room_for_others() {
@@ -21,7 +21,7 @@ async fn many_unread_replies_of_one_connection_leave_room_for_others() {
     let calls = (0..CALLS).flat_map(|number| range(2 * number + 1)).flatten();
     let mut stream = open(&server, &greeting().into_iter().chain(calls).collect::<Vec<u8>>()).await;
     // No window is granted, so the replies stay in the server until it closes the connection.
-    drop(timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.expect("the connection is closed"));
+    drop(timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await.expect("the connection is closed"));
     let range = RangeRequest { key: "a".into(), ..Default::default() };
     let reply: RangeResponse = unary(&channel, "/etcdserverpb.KV/Range", range).await.unwrap();
     assert_eq!(reply.kvs[0].value.len(), 180_000);
@@ -46,5 +46,5 @@ async fn a_reader_gets_every_event_of_more_watches_than_the_budgets_hold() {
         client.put("a", vec![7; VALUE_BYTES], None).await.unwrap();
         readers.join_all().await
     };
-    assert_eq!(timeout(PATIENCE, served).await.expect("no call hangs"), [VALUE_BYTES; WATCHES]);
+    assert_eq!(timeout(TIMEOUT, served).await.expect("no call hangs"), [VALUE_BYTES; WATCHES]);
 }

@@ -37,12 +37,12 @@ impl Apiserver {
         let log = directory.join("apiserver.log");
         let output = File::create(&log)?;
 
-        let Certificates { authority, certificate, key, .. } = &certificates;
+        let Certificates { ca, certificate, key, .. } = &certificates;
         let mut command = Command::new(&program);
         command.args(["--etcd-servers", store, "--bind-address", host, "--secure-port", port]);
         // The reconciler refuses a loopback address.
         command.args(["--advertise-address", host, "--endpoint-reconciler-type=none"]);
-        command.args(["--tls-cert-file", certificate, "--tls-private-key-file", key, "--client-ca-file", authority]);
+        command.args(["--tls-cert-file", certificate, "--tls-private-key-file", key, "--client-ca-file", ca]);
         command.args(["--service-account-key-file", certificate, "--service-account-signing-key-file", key]);
         command.args(["--service-account-issuer=load", "--service-cluster-ip-range=10.0.0.0/24"]);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::bench::certificates::Certificates;
-use crate::bench::data_volume::Place;
-use crate::bench::figures::{Figures, Meter, note, note_latencies};
+use crate::bench::data_volume::DataVolume;
+use crate::bench::figures::{Figures, Meter, record_latencies, set_figure};
 use crate::bench::phases::{Client, Drive, Phase};
 use crate::bench::server::{Binaries, Kind, Server};
 use crate::beside::Beside;
@@ -20,14 +20,14 @@ const FILL_PUTS: u64 = 100;
 const TURNS_OF_SEED: u64 = 1_000_000_007;
 
 /// How long the first answer may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks whether it is there.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running server over data of its own.
 pub(crate) struct Cell<'a> {
     pub(crate) server: Server,
-    pub(crate) place: &'a Place,
+    pub(crate) volume: &'a DataVolume,
     pub(crate) binaries: &'a Binaries,
     /// 1 is the documented size.
     pub(crate) scale: f64,
@@ -129,7 +129,7 @@ impl Cell<'_> {
         if self.server.tls.is_some() {
             return Ok(());
         }
-        self.server.tls = Some(Certificates::make(&self.place.path())?);
+        self.server.tls = Some(Certificates::make(&self.volume.path())?);
         self.rest().await
     }
 
@@ -168,8 +168,8 @@ impl Cell<'_> {
         drive.enter(1);
         let (answered, began) = (drive.answered(), Instant::now());
         // A slow machine may need longer for one answer.
-        while began.elapsed() < self.measured || (drive.answered() == answered && began.elapsed() < PATIENCE) {
-            tokio::time::sleep(self.measured.saturating_sub(began.elapsed()).max(LOOK)).await;
+        while began.elapsed() < self.measured || (drive.answered() == answered && began.elapsed() < TIMEOUT) {
+            tokio::time::sleep(self.measured.saturating_sub(began.elapsed()).max(POLL_INTERVAL)).await;
         }
         let used = meter.end();
         drive.enter(2);
@@ -180,13 +180,13 @@ impl Cell<'_> {
         let all = phases.iter().map(Phase::requests).sum();
         let phase = phases.get(1).ok_or("no phase was measured")?;
         if phase.requests() == 0 {
-            return Err(format!("no request was answered within {PATIENCE:?}").into());
+            return Err(format!("no request was answered within {TIMEOUT:?}").into());
         }
         let mut figures = used.figures(phase.requests());
         if phase.items != phase.requests() {
-            note(&mut figures, "items_rate", phase.items as f64 / used.seconds());
+            set_figure(&mut figures, "items_rate", phase.items as f64 / used.seconds());
         }
-        note_latencies(&mut figures, "", &phase.latencies);
+        record_latencies(&mut figures, "", &phase.latencies);
         Ok((figures, all))
     }
 
@@ -194,19 +194,19 @@ impl Cell<'_> {
     /// part of what they cost.
     pub(crate) async fn steady_writes(&mut self, size: Size, work: Work, rate: u64) -> Result<Figures, Failure> {
         self.rest().await?;
-        let before = self.place.written(self.server.pid())?;
+        let before = self.volume.written(self.server.pid())?;
         let (mut figures, requests) = self.steady(size, work, rate).await?;
         let after = self.written_at_rest().await?;
-        note(&mut figures, "written_bytes", (after - before) as f64 / requests as f64);
+        set_figure(&mut figures, "written_bytes", (after - before) as f64 / requests as f64);
         Ok(figures)
     }
 
     /// Bytes written so far, with what a stop in order writes; the server runs again afterwards.
     pub(crate) async fn written_at_rest(&mut self) -> Result<u64, Failure> {
         // Of a process that has ended, /proc says nothing.
-        let running = self.place.written(self.server.pid())?;
+        let running = self.volume.written(self.server.pid())?;
         self.server.stop().await?;
-        let stopped = self.place.written(None)?;
+        let stopped = self.volume.written(None)?;
         self.server.run().await?;
         Ok(stopped.max(running))
     }

@@ -14,7 +14,7 @@ use crate::Failure;
 /// The paths of the files, and a client that uses them.
 #[derive(Clone)]
 pub(crate) struct Certificates {
-    pub(crate) authority: String,
+    pub(crate) ca: String,
     pub(crate) certificate: String,
     pub(crate) key: String,
     pub(crate) client: Arc<ClientConfig>,
@@ -26,11 +26,11 @@ impl Certificates {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "authority");
-        let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         let key = KeyPair::generate()?;
-        let certificate = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &authority)?;
+        let certificate = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &ca)?;
         let mut roots = RootCertStore::empty();
-        roots.add(authority.der().clone())?;
+        roots.add(ca.der().clone())?;
         let mut provider = ring::default_provider();
         // The first choice of Go's clients.
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
@@ -44,7 +44,7 @@ impl Certificates {
             fs::write(&path, text).map(|()| path.display().to_string())
         };
         Ok(Certificates {
-            authority: write("ca.crt", authority.pem())?,
+            ca: write("ca.crt", ca.pem())?,
             certificate: write("load.crt", certificate.pem())?,
             key: write("load.key", key.serialize_pem())?,
             client: Arc::new(client),

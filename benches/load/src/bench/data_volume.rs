@@ -18,7 +18,7 @@ const OVERHEAD_MIB: u64 = 256;
 const CLAIM: &str = "claimed-by-load";
 
 /// A directory for one server at a time.
-pub(crate) struct Place {
+pub(crate) struct DataVolume {
     root: PathBuf,
     loops: bool,
     keep: bool,
@@ -27,16 +27,16 @@ pub(crate) struct Place {
     shared_disk: Option<String>,
 }
 
-impl Place {
+impl DataVolume {
     /// Under `root`; with loop devices, so that bytes can be counted on a disk that nobody else writes to, if this is root's process.
     /// The file behind them and the data of all rounds are left for the next one if `keep`.
-    pub(crate) fn new(root: &Path, loops: bool, keep: bool) -> Result<Place, Failure> {
+    pub(crate) fn new(root: &Path, loops: bool, keep: bool) -> Result<DataVolume, Failure> {
         fs::create_dir_all(root)?;
         claim(root)?;
 
         let loops = loops && rustix::process::geteuid().is_root();
         let shared_disk = process::disk_named(fs::metadata(root)?.dev());
-        Ok(Place { root: root.canonicalize()?, loops, keep, device: None, shared_disk })
+        Ok(DataVolume { root: root.canonicalize()?, loops, keep, device: None, shared_disk })
     }
 
     /// How bytes are counted. A shared disk includes other processes, and /proc counts whole folios of the page cache.
@@ -162,7 +162,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for DataVolume {
     fn drop(&mut self) {
         self.unmount();
         self.remove("data");
@@ -252,17 +252,17 @@ mod tests {
     #[test]
     fn a_place_deletes_only_what_a_run_has_made() {
         let root = std::env::temp_dir().join(format!("load-place-{}", std::process::id()));
-        let mut killed = Place::new(&root, false, false).unwrap();
+        let mut killed = DataVolume::new(&root, false, false).unwrap();
         killed.make_fresh(0, false).unwrap();
         fs::write(root.join("data/first"), "").unwrap();
         killed.make_fresh(0, false).unwrap();
         assert!(root.join("used/0/first").exists() && !root.join("data/first").exists());
-        drop(Place::new(&root, false, false).unwrap());
+        drop(DataVolume::new(&root, false, false).unwrap());
         assert!(!root.join("data").exists() && !root.join("used").exists(), "the remains of a run are deleted");
         drop(killed);
 
         fs::create_dir_all(root.join("data/precious")).unwrap();
-        let refusal = Place::new(&root, false, false).err().unwrap().to_string();
+        let refusal = DataVolume::new(&root, false, false).err().unwrap().to_string();
         assert!(refusal.contains("data exists"), "{refusal}");
         assert!(root.join("data/precious").exists());
         fs::remove_dir_all(root).unwrap();

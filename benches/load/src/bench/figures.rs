@@ -12,7 +12,7 @@ pub(crate) type Figures = BTreeMap<String, f64>;
 const MIB: f64 = 1024.0;
 
 /// Adds one.
-pub(crate) fn note(figures: &mut Figures, name: &str, value: f64) {
+pub(crate) fn set_figure(figures: &mut Figures, name: &str, value: f64) {
     figures.insert(name.to_owned(), value);
 }
 
@@ -82,23 +82,23 @@ impl Used {
     pub(crate) fn figures(&self, requests: u64) -> Figures {
         let mut figures = Figures::new();
         let each = |micros: u64| micros as f64 / requests.max(1) as f64;
-        note(&mut figures, "requests", requests as f64);
-        note(&mut figures, "seconds", self.seconds);
-        note(&mut figures, "rate", requests as f64 / self.seconds);
-        note(&mut figures, "cpu_us", each(self.server_micros));
-        note(&mut figures, "client_cpu_us", each(self.client_micros));
+        set_figure(&mut figures, "requests", requests as f64);
+        set_figure(&mut figures, "seconds", self.seconds);
+        set_figure(&mut figures, "rate", requests as f64 / self.seconds);
+        set_figure(&mut figures, "cpu_us", each(self.server_micros));
+        set_figure(&mut figures, "client_cpu_us", each(self.client_micros));
         let others = self.machine_micros.saturating_sub(self.server_micros + self.client_micros);
-        note(&mut figures, "other_cores", others as f64 / 1e6 / self.seconds);
-        note(&mut figures, "idle_mib", self.resident_before_kib as f64 / MIB);
-        note(&mut figures, "peak_mib", self.peak_kib as f64 / MIB);
+        set_figure(&mut figures, "other_cores", others as f64 / 1e6 / self.seconds);
+        set_figure(&mut figures, "idle_mib", self.resident_before_kib as f64 / MIB);
+        set_figure(&mut figures, "peak_mib", self.peak_kib as f64 / MIB);
         figures
     }
 }
 
 /// Adds the latencies, in milliseconds, their names led by `prefix`.
-pub(crate) fn note_latencies(figures: &mut Figures, prefix: &str, latencies: &Latencies) {
+pub(crate) fn record_latencies(figures: &mut Figures, prefix: &str, latencies: &Latencies) {
     for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
         let micros = latencies.value_at_quantile(quantile);
-        note(figures, &format!("{prefix}{name}_ms"), micros as f64 / 1000.0);
+        set_figure(figures, &format!("{prefix}{name}_ms"), micros as f64 / 1000.0);
     }
 }

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use crate::Failure;
 use cell::Cell;
-use data_volume::Place;
+use data_volume::DataVolume;
 use record::Record;
 use rows::{GROUPS, Group, Needs, Row};
 use server::{Binaries, Kind, Server};
@@ -94,18 +94,18 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.binaries.check_flags_for(&arguments.servers)?;
 
     record::open(&arguments.results)?;
-    let mut place = Place::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
+    let mut volume = DataVolume::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
     let proto = Record {
         scale: arguments.scale,
         seed: arguments.seed,
-        bytes_by: place.counts_by().to_owned(),
+        bytes_by: volume.counts_by().to_owned(),
         ..Record::of_run(arguments.run.as_deref())?
     };
     println!("{} commit {} scale {} seed {}", proto.machine, proto.commit, proto.scale, proto.seed);
     let (mut ended, mut stopped) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut failures = 0;
     tokio::select! {
-        result = measure(arguments, &chosen, &mut place, &proto, &mut failures) => result?,
+        result = measure(arguments, &chosen, &mut volume, &proto, &mut failures) => result?,
         _ = ended.recv() => return Err("ended by SIGTERM".into()),
         _ = stopped.recv() => return Err("ended by SIGINT".into()),
     }
@@ -134,7 +134,7 @@ fn choose(names: &[String]) -> Result<Vec<(&'static Group, Vec<&'static Row>)>, 
 async fn measure(
     arguments: &Arguments,
     chosen: &[(&'static Group, Vec<&'static Row>)],
-    place: &mut Place,
+    volume: &mut DataVolume,
     proto: &Record,
     failures: &mut u32,
 ) -> Result<(), Failure> {
@@ -145,7 +145,7 @@ async fn measure(
                 // Each round begins with another server.
                 let Some(&kind) = kinds.get((turn + usize::try_from(round)?) % kinds.len()) else { continue };
                 let named = Record { server: kind.name().to_owned(), round: round + 1, ..proto.clone() };
-                *failures += measure_cell(arguments, group, rows, place, kind, &named).await?;
+                *failures += measure_cell(arguments, group, rows, volume, kind, &named).await?;
             }
         }
     }
@@ -157,17 +157,17 @@ async fn measure_cell(
     arguments: &Arguments,
     group: &Group,
     rows: &[&Row],
-    place: &mut Place,
+    volume: &mut DataVolume,
     kind: Kind,
     named: &Record,
 ) -> Result<u32, Failure> {
     let Needs { disk_mib, time: limit } = group.needs(arguments.gigabytes);
-    place.make_fresh(disk_mib, arguments.sparse_disk)?;
-    let server = Server::start(kind, &arguments.binaries, &place.path(), &[]).await;
+    volume.make_fresh(disk_mib, arguments.sparse_disk)?;
+    let server = Server::start(kind, &arguments.binaries, &volume.path(), &[]).await;
     let mut failures = 0;
     let mut cell = server.map(|server| Cell {
         server,
-        place,
+        volume,
         binaries: &arguments.binaries,
         scale: arguments.scale,
         seed: arguments.seed,

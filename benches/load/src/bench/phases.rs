@@ -53,7 +53,7 @@ struct Shared {
 }
 
 impl Shared {
-    fn note(&self, done: Result<Done, Failure>, latency: Duration) -> Result<(), Failure> {
+    fn record(&self, done: Result<Done, Failure>, latency: Duration) -> Result<(), Failure> {
         let mut phases = self.phases.lock().map_err(|_| "a client panicked")?;
         let phase = phases.get_mut(self.phase.load(Ordering::SeqCst)).ok_or("there is no such phase")?;
         match done {
@@ -133,7 +133,7 @@ async fn work<C: Client>(mut client: C, shared: Arc<Shared>) -> Result<(), Failu
         }
         let done = client.once(shared.first + turn).await;
         let failed = done.is_err();
-        shared.note(done, began.elapsed())?;
+        shared.record(done, began.elapsed())?;
         if failed {
             tokio::time::sleep(AFTER_ERROR).await;
         }

@@ -19,9 +19,9 @@ use crate::pb::etcdserverpb as pb;
 use crate::worker::RANGE;
 
 /// How long a start or a stop may take.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Between two looks whether it is done.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// etcd keeps this many WAL files, and deletes older ones every 30 seconds.
 const ETCD_WAL_FILES: usize = 5;
@@ -163,7 +163,7 @@ impl Server {
     }
 
     /// Starts three servers as the members of a new cluster. Those with mutual TLS demand it of their peers too.
-    pub(crate) async fn found([mut a, mut b, mut c]: [Server; 3]) -> Result<[Server; 3], Failure> {
+    pub(crate) async fn bootstrap([mut a, mut b, mut c]: [Server; 3]) -> Result<[Server; 3], Failure> {
         [&mut a, &mut b, &mut c].into_iter().for_each(Server::secure_peers);
         let all = format!("a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
         for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
@@ -174,10 +174,10 @@ impl Server {
     }
 
     fn secure_peers(&mut self) {
-        let Some(Certificates { authority, certificate, key, .. }) = &self.tls else { return };
+        let Some(Certificates { ca, certificate, key, .. }) = &self.tls else { return };
         self.peer_url = self.peer_url.replace("http:", "https:");
         self.command.extend([
-            format!("--peer-trusted-ca-file={authority}"),
+            format!("--peer-trusted-ca-file={ca}"),
             format!("--peer-cert-file={certificate}"),
             format!("--peer-key-file={key}"),
             "--peer-client-cert-auth".to_owned(),
@@ -267,8 +267,8 @@ impl Server {
         if self.kind == Kind::EtcdApart {
             flags.extend(["--listen-client-http-urls", &pages]);
         }
-        if let Some(Certificates { authority, certificate, key, .. }) = &self.tls {
-            flags.extend(["--trusted-ca-file", authority]);
+        if let Some(Certificates { ca, certificate, key, .. }) = &self.tls {
+            flags.extend(["--trusted-ca-file", ca]);
             match self.kind {
                 Kind::Kine => flags.extend(["--server-cert-file", certificate, "--server-key-file", key]),
                 _ => flags.extend(["--cert-file", certificate, "--key-file", key, "--client-cert-auth"]),
@@ -291,10 +291,10 @@ impl Server {
         self.child = Some(child.map_err(|error| format!("{program}: {error}"))?);
         while !self.answers().await {
             self.still_runs()?;
-            if began.elapsed() > PATIENCE {
-                return Err(format!("{} is not ready after {PATIENCE:?}", self.kind.name()).into());
+            if began.elapsed() > TIMEOUT {
+                return Err(format!("{} is not ready after {TIMEOUT:?}", self.kind.name()).into());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(began.elapsed())
     }
@@ -307,7 +307,7 @@ impl Server {
         };
         let began = Instant::now();
         while wal_files() > ETCD_WAL_FILES && began.elapsed() < ETCD_PURGE {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -337,11 +337,11 @@ impl Server {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         let began = Instant::now();
         while child.try_wait()?.is_none() {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 child.kill()?;
-                return Err(format!("{} did not end within {PATIENCE:?}", self.kind.name()).into());
+                return Err(format!("{} did not end within {TIMEOUT:?}", self.kind.name()).into());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

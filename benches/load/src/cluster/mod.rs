@@ -32,7 +32,7 @@ use std::rc::Rc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
 
-use crate::bench::data_volume::Place;
+use crate::bench::data_volume::DataVolume;
 use crate::bench::server::{Binaries, Kind};
 use crate::{Failure, keys, process};
 use overload::OverloadOptions;
@@ -44,7 +44,7 @@ use steady::{SteadyOptions, SteadyRun};
 use store::Store;
 use timeline::TimelineFile;
 use usage::UsageLog;
-use verdict::Judged;
+use verdict::CheckedConditions;
 use watches::Watchers;
 
 #[derive(Debug, clap::Args)]
@@ -98,7 +98,7 @@ pub(crate) struct Arguments {
     data_dir: Vec<PathBuf>,
     /// The conditions that decide the exit code.
     #[arg(long, default_value = "all")]
-    judge: Judged,
+    judge: CheckedConditions,
     #[command(flatten)]
     results: ResultOptions,
     #[command(flatten)]
@@ -131,26 +131,26 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
     println!("{plan}");
     if arguments.servers.is_empty() {
         let store = Store::running(arguments)?;
-        return verdict_of(Vec::from_iter(judge(plan, store, arguments, timeline.as_ref(), None).await?));
+        return verdict_of(Vec::from_iter(run_and_check(plan, store, arguments, timeline.as_ref(), None).await?));
     }
 
-    let mut place = Place::new(&arguments.place, arguments.loop_gib.is_some(), arguments.keep_disk)?;
-    if arguments.loop_gib.is_some() && !place.has_own_disk() {
+    let mut volume = DataVolume::new(&arguments.place, arguments.loop_gib.is_some(), arguments.keep_disk)?;
+    if arguments.loop_gib.is_some() && !volume.has_own_disk() {
         return Err("--loop-gib needs root".into());
     }
     let run_name = arguments.results.run_name()?;
     let mut failed = Vec::new();
     for &kind in &arguments.servers {
         let round = arguments.results.begin(kind, &run_name)?;
-        place.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
-        let judged = match Store::start(kind, arguments, plan.quota_bytes, &place).await {
-            Ok(store) => judge(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
+        volume.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
+        let outcome_of_run = match Store::start(kind, arguments, plan.quota_bytes, &volume).await {
+            Ok(store) => run_and_check(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
             Err(failure) => Err(failure),
         };
-        if let (Some(round), Err(failure)) = (&round, &judged) {
+        if let (Some(round), Err(failure)) = (&round, &outcome_of_run) {
             round.append_failure(&failure.to_string())?;
         }
-        failed.extend(judged?);
+        failed.extend(outcome_of_run?);
     }
     verdict_of(failed)
 }
@@ -160,7 +160,7 @@ fn verdict_of(failed: Vec<String>) -> Result<(), Failure> {
 }
 
 /// Fills one store, puts it under load and prints the report. Answers the store's name if it has failed.
-async fn judge(
+async fn run_and_check(
     plan: Plan,
     mut store: Store<'_>,
     arguments: &Arguments,
@@ -190,7 +190,7 @@ async fn judge(
     let mut outcome = tokio::try_join!(schedule::keep(&run, arrivals), usage.record(&run), acts).map(drop);
     let lasted = run.elapsed();
     let generator_micros = process::own_micros() - generator_before;
-    outcome = outcome.and(usage.look(&run).await);
+    outcome = outcome.and(usage.sample(&run).await);
     usage.written_to_disk = store.written_bytes()?.zip(written_before).map(|(after, before)| after - before);
     if outcome.is_ok() {
         watches::await_events(&run).await;

@@ -38,7 +38,7 @@ impl Phase {
     }
 
     /// True if the phase has conditions of its own, and does not count for the p99 of the run.
-    pub(super) fn is_judged_apart(self) -> bool {
+    pub(super) fn is_checked_apart(self) -> bool {
         matches!(self, Phase::Election | Phase::Overload | Phase::Recovery | Phase::Recovered)
     }
 }
@@ -54,13 +54,13 @@ pub(super) struct PhaseLog {
 impl PhaseLog {
     pub(super) fn enter(&mut self, phase: Phase, now: Instant) {
         self.active.push(phase);
-        self.note_change(now);
+        self.record_change(now);
     }
 
     pub(super) fn leave(&mut self, phase: Phase, now: Instant) {
         let index = self.active.iter().position(|active| *active == phase).expect("the phase was entered");
         self.active.swap_remove(index);
-        self.note_change(now);
+        self.record_change(now);
     }
 
     pub(super) fn at(&self, time: Instant) -> Phase {
@@ -75,7 +75,7 @@ impl PhaseLog {
         self.changes.iter().rfind(|(since, _)| *since <= planned).map_or(Phase::Steady, |(_, phase)| *phase)
     }
 
-    fn note_change(&mut self, now: Instant) {
+    fn record_change(&mut self, now: Instant) {
         assert!(self.changes.last().is_none_or(|(last, _)| *last <= now), "changes are noted in order");
         self.changes.push((now, self.active.iter().copied().max().unwrap_or(Phase::Steady)));
     }

@@ -9,7 +9,7 @@ use crate::cluster::audit;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Resource, in_turn};
 use crate::cluster::phase::Phase;
-use crate::cluster::run::{LONG_PATIENCE, Run};
+use crate::cluster::run::{LONG_TIMEOUT, Run};
 use crate::connection::code_of;
 use crate::keys::mix;
 use crate::listed::{self, Listed, Part};
@@ -65,7 +65,7 @@ pub(super) async fn all_objects(run: &Run, link: &Link, sample: &Sample) -> Resu
         return pages(run, link, sample).await;
     }
 
-    let answer = run.insist_for(LONG_PATIENCE, link, RANGE_STREAM, async |connection| {
+    let answer = run.insist_for(LONG_TIMEOUT, link, RANGE_STREAM, async |connection| {
         match listed::fetch(connection, RANGE_STREAM, Part::RangeStreamResponse, &everything(sample)).await {
             Err(failure) if code_of(&failure) == Some(Code::Unimplemented) => Ok(None),
             result => result.map(Some),

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::Failure;
 use crate::cluster::link::Link;
-use crate::cluster::run::{PATIENCE, Run};
+use crate::cluster::run::{Run, TIMEOUT};
 use crate::cluster::writes::GRANT;
 use crate::connection::Connection;
 use crate::pb::etcdserverpb as pb;
@@ -54,7 +54,7 @@ impl Renewals {
             }
         };
 
-        let patience = end.saturating_sub(run.elapsed()) + PATIENCE;
-        Ok(run.insist_for(patience, &self.link, KEEP_ALIVE, renew).await?.reply)
+        let time_limit = end.saturating_sub(run.elapsed()) + TIMEOUT;
+        Ok(run.insist_for(time_limit, &self.link, KEEP_ALIVE, renew).await?.reply)
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::Failure;
-use crate::bench::figures::{Figures, note, note_latencies};
+use crate::bench::figures::{Figures, record_latencies, set_figure};
 use crate::bench::record::{self, Record};
 use crate::bench::server::Kind;
 use crate::cluster::run::Run;
@@ -73,16 +73,16 @@ impl OpenRound {
 
 /// The figures of the 30 minutes, with all acts.
 pub(super) fn timetable_figures(tally: &Tally, usage: &UsageLog) -> Figures {
-    let judged = tally.sum(|phase| !phase.is_judged_apart());
+    let checked = tally.sum(|phase| !phase.is_checked_apart());
     let writes = tally.sum(|_| true).writes.len().max(1) as f64;
 
     let mut figures = Figures::new();
-    note_latencies(&mut figures, "", &judged.writes);
-    note_latencies(&mut figures, "event_", &judged.events);
-    note(&mut figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
-    note(&mut figures, "failed_attempts", tally.errors as f64);
-    note(&mut figures, "cpu_us", usage.cpu_micros() as f64 / writes);
-    note(&mut figures, "written_bytes", usage.written_bytes() as f64 / writes);
-    note(&mut figures, "heap_mib", usage.heap_kib_max() as f64 / 1024.0);
+    record_latencies(&mut figures, "", &checked.writes);
+    record_latencies(&mut figures, "event_", &checked.events);
+    set_figure(&mut figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
+    set_figure(&mut figures, "failed_attempts", tally.errors as f64);
+    set_figure(&mut figures, "cpu_us", usage.cpu_micros() as f64 / writes);
+    set_figure(&mut figures, "written_bytes", usage.written_bytes() as f64 / writes);
+    set_figure(&mut figures, "heap_mib", usage.heap_kib_max() as f64 / 1024.0);
     figures
 }

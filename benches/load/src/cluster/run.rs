@@ -22,9 +22,9 @@ use crate::connection::{Connection, code_of};
 use crate::samples::{START_S, Sample};
 
 /// A request that has no answer after this time ends the run.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a call that walks the whole store.
-pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(600);
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause after a failed attempt doubles from the first to the last.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(320);
@@ -144,7 +144,7 @@ impl Run {
         if own.is_restarting.get() { in_turn(&self.apiservers, turn + 1) } else { own }
     }
 
-    /// Makes a call until it is answered. Errors: no answer within `PATIENCE`.
+    /// Makes a call until it is answered. Errors: no answer within `TIMEOUT`.
     pub(super) async fn call<R: Message + Default>(
         &self,
         link: &Link,
@@ -154,20 +154,20 @@ impl Run {
         self.insist(link, path, async |connection| connection.call(path, request).await).await
     }
 
-    /// Repeats `work` until it succeeds, and counts its failures. Errors: no success within `PATIENCE`.
+    /// Repeats `work` until it succeeds, and counts its failures. Errors: no success within `TIMEOUT`.
     pub(super) async fn insist<T>(
         &self,
         link: &Link,
         what: &str,
         work: impl AsyncFn(&mut Connection) -> Result<T, Failure>,
     ) -> Result<Answer<T>, Failure> {
-        self.insist_for(PATIENCE, link, what, work).await
+        self.insist_for(TIMEOUT, link, what, work).await
     }
 
     /// The same with another patience.
     pub(super) async fn insist_for<T>(
         &self,
-        patience: Duration,
+        time_limit: Duration,
         link: &Link,
         what: &str,
         work: impl AsyncFn(&mut Connection) -> Result<T, Failure>,
@@ -182,7 +182,9 @@ impl Run {
                 pause = (pause * 2).min(LAST_PAUSE);
             }
         };
-        Ok(timeout(patience, attempts).await.map_err(|_| format!("{what} has not succeeded within {patience:?}"))?)
+        Ok(timeout(time_limit, attempts)
+            .await
+            .map_err(|_| format!("{what} has not succeeded within {time_limit:?}"))?)
     }
 
     /// Tries `work` once. A failure is counted, and moves the link to the next member, unless the overload explains it.
@@ -206,7 +208,7 @@ impl Run {
         }
 
         let describe = || format!("{what} at {}: {failure}", link.member(route).endpoint);
-        self.tally.borrow_mut().note_failure(link.was_cut(route), Instant::now(), describe);
+        self.tally.borrow_mut().record_failure(link.was_cut(route), Instant::now(), describe);
         link.leave(route);
         None
     }

@@ -142,7 +142,7 @@ pub(super) async fn keep(run: &Rc<Run>, arrivals: Arrivals) -> Result<(), Failur
 }
 
 async fn request(run: Rc<Run>, action: Action, turn: u64, planned: Instant) -> Result<(), Failure> {
-    run.tally.borrow_mut().note_lateness(planned, planned.elapsed());
+    run.tally.borrow_mut().record_lateness(planned, planned.elapsed());
     match action {
         Action::Write(resource) => writes::object(&run, resource, turn, planned).await,
         Action::Event => writes::event(&run, turn, planned).await,

@@ -9,11 +9,11 @@ use tokio::time::sleep;
 
 use crate::Failure;
 use crate::bench::certificates::Certificates;
-use crate::bench::data_volume::Place;
+use crate::bench::data_volume::DataVolume;
 use crate::bench::server::{Kind, Server, free_address};
 use crate::cluster::Arguments;
 use crate::cluster::link::Member;
-use crate::cluster::run::{LAST_PAUSE, PATIENCE};
+use crate::cluster::run::{LAST_PAUSE, TIMEOUT};
 use crate::pb::etcdserverpb as pb;
 use crate::process::{self, Usage};
 
@@ -28,7 +28,7 @@ pub(super) struct Store<'a> {
     /// Where each Sternpost of a steady run serves its metrics.
     pub(super) metrics_addresses: Vec<String>,
     servers: Vec<Server>,
-    pub(super) place: Option<&'a Place>,
+    pub(super) volume: Option<&'a DataVolume>,
 }
 
 impl<'a> Store<'a> {
@@ -45,7 +45,7 @@ impl<'a> Store<'a> {
             directories: directories.clone(),
             metrics_addresses: Vec::new(),
             servers: Vec::new(),
-            place: None,
+            volume: None,
         })
     }
 
@@ -54,12 +54,12 @@ impl<'a> Store<'a> {
         kind: Kind,
         arguments: &Arguments,
         quota_bytes: u64,
-        place: &'a Place,
+        volume: &'a DataVolume,
     ) -> Result<Store<'a>, Failure> {
-        let tls = arguments.tls.then(|| Certificates::make(&place.path())).transpose()?;
+        let tls = arguments.tls.then(|| Certificates::make(&volume.path())).transpose()?;
         let mut metrics_addresses = Vec::new();
         let mut prepare = |name: &str| {
-            let mut server = Server::new(kind, &arguments.binaries, &place.path().join(name), &[])?;
+            let mut server = Server::new(kind, &arguments.binaries, &volume.path().join(name), &[])?;
             server.tls.clone_from(&tls);
             server.last_flags =
                 [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
@@ -73,7 +73,7 @@ impl<'a> Store<'a> {
         };
         let mut servers = Vec::new();
         if arguments.members {
-            servers.extend(Server::found([prepare("a")?, prepare("b")?, prepare("c")?]).await?);
+            servers.extend(Server::bootstrap([prepare("a")?, prepare("b")?, prepare("c")?]).await?);
         } else {
             let mut server = prepare("server")?;
             server.run().await?;
@@ -92,10 +92,10 @@ impl<'a> Store<'a> {
             name: format!("{}, {}", kind.name(), if arguments.members { "three members" } else { "one node" }),
             members: servers.iter().map(member).collect(),
             pids: servers.iter().map(|server| Cell::new(server.pid())).collect(),
-            directories: vec![place.path()],
+            directories: vec![volume.path()],
             metrics_addresses,
             servers,
-            place: Some(place),
+            volume: Some(volume),
         })
     }
 
@@ -106,12 +106,12 @@ impl<'a> Store<'a> {
 
     /// The bytes that have reached the store's disk, if that is known.
     pub(super) fn written_bytes(&self) -> Result<Option<u64>, Failure> {
-        self.place.filter(|place| place.counts_disk()).map(|place| place.written(None)).transpose()
+        self.volume.filter(|volume| volume.counts_disk()).map(|volume| volume.written(None)).transpose()
     }
 
     /// The same without a sync of the file system, which would delay requests.
     pub(super) fn written_bytes_without_sync(&self) -> Option<u64> {
-        self.place?.written_without_sync()
+        self.volume?.written_without_sync()
     }
 
     /// The CPU time of the running servers and of all ended child processes, so that a difference spans a restart.
@@ -126,7 +126,7 @@ impl<'a> Store<'a> {
 
     /// How written bytes are counted.
     pub(super) fn counts_by(&self) -> &'static str {
-        self.place.map_or("/proc", Place::counts_by)
+        self.volume.map_or("/proc", DataVolume::counts_by)
     }
 
     /// Waits until the servers have deleted the WAL of the fill.
@@ -173,7 +173,7 @@ impl<'a> Store<'a> {
 
 async fn find_leader(members: &[Member]) -> Result<usize, Failure> {
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         for (index, member) in members.iter().enumerate() {
             if is_leader(member).await.map_err(|failure| format!("the status of {}: {failure}", member.endpoint))? {
                 return Ok(index);
@@ -181,7 +181,7 @@ async fn find_leader(members: &[Member]) -> Result<usize, Failure> {
         }
         sleep(LAST_PAUSE).await;
     }
-    Err(format!("there is no leader after {PATIENCE:?}").into())
+    Err(format!("there is no leader after {TIMEOUT:?}").into())
 }
 
 async fn is_leader(member: &Member) -> Result<bool, Failure> {

@@ -110,7 +110,7 @@ impl Tally {
         sum
     }
 
-    pub(super) fn note_lateness(&mut self, planned: Instant, lateness: Duration) {
+    pub(super) fn record_lateness(&mut self, planned: Instant, lateness: Duration) {
         record(&mut self.lateness, lateness);
         let second = self.timeline.at(planned);
         second.lateness_max = second.lateness_max.max(lateness);
@@ -124,7 +124,7 @@ impl Tally {
     }
 
     /// Counts an acknowledged write. Answers the pause that it has ended, if that is long enough for the log.
-    pub(super) fn note_write(&mut self, planned: Instant, acknowledged: Instant) -> Option<Pause> {
+    pub(super) fn record_write(&mut self, planned: Instant, acknowledged: Instant) -> Option<Pause> {
         self.open_writes = self.open_writes.checked_sub(1).expect("the write was begun");
         let latency = acknowledged.saturating_duration_since(planned);
         record(&mut self.by_phase.entry(self.phases.of_request(planned, acknowledged)).or_default().writes, latency);
@@ -144,7 +144,7 @@ impl Tally {
     }
 
     /// Counts the event of a write that was planned for `planned`.
-    pub(super) fn note_event(&mut self, planned: Instant, latency: Duration) {
+    pub(super) fn record_event(&mut self, planned: Instant, latency: Duration) {
         let phase = self.phases.of_request(planned, planned + latency);
         record(&mut self.by_phase.entry(phase).or_default().events, latency);
         record(&mut self.timeline.at(planned).events, latency);
@@ -162,16 +162,16 @@ impl Tally {
     }
 
     /// Counts a failed attempt. `was_cut` says that the run had stopped the member that was called.
-    pub(super) fn note_failure(&mut self, was_cut: bool, now: Instant, describe: impl FnOnce() -> String) {
+    pub(super) fn record_failure(&mut self, was_cut: bool, now: Instant, describe: impl FnOnce() -> String) {
         if was_cut || self.phases.at(now) == Phase::Election {
             self.excused += 1;
         } else {
-            self.note_error(describe);
+            self.record_error(describe);
         }
     }
 
     /// Counts an error that no fault explains.
-    pub(super) fn note_error(&mut self, describe: impl FnOnce() -> String) {
+    pub(super) fn record_error(&mut self, describe: impl FnOnce() -> String) {
         self.errors += 1;
         self.first_error.get_or_insert_with(describe);
     }
@@ -190,7 +190,7 @@ mod tests {
 
     fn write(tally: &mut Tally, planned: Instant, acknowledged: Instant) -> Option<Pause> {
         tally.begin_write(planned);
-        tally.note_write(planned, acknowledged)
+        tally.record_write(planned, acknowledged)
     }
 
     #[test]
@@ -199,7 +199,7 @@ mod tests {
         tally.begin_write(at(1));
         let pause = Pause { since: at(1), lasted: Duration::from_secs(2), phase: Phase::Steady };
         assert_eq!(write(&mut tally, at(3), at(3)), Some(pause));
-        assert_eq!(tally.note_write(at(1), at(3) + PAUSE_LOGGED), None);
+        assert_eq!(tally.record_write(at(1), at(3) + PAUSE_LOGGED), None);
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         tally.phases.enter(Phase::List, at(1));
         let planned = at(1) - Duration::from_micros(100);
         write(&mut tally, planned, at(1));
-        tally.note_event(planned, Duration::from_micros(200));
+        tally.record_event(planned, Duration::from_micros(200));
 
         let expected = "\"a, b\",0,steady,0,0.10,0.10,0.10,0.20,0.00\n\"a, b\",1,list,1,,,,,0.00\n";
         assert_eq!(tally.timeline.csv("a, b", &tally.phases), expected);
@@ -245,13 +245,13 @@ mod tests {
         write(&mut tally, at(9), at(9));
         assert_eq!(tally.silence, Duration::ZERO, "no write was waiting");
         tally.phases.leader_killed = Some(at(10));
-        tally.note_failure(false, at(11), String::new);
+        tally.record_failure(false, at(11), String::new);
         write(&mut tally, at(10), at(13));
         write(&mut tally, at(30), at(32));
-        tally.note_failure(true, at(33), String::new);
-        tally.note_failure(false, at(33), || "refused".to_owned());
+        tally.record_failure(true, at(33), String::new);
+        tally.record_failure(false, at(33), || "refused".to_owned());
         assert_eq!([tally.election_silence.as_secs(), tally.silence.as_secs()], [3, 2]);
         assert_eq!((tally.excused, tally.errors, tally.first_error.as_deref()), (2, 1, Some("refused")));
-        assert_eq!(tally.sum(|phase| !phase.is_judged_apart()).writes.len(), 3);
+        assert_eq!(tally.sum(|phase| !phase.is_checked_apart()).writes.len(), 3);
     }
 }

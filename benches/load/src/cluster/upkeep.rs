@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 use crate::Failure;
 use crate::cluster::link::{Link, Presence};
 use crate::cluster::phase::{ELECTION, Phase};
-use crate::cluster::run::{LONG_PATIENCE, PATIENCE, Run};
+use crate::cluster::run::{LONG_TIMEOUT, Run, TIMEOUT};
 use crate::cluster::store::Store;
 use crate::cluster::watches::{Watchers, ledgers};
 use crate::connection::Connection;
@@ -79,9 +79,9 @@ pub(super) fn set_presence(run: &Run, member: usize, presence: Presence) {
 /// Reads a snapshot, and answers its length.
 pub(super) async fn snapshot(run: &Run) -> Result<u64, Failure> {
     let mut connection = Link::new(&run.members, 0).connect().await.1?;
-    let mut replies = timeout(PATIENCE, connection.begin(SNAPSHOT, &pb::SnapshotRequest {})).await??;
+    let mut replies = timeout(TIMEOUT, connection.begin(SNAPSHOT, &pb::SnapshotRequest {})).await??;
     let mut bytes = 0;
-    while let Some(chunk) = timeout(PATIENCE, replies.next()).await?? {
+    while let Some(chunk) = timeout(TIMEOUT, replies.next()).await?? {
         bytes += chunk.len() as u64;
     }
     if bytes == 0 { Err("it is empty".into()) } else { Ok(bytes) }
@@ -103,7 +103,7 @@ pub(super) async fn compact_physically(run: &Run, revision: i64) -> Result<(), F
     // Each member waits only for its own sweep.
     for turn in 0..run.members.len() as u64 {
         let link = Link::new(&run.members, turn);
-        run.insist_for(LONG_PATIENCE, &link, COMPACT, async |connection| compact(connection, &request).await).await?;
+        run.insist_for(LONG_TIMEOUT, &link, COMPACT, async |connection| compact(connection, &request).await).await?;
     }
     Ok(())
 }

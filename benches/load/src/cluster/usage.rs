@@ -19,8 +19,8 @@ const SERIAL_THREADS: [&str; 5] = ["committer", "hub", "raft", "raft-writer", "m
 const RPC_THREADS: &str = "rpc";
 /// Disk use must be flat from this minute on.
 pub(super) const FLAT_FROM: u32 = 15;
-const LOOKS_PER_MINUTE: u32 = 10;
-const LOOK_MAX: Duration = Duration::from_secs(1);
+const SAMPLES_PER_MINUTE: u32 = 10;
+const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct UsageLog {
     pids: Rc<[Cell<Option<u32>>]>,
@@ -39,27 +39,27 @@ pub(super) struct UsageLog {
 /// One process at the start of the run, and when it was last seen.
 #[derive(Default)]
 struct Process {
-    first: Look,
-    last: Look,
+    first: UsageSample,
+    last: UsageSample,
     heap_kib_max: u64,
 }
 
 impl Process {
     fn running(pid: u32) -> Process {
-        let first = Look::at(pid);
+        let first = UsageSample::at(pid);
         Process { last: first.clone(), first, heap_kib_max: 0 }
     }
 }
 
 #[derive(Clone, Default)]
-struct Look {
+struct UsageSample {
     usage: Usage,
     threads: BTreeMap<u32, ThreadUsage>,
 }
 
-impl Look {
-    fn at(pid: u32) -> Look {
-        Look { usage: Usage::of(pid), threads: process::threads(pid) }
+impl UsageSample {
+    fn at(pid: u32) -> UsageSample {
+        UsageSample { usage: Usage::of(pid), threads: process::threads(pid) }
     }
 
     fn micros_of(&self, name: &str) -> u64 {
@@ -83,9 +83,9 @@ impl UsageLog {
 
     /// Looks at the store until the run is over. Errors: a data directory cannot be read.
     pub(super) async fn record(&mut self, run: &Run) -> Result<(), Failure> {
-        let pause = (run.plan.minute / LOOKS_PER_MINUTE).min(LOOK_MAX);
+        let pause = (run.plan.minute / SAMPLES_PER_MINUTE).min(SAMPLE_INTERVAL_MAX);
         while run.reaches(run.elapsed() + pause).await {
-            self.look(run).await?;
+            self.sample(run).await?;
         }
         Ok(())
     }
@@ -96,29 +96,29 @@ impl UsageLog {
             recorded = self.record(run) => recorded?,
             _ = work => {}
         }
-        self.look(run).await
+        self.sample(run).await
     }
 
     /// Looks at the store once. Errors: a data directory cannot be read.
-    pub(super) async fn look(&mut self, run: &Run) -> Result<(), Failure> {
+    pub(super) async fn sample(&mut self, run: &Run) -> Result<(), Failure> {
         let pids = known(&self.pids);
         let directories = self.directories.clone();
         // On another thread, so that no request begins late.
-        let look = move || {
-            let looks: Vec<_> = pids.into_iter().map(|(member, pid)| ((member, pid), Look::at(pid))).collect();
+        let sample = move || {
+            let samples: Vec<_> = pids.into_iter().map(|(member, pid)| ((member, pid), UsageSample::at(pid))).collect();
             let bytes = directories.iter().map(|directory| bytes_below(directory, &[""]));
-            (looks, bytes.sum::<Result<u64, Failure>>())
+            (samples, bytes.sum::<Result<u64, Failure>>())
         };
-        let (looks, bytes) = tokio::task::spawn_blocking(look).await?;
+        let (samples, bytes) = tokio::task::spawn_blocking(sample).await?;
 
         self.disk.push((run.elapsed(), bytes?));
-        self.heap_kib.push((run.elapsed(), looks.iter().map(|(_, look)| look.usage.heap_kib).sum()));
-        for (key, look) in looks.into_iter().filter(|(_, look)| look.usage.resident_kib > 0) {
+        self.heap_kib.push((run.elapsed(), samples.iter().map(|(_, sample)| sample.usage.heap_kib).sum()));
+        for (key, sample) in samples.into_iter().filter(|(_, sample)| sample.usage.resident_kib > 0) {
             let process = self.processes.entry(key).or_default();
-            process.heap_kib_max = process.heap_kib_max.max(look.usage.heap_kib);
-            process.last.usage = look.usage;
+            process.heap_kib_max = process.heap_kib_max.max(sample.usage.heap_kib);
+            process.last.usage = sample.usage;
             // Idle threads end, and their CPU time must still count.
-            process.last.threads.extend(look.threads);
+            process.last.threads.extend(sample.threads);
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl UsageLog {
     /// The largest heap before a time of the run, and from then on.
     pub(super) fn heap_peaks_kib(&self, border: Duration) -> Option<(u64, u64)> {
         let (early, late) = self.heap_kib.split_at(self.heap_kib.partition_point(|(time, _)| *time < border));
-        let peak = |looks: &[(Duration, u64)]| looks.iter().map(|(_, kib)| *kib).max().filter(|kib| *kib > 0);
+        let peak = |samples: &[(Duration, u64)]| samples.iter().map(|(_, kib)| *kib).max().filter(|kib| *kib > 0);
         peak(early).zip(peak(late))
     }
 
@@ -160,12 +160,12 @@ impl UsageLog {
         let mut busiest: Option<(&str, u64)> = None;
         for member in 0..self.pids.len() {
             let heap_mib = self.of_member(member).map(|process| process.heap_kib_max).max().unwrap_or(0) >> 10;
-            let all = share(self.used(member, |look| look.usage.cpu_micros));
+            let all = share(self.used(member, |sample| sample.usage.cpu_micros));
             let mut line =
                 format!("  server {}: heap {heap_mib} MiB at most; {:.1} % of a core", member + 1, all * 100.0);
             for thread in SERIAL_THREADS.into_iter().chain([RPC_THREADS]) {
                 if self.of_member(member).any(|process| process.last.threads.values().any(|seen| seen.name == thread)) {
-                    let micros = self.used(member, |look| look.micros_of(thread));
+                    let micros = self.used(member, |sample| sample.micros_of(thread));
                     line += &format!(", {thread} {:.1} %", share(micros) * 100.0);
                     if thread != RPC_THREADS {
                         busiest = busiest.filter(|(_, most)| *most >= micros).or(Some((thread, micros)));
@@ -187,12 +187,12 @@ impl UsageLog {
 
     /// The CPU time of all servers.
     pub(super) fn cpu_micros(&self) -> u64 {
-        (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.cpu_micros)).sum()
+        (0..self.pids.len()).map(|member| self.used(member, |sample| sample.usage.cpu_micros)).sum()
     }
 
     /// The bytes that all servers have written.
     pub(super) fn written_bytes(&self) -> u64 {
-        let by_processes = || (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.written)).sum();
+        let by_processes = || (0..self.pids.len()).map(|member| self.used(member, |sample| sample.usage.written)).sum();
         self.written_to_disk.unwrap_or_else(by_processes)
     }
 
@@ -218,7 +218,7 @@ impl UsageLog {
     }
 
     /// The growth of a counter over all processes of a member.
-    fn used(&self, member: usize, counter: impl Fn(&Look) -> u64) -> u64 {
+    fn used(&self, member: usize, counter: impl Fn(&UsageSample) -> u64) -> u64 {
         self.of_member(member).map(|process| counter(&process.last).saturating_sub(counter(&process.first))).sum()
     }
 }

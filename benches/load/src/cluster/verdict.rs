@@ -19,7 +19,7 @@ const DISK_GROWTH_MAX: f64 = 1.1;
 
 /// The conditions that decide the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Judged {
+pub(super) enum CheckedConditions {
     /// All of them.
     All,
     /// Only errors, wrong answers and lost events: for a busy machine, or a run that is too short for the others.
@@ -76,15 +76,15 @@ pub(super) fn conditions(run: &Run, usage: &UsageLog, outcome: &Result<(), Failu
         format!("{lost} lost, {invented} without a write"),
     );
     let silence = format!("{} ms at most", tally.silence.as_millis());
-    let judged = tally.sum(|phase| !phase.is_judged_apart());
+    let checked = tally.sum(|phase| !phase.is_checked_apart());
     let peaks = usage.disk_peaks(run).map(|(early, late)| (early as f64 / 1e6, late as f64 / 1e6));
     let mut conditions = vec![
         Condition::on_answers("all requests are answered, and rightly", outcome.is_ok(), ending),
         Condition::on_answers("no error", tally.errors == 0, errors),
         // A run that has ended early leaves events under way.
         if outcome.is_ok() { events } else { Condition { holds: None, seen: String::new(), ..events } },
-        Condition::on_p99("writes", &judged.writes, WRITE_P99_MS_MAX),
-        Condition::on_p99("events", &judged.events, EVENT_P99_MS_MAX),
+        Condition::on_p99("writes", &checked.writes, WRITE_P99_MS_MAX),
+        Condition::on_p99("events", &checked.events, EVENT_P99_MS_MAX),
         Condition::on_cost("no second without a write".to_owned(), Some(tally.silence < SILENCE_MAX), silence),
         Condition::on_cost(
             format!("disk use flat from minute {FLAT_FROM}"),
@@ -104,18 +104,18 @@ pub(super) fn conditions(run: &Run, usage: &UsageLog, outcome: &Result<(), Failu
     conditions
 }
 
-/// Prints the conditions. True if none of the judged ones has failed.
-pub(super) fn print(conditions: &[Condition], judged: Judged) -> bool {
+/// Prints the conditions. True if none of the checked ones has failed.
+pub(super) fn print(conditions: &[Condition], checked: CheckedConditions) -> bool {
     let mut passed = true;
     for Condition { name, holds, seen, is_about_answers } in conditions {
-        let is_judged = judged == Judged::All || *is_about_answers;
+        let is_checked = checked == CheckedConditions::All || *is_about_answers;
         match holds {
             None => println!("  unknown  {name}: not measured"),
             Some(true) => println!("  ok       {name}: {seen}"),
-            Some(false) if is_judged => println!("  FAILED   {name}: {seen}"),
+            Some(false) if is_checked => println!("  FAILED   {name}: {seen}"),
             Some(false) => println!("  missed   {name}: {seen}"),
         }
-        passed &= !is_judged || *holds != Some(false);
+        passed &= !is_checked || *holds != Some(false);
     }
     passed
 }

@@ -14,7 +14,7 @@ use crate::cluster::ledger::Ledger;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Resource, in_turn};
 use crate::cluster::reads;
-use crate::cluster::run::{LAST_PAUSE, PATIENCE, Run};
+use crate::cluster::run::{LAST_PAUSE, Run, TIMEOUT};
 use crate::connection::{Connection, Replies, Requests};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
@@ -23,7 +23,7 @@ use crate::worker::WATCH;
 /// An apiserver 1.34 has 56 watches. Those of the other resources get no events here, but the store must pass them by.
 const QUIET_WATCHES: usize = 53;
 /// Between two looks whether all events have arrived.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A `WatchResponse` without keys and values: to copy them would take as much CPU time as the server needs.
 #[derive(Message)]
@@ -104,24 +104,24 @@ pub(super) fn ledgers(run: &Run) -> impl Iterator<Item = &RefCell<Ledger>> {
     run.apiservers.iter().flat_map(|apiserver| Resource::ALL.map(|resource| apiserver.ledgers.of(resource)))
 }
 
-/// Waits until all watches are created, so that their handshakes delay no write. Errors: not within `PATIENCE`.
+/// Waits until all watches are created, so that their handshakes delay no write. Errors: not within `TIMEOUT`.
 pub(super) async fn await_creation(run: &Run) -> Result<(), Failure> {
     let began = Instant::now();
     while run.tally.borrow().watches_created < run.apiservers.len() * (Resource::ALL.len() + QUIET_WATCHES) {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             let cause = run.tally.borrow().first_error.clone().unwrap_or_else(|| "no answer".to_owned());
-            return Err(format!("the watches are not created after {PATIENCE:?}: {cause}").into());
+            return Err(format!("the watches are not created after {TIMEOUT:?}: {cause}").into());
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Waits until all watches have reached the last write, `PATIENCE` at most. The ledgers then tell what is missing.
+/// Waits until all watches have reached the last write, `TIMEOUT` at most. The ledgers then tell what is missing.
 pub(super) async fn await_events(run: &Run) {
     let began = Instant::now();
-    while began.elapsed() < PATIENCE && ledgers(run).any(|ledger| ledger.borrow().is_behind()) {
-        sleep(LOOK).await;
+    while began.elapsed() < TIMEOUT && ledgers(run).any(|ledger| ledger.borrow().is_behind()) {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -157,12 +157,12 @@ async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) 
         for Event { kv, prev_kv } in reply.events {
             let Numbers { mod_revision, version } = kv.unwrap_or_default();
             if prev_kv.is_some() == (version == 1) {
-                tally.note_error(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
+                tally.record_error(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
             }
             match ledger.receive(mod_revision, arrived) {
-                Ok(Some(latency)) => tally.note_event(arrived - latency, latency),
+                Ok(Some(latency)) => tally.record_event(arrived - latency, latency),
                 Ok(None) => {}
-                Err(failure) => tally.note_error(|| failure.to_string()),
+                Err(failure) => tally.record_error(|| failure.to_string()),
             }
         }
     }

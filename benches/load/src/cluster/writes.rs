@@ -66,7 +66,7 @@ pub(super) async fn object(run: &Run, resource: Resource, turn: u64, planned: In
     };
     for apiserver in &run.apiservers {
         if let Some(latency) = apiserver.ledgers.of(resource).borrow_mut().acknowledge(revision, planned) {
-            tally.note_event(planned, latency);
+            tally.record_event(planned, latency);
         }
     }
     Ok(())
@@ -124,7 +124,7 @@ impl Write {
         };
         run.revision.set(run.revision.get().max(revision.unwrap_or(0)));
         let mut tally = run.tally.borrow_mut();
-        if let Some(Pause { since, lasted, phase }) = tally.note_write(self.planned, Instant::now()) {
+        if let Some(Pause { since, lasted, phase }) = tally.record_write(self.planned, Instant::now()) {
             let second = since.saturating_duration_since(run.began()).as_secs_f64();
             run.say(&format!("writes paused for {} ms from second {second:.2} ({})", lasted.as_millis(), phase.name()));
         }

@@ -78,8 +78,8 @@ impl Template {
         let mut bytes = self.bytes.clone();
         let of_object = mix(identity.number);
         let of_version = mix(of_object ^ identity.version);
-        for (place, blank) in &self.blanks {
-            let Some(text) = bytes.get_mut(place.clone()) else { continue };
+        for (range, blank) in &self.blanks {
+            let Some(text) = bytes.get_mut(range.clone()) else { continue };
             let own = mix((text.len() as u64) << 8 | u64::from(text.last().copied().unwrap_or(0)));
             match blank {
                 Blank::OfWorkload => write_hex(text, !mix(identity.workload) ^ own),

@@ -90,8 +90,8 @@ pub fn script(seed: u64, every: u64, only: Option<u64>, tally: &mut Tally) -> Re
         }
         loop {
             let mut case = Case { seed, rng: Rng::new(seed ^ number), clock: &clock, world: &world, tally };
-            let place = |wrong| Stop::new(seed, number, format!("{series:?}, number {}", number - first), wrong);
-            if !case.run(&disk.restart(), series.fault(number - first)).map_err(place)? || only.is_some() {
+            let stop = |wrong| Stop::new(seed, number, format!("{series:?}, number {}", number - first), wrong);
+            if !case.run(&disk.restart(), series.fault(number - first)).map_err(stop)? || only.is_some() {
                 break;
             }
             *tally.kinds.entry(format!("{:?} {:?}", series.op, series.kind)).or_default() += 1;
@@ -171,7 +171,7 @@ impl Case<'_> {
         disk.clear_faults();
         self.tally.errors += 1;
         *self.tally.told.entry(told.as_ref().map_or("nothing", name)).or_default() += 1;
-        self.look(disk, &allowed)?;
+        self.check_reopened(disk, &allowed)?;
         Ok(true)
     }
 
@@ -207,7 +207,7 @@ impl Case<'_> {
     }
 
     /// The next process on the same machine, and what a power cut leaves of before and after it.
-    fn look(&mut self, disk: &SimFs, allowed: &[Arc<World>]) -> Result<(), Wrong> {
+    fn check_reopened(&mut self, disk: &SimFs, allowed: &[Arc<World>]) -> Result<(), Wrong> {
         let styles = [CrashStyle::KeepNone, CrashStyle::Sectors, CrashStyle::HeaderBytes];
         let cut = disk.crash(*self.rng.pick(&styles), self.rng.number());
         let again = disk.restart();
@@ -235,7 +235,7 @@ impl Case<'_> {
 fn live(life: &mut Life) -> Result<(), Wrong> {
     life.clear_alarm()?;
     life.steps(STEPS)?;
-    life.rewrite()?;
+    life.defragment()?;
     life.steps(STEPS)?;
     life.settle()?;
     life.steps(2)

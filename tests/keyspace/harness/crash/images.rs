@@ -33,7 +33,7 @@ const STYLES: [CrashStyle; 5] =
 /// What was examined.
 #[derive(Debug, Default)]
 pub struct Tally {
-    pub histories: u64,
+    pub scenarios: u64,
     pub lives: u64,
     pub images: u64,
     /// By what the disk writes as one.
@@ -52,7 +52,7 @@ pub struct Tally {
 
 impl Tally {
     pub fn add(&mut self, other: &Tally) {
-        self.histories += other.histories;
+        self.scenarios += other.scenarios;
         self.lives += other.lives;
         self.images += other.images;
         other.sectors.iter().for_each(|(bytes, count)| *self.sectors.entry(*bytes).or_default() += count);
@@ -70,16 +70,16 @@ impl Tally {
 }
 
 /// A history and its images; only one of them if it is asked for.
-pub struct History<'a> {
+pub struct Scenario<'a> {
     pub seed: u64,
     pub only: Option<u64>,
     pub tally: &'a mut Tally,
     next: u64,
 }
 
-impl<'a> History<'a> {
-    pub fn new(seed: u64, only: Option<u64>, tally: &'a mut Tally) -> History<'a> {
-        History { seed, only, tally, next: 0 }
+impl<'a> Scenario<'a> {
+    pub fn new(seed: u64, only: Option<u64>, tally: &'a mut Tally) -> Scenario<'a> {
+        Scenario { seed, only, tally, next: 0 }
     }
 
     /// Leads all lives and examines their images. Errors: what is wrong, with the number of the image.
@@ -107,12 +107,12 @@ impl<'a> History<'a> {
             if rng.chance(75) {
                 let order = over.interleaved(&mut rng);
                 over.tape.reorder(&order);
-                activities = order.iter().map(|place| activities[*place]).collect();
+                activities = order.iter().map(|step_index| activities[*step_index]).collect();
             }
             (disk, allowed) = self.images(&over, &activities, &mut rng)?;
             self.tally.lives += 1;
         }
-        self.tally.histories += 1;
+        self.tally.scenarios += 1;
         self.tally.sectors.insert(disk.sector_bytes(Path::new(DIR)), self.tally.images);
         Ok(())
     }
@@ -120,17 +120,17 @@ impl<'a> History<'a> {
     /// Examines images of a restore.
     fn restores(&mut self, restore: &Restore, rng: &mut Rng) -> Result<(), Stop> {
         let steps = restore.tape.steps().len();
-        let mut places: Vec<usize> = (0..RESTORES).map(|_| rng.below(steps + 1)).collect();
-        places.sort_unstable();
+        let mut step_indexes: Vec<usize> = (0..RESTORES).map(|_| rng.below(steps + 1)).collect();
+        step_indexes.sort_unstable();
         let mut player = restore.tape.play();
-        for place in places {
+        for step_index in step_indexes {
             let (style, seed) = (*rng.pick(&STYLES), rng.number());
-            player.advance_to(place);
+            player.advance_to(step_index);
             self.next += 1;
             if self.only.is_none_or(|only| only == self.next - 1) {
                 let image = player.crash(style, seed);
-                restore.examine(&image, place == steps, &mut Rng::new(seed)).map_err(|wrong| {
-                    Stop::new(self.seed, self.next - 1, format!("{style:?} at step {place} of a restore"), wrong)
+                restore.examine(&image, step_index == steps, &mut Rng::new(seed)).map_err(|wrong| {
+                    Stop::new(self.seed, self.next - 1, format!("{style:?} at step {step_index} of a restore"), wrong)
                 })?;
                 *self.tally.activities.entry("restore").or_default() += 1;
                 self.tally.images += 1;
@@ -146,23 +146,23 @@ impl<'a> History<'a> {
         activities: &[&'static str],
         rng: &mut Rng,
     ) -> Result<(SimFs, Vec<Arc<World>>), Stop> {
-        let mut places: Vec<usize> = (0..IMAGES).map(|_| moment(&over.tape, rng)).collect();
-        places.sort_unstable();
+        let mut step_indexes: Vec<usize> = (0..IMAGES).map(|_| moment(&over.tape, rng)).collect();
+        step_indexes.sort_unstable();
         let chosen = rng.below(IMAGES);
         let mut player = over.tape.play();
         let mut next_life = None;
-        for (index, place) in places.into_iter().enumerate() {
-            let (style, seed) = (style(is_unsynced(&over.tape, place), rng), rng.number());
+        for (index, step_index) in step_indexes.into_iter().enumerate() {
+            let (style, seed) = (style(is_unsynced(&over.tape, step_index), rng), rng.number());
             let number = self.next;
             self.next += 1;
-            player.advance_to(place);
-            let allowed = over.allowed(place);
+            player.advance_to(step_index);
+            let allowed = over.allowed(step_index);
             if self.only.is_none_or(|only| only == number) {
-                let activity = place.checked_sub(1).map_or("rest", |last| activities[last]);
+                let activity = step_index.checked_sub(1).map_or("rest", |last| activities[last]);
                 let mut cut = Cut { tally: &mut *self.tally, clock: &over.clock, rng: Rng::new(seed) };
                 let image = player.crash(style, seed);
-                cut.examine(&image, allowed, is_unsynced(&over.tape, place), 0).map_err(|wrong| {
-                    Stop::new(self.seed, number, format!("{style:?} at step {place}, during {activity}"), wrong)
+                cut.examine(&image, allowed, is_unsynced(&over.tape, step_index), 0).map_err(|wrong| {
+                    Stop::new(self.seed, number, format!("{style:?} at step {step_index}, during {activity}"), wrong)
                 })?;
                 *self.tally.activities.entry(activity).or_default() += 1;
                 *self.tally.styles.entry(format!("{style:?}")).or_default() += 1;
@@ -211,13 +211,13 @@ impl Cut<'_> {
         let over = life.end()?;
         let mut player = over.tape.play();
         let first = over.first_frame().filter(|_| torn && self.rng.chance(80));
-        let place = first.unwrap_or_else(|| moment(&over.tape, &mut self.rng));
-        player.advance_to(place);
+        let step_index = first.unwrap_or_else(|| moment(&over.tape, &mut self.rng));
+        player.advance_to(step_index);
         // Which sectors of the new frame, and which of the torn one, are there decides what the next start finds.
         for _ in 0..if first.is_some() { 6 } else { 1 } {
             let cut = player.crash(style(first.is_some(), &mut self.rng), self.rng.number());
             self.tally.gone_on += 1;
-            self.open(&cut, over.allowed(place))?;
+            self.open(&cut, over.allowed(step_index))?;
         }
         Ok(())
     }
@@ -239,14 +239,14 @@ impl Cut<'_> {
             };
         };
         let mut player = tape.play();
-        let mut places: Vec<usize> = (0..2).map(|_| 1 + self.rng.below(tape.steps().len())).collect();
-        places.sort_unstable();
-        for place in places {
-            player.advance_to(place);
+        let mut step_indexes: Vec<usize> = (0..2).map(|_| 1 + self.rng.below(tape.steps().len())).collect();
+        step_indexes.sort_unstable();
+        for step_index in step_indexes {
+            player.advance_to(step_index);
             let (style, seed) = (*self.rng.pick(&STYLES), self.rng.number());
             // What the disk holds is decided: whatever is done to recovery, the same comes of it.
             self.examine(&player.crash(style, seed), std::slice::from_ref(&world), false, depth + 1)
-                .map_err(|wrong| wrong.within(&format!("recovery {}, {style:?} at step {place}", depth + 1)))?;
+                .map_err(|wrong| wrong.within(&format!("recovery {}, {style:?} at step {step_index}", depth + 1)))?;
             self.tally.recoveries[depth] += 1;
         }
         Ok(())

@@ -61,7 +61,7 @@ pub struct Life {
     pub marks: Vec<Mark>,
     rng: Rng,
     serial: u64,
-    rewrites: Vec<Pending<Shrunk>>,
+    defrags: Vec<Pending<Shrunk>>,
     /// What the step that is begun leads to.
     begun: Option<World>,
 }
@@ -80,7 +80,7 @@ impl Life {
             marks: Vec::new(),
             rng: Rng::new(seed),
             serial: seed % 1000,
-            rewrites: Vec::new(),
+            defrags: Vec::new(),
             begun: None,
         };
         life.mark(Mark::Opened);
@@ -120,7 +120,7 @@ impl Life {
                 Ok(())
             }
             71..97 => self.turn().map(drop),
-            _ => self.rewrite(),
+            _ => self.defragment(),
         }
     }
 
@@ -141,15 +141,15 @@ impl Life {
     /// A turn of the maintenance thread; what it did.
     pub fn turn(&mut self) -> Result<Option<&'static str>, Wrong> {
         self.mark(Mark::Turn);
-        let piece = self.keyspace.give_turn();
-        self.mark(Mark::Turned(piece.unwrap_or("nothing")));
-        Ok(piece)
+        let task = self.keyspace.give_turn();
+        self.mark(Mark::Turned(task.unwrap_or("nothing")));
+        Ok(task)
     }
 
     /// Has base rewritten, with requests and flushes on the way; not always to the end.
-    pub fn rewrite(&mut self) -> Result<(), Wrong> {
+    pub fn defragment(&mut self) -> Result<(), Wrong> {
         self.settle()?;
-        self.rewrites.push(self.keyspace.defragment());
+        self.defrags.push(self.keyspace.defragment());
         self.keyspace.rest();
         for _ in 0..self.rng.below(25) {
             match self.rng.below(10) {
@@ -328,8 +328,8 @@ impl Life {
     pub fn end(self) -> Result<Over, Wrong> {
         let tape = self.disk.take_tape().expect("it was recorded");
         drop(self.keyspace);
-        for rewrite in self.rewrites {
-            rewrite.wait().map(drop).or_else(|error| if error == Error::Stopped { Ok(()) } else { Err(error) })?;
+        for defrag in self.defrags {
+            defrag.wait().map(drop).or_else(|error| if error == Error::Stopped { Ok(()) } else { Err(error) })?;
         }
         Ok(Over { tape, worlds: self.worlds, marks: self.marks, clock: self.clock })
     }

@@ -46,17 +46,17 @@ fn begins_segment(step: &Step) -> bool {
     matches!(step.deed, Deed::Create) || (concerns_spare(step) && matches!(step.deed, Deed::Write(..)))
 }
 
-/// True if the last step before `place` wrote to the log, and nothing has synced it.
-pub fn is_unsynced(tape: &Tape, place: usize) -> bool {
-    place.checked_sub(1).and_then(|last| tape.steps().get(last)).is_some_and(writes_log)
+/// True if the last step before `step_index` wrote to the log, and nothing has synced it.
+pub fn is_unsynced(tape: &Tape, step_index: usize) -> bool {
+    step_index.checked_sub(1).and_then(|last| tape.steps().get(last)).is_some_and(writes_log)
 }
 
 /// A moment for a cut: anywhere on the tape, or where a frame was written and not yet synced.
 pub fn moment(tape: &Tape, rng: &mut Rng) -> usize {
     let steps = tape.steps();
-    let place = rng.below(steps.len());
-    let next_write = steps.iter().skip(place).position(writes_log).filter(|_| rng.chance(25));
-    place + 1 + next_write.unwrap_or(0)
+    let step_index = rng.below(steps.len());
+    let next_write = steps.iter().skip(step_index).position(writes_log).filter(|_| rng.chance(25));
+    step_index + 1 + next_write.unwrap_or(0)
 }
 
 impl Over {
@@ -68,10 +68,10 @@ impl Over {
     /// What was going on at each step of the tape.
     pub fn activities(&self, opening: &'static str) -> Vec<&'static str> {
         let (mut now, mut activities) = (opening, Vec::new());
-        for (place, step) in self.tape.steps().iter().enumerate() {
+        for (step_index, step) in self.tape.steps().iter().enumerate() {
             match self.mark(step) {
                 Some(Mark::Begun(_)) => now = "append",
-                Some(Mark::Turn) => now = self.turned(place),
+                Some(Mark::Turn) => now = self.turned(step_index),
                 Some(_) => now = "rest",
                 None => {}
             }
@@ -99,7 +99,7 @@ impl Over {
         let steps = self.tape.steps();
         let (mut order, mut late, mut trims) = (Vec::new(), VecDeque::new(), VecDeque::new());
         let (mut in_turn, mut delay) = (false, false);
-        for (place, step) in steps.iter().enumerate() {
+        for (step_index, step) in steps.iter().enumerate() {
             match self.mark(step) {
                 Some(Mark::Turn) => {
                     order.extend(late.drain(..).chain(trims.drain(..)));
@@ -116,7 +116,7 @@ impl Over {
                 }
                 None if in_turn && delay => {
                     let queue = if &*step.thread == "maintenance" { &mut late } else { &mut trims };
-                    queue.push_back(place);
+                    queue.push_back(step_index);
                     continue;
                 }
                 _ => {
@@ -125,7 +125,7 @@ impl Over {
                     }
                 }
             }
-            order.push(place);
+            order.push(step_index);
         }
         order.extend(late.drain(..).chain(trims.drain(..)));
         order
@@ -138,10 +138,10 @@ impl Over {
         steps.iter().skip(opened).position(writes_log).map(|write| opened + write + 1)
     }
 
-    /// Which states a cut before the step at `place` may leave: from the last one acknowledged to the last one begun.
-    pub fn allowed(&self, place: usize) -> &[Arc<World>] {
+    /// Which states a cut before the step at `step_index` may leave: from the last one acknowledged to the last one begun.
+    pub fn allowed(&self, step_index: usize) -> &[Arc<World>] {
         let (mut acknowledged, mut begun) = (0, 0);
-        for step in self.tape.steps().iter().take(place) {
+        for step in self.tape.steps().iter().take(step_index) {
             match self.mark(step) {
                 Some(Mark::Begun(step)) => begun = step + 1,
                 Some(Mark::Answered(step)) => acknowledged = step + 1,

@@ -43,9 +43,9 @@ impl Restore {
         let file = disk.open(Path::new(FILE), OpenMode::CreateNew).expect("the disk is empty");
         let mut snapshot = keyspace.snapshot();
         let mut offset = 0;
-        while let Some(piece) = snapshot.next_piece()? {
-            file.write_at(offset, &piece).expect("there is room");
-            offset += piece.len() as u64;
+        while let Some(chunk) = snapshot.next_piece()? {
+            file.write_at(offset, &chunk).expect("there is room");
+            offset += chunk.len() as u64;
         }
         file.sync().and_then(|()| disk.sync_dir(Path::new("/"))).expect("the disk is there");
         disk.record();

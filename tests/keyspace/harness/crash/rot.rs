@@ -27,7 +27,7 @@ const STEPS_AFTER: usize = 8;
 /// What was damaged, and how it ended.
 #[derive(Debug, Default)]
 pub struct Tally {
-    pub histories: u64,
+    pub scenarios: u64,
     pub damages: u64,
     /// By file and kind of damage.
     pub kinds: BTreeMap<String, u64>,
@@ -37,7 +37,7 @@ pub struct Tally {
 
 impl Tally {
     pub fn add(&mut self, other: &Tally) {
-        self.histories += other.histories;
+        self.scenarios += other.scenarios;
         self.damages += other.damages;
         other.kinds.iter().for_each(|(name, count)| *self.kinds.entry(name.clone()).or_default() += count);
         other.ends.iter().for_each(|(name, count)| *self.ends.entry(name.clone()).or_default() += count);
@@ -73,9 +73,9 @@ enum End {
 }
 
 /// Damages of one history, or the one that is asked for.
-pub fn history(seed: u64, only: Option<u64>, tally: &mut Tally) -> Result<(), Stop> {
+pub fn scenario(seed: u64, only: Option<u64>, tally: &mut Tally) -> Result<(), Stop> {
     damages(seed, only.map_or(0..DAMAGES, |only| only..only + 1), tally)?;
-    tally.histories += 1;
+    tally.scenarios += 1;
     Ok(())
 }
 
@@ -203,13 +203,13 @@ impl Case<'_> {
         }
         let mut found = 0;
         for change in stored_changes(keyspace, Revision(model.revision))? {
-            let all = model.history.get(&change.at.main.0);
+            let all = model.revisions.get(&change.at.main.0);
             let known = usize::try_from(change.at.sub).ok().and_then(|sub| all?.get(sub));
             let same = known.is_some_and(|known| same_change(known, &change));
             seen.genuine(same, || format!("change {:?} of {:?}", change.at, change.key));
             found += usize::from(change.at.main.0 > model.compacted.max(1));
         }
-        let above = model.history.range(model.compacted.max(1) + 1..);
+        let above = model.revisions.range(model.compacted.max(1) + 1..);
         seen.complete(found == above.map(|(_, changes)| changes.len()).sum::<usize>());
         match self.world.check_leases(keyspace) {
             Err(Wrong::Error(error)) => return Err(error),

@@ -14,19 +14,19 @@ const THREADS: u64 = 2;
 pub struct Stop {
     pub seed: u64,
     pub number: u64,
-    pub place: String,
+    pub context: String,
     pub wrong: Wrong,
 }
 
 impl Stop {
-    pub fn new(seed: u64, number: u64, place: String, wrong: Wrong) -> Stop {
-        Stop { seed, number, place, wrong }
+    pub fn new(seed: u64, number: u64, context: String, wrong: Wrong) -> Stop {
+        Stop { seed, number, context, wrong }
     }
 }
 
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seed {}, number {}, {}: {}", self.seed, self.number, self.place, self.wrong)
+        write!(f, "seed {}, number {}, {}: {}", self.seed, self.number, self.context, self.wrong)
     }
 }
 
@@ -34,13 +34,13 @@ impl fmt::Display for Stop {
 /// that shows it again. `None` if that command was given, and nothing is wrong any more.
 pub fn until_enough<T: Default + Send>(
     first: u64,
-    history: impl Fn(u64, Option<u64>, &mut T) -> Result<(), Stop> + Sync,
+    scenario: impl Fn(u64, Option<u64>, &mut T) -> Result<(), Stop> + Sync,
     add: impl Fn(&mut T, &T),
     enough: impl Fn(&T) -> bool,
 ) -> Option<T> {
     let run = |seed, only| {
         let mut tally = T::default();
-        history(seed, only, &mut tally).map(|()| tally)
+        scenario(seed, only, &mut tally).map(|()| tally)
     };
     if let Ok(only) = std::env::var("STERNPOST_TEST_NUMBER") {
         run(first, Some(only.parse().expect("a number"))).unwrap_or_else(|stop| fail(&stop));

@@ -11,7 +11,7 @@ const TRIES_MAX: u64 = 10_000;
 
 #[test]
 fn after_a_power_cut_at_any_moment_everything_acknowledged_is_there() {
-    use super::images::{History, Tally};
+    use super::images::{Scenario, Tally};
     let first = seed();
     let images = size(600, 10_000, 200_000);
     let in_recovery = size(120, 2000, 40_000);
@@ -30,8 +30,8 @@ fn after_a_power_cut_at_any_moment_everything_acknowledged_is_there() {
         let is_sized = tally.images >= images && tally.in_recovery() >= in_recovery;
         is_sized && (missed(tally).is_empty() || tally.images >= TRIES_MAX + images)
     };
-    let history = |seed, only, tally: &mut Tally| History::new(seed, only, tally).run();
-    let Some(tally) = until_enough(first, history, Tally::add, enough) else { return };
+    let scenario = |seed, only, tally: &mut Tally| Scenario::new(seed, only, tally).run();
+    let Some(tally) = until_enough(first, scenario, Tally::add, enough) else { return };
     println!("seed={first}: {:?}: {tally:#?}", begun.elapsed());
     assert!(missed(&tally).is_empty(), "never met: {:?}", missed(&tally));
 }
@@ -73,13 +73,13 @@ fn an_error_of_any_operation_of_the_disk_tells_nobody_a_lie() {
 
 #[test]
 fn rot_is_found_and_never_served() {
-    use super::rot::{Tally, history};
+    use super::rot::{Tally, scenario};
     let first = seed();
     let flips = size(300, 1000, 12_000);
     let begun = Instant::now();
     let is_covered = |tally: &Tally| ["Refused", "Read", "Harmless"].into_iter().all(|end| tally.ended(end) > 0);
     let enough = |tally: &Tally| tally.damages >= flips && (is_covered(tally) || tally.damages >= TRIES_MAX);
-    let Some(tally) = until_enough(first, history, Tally::add, enough) else { return };
+    let Some(tally) = until_enough(first, scenario, Tally::add, enough) else { return };
     println!("seed={first}: {:?}: {tally:#?}", begun.elapsed());
     assert!(is_covered(&tally));
 }

@@ -38,8 +38,8 @@ pub enum Wrong {
 
 impl Wrong {
     /// The same, with where it happened.
-    pub fn within(self, place: &str) -> Wrong {
-        Wrong::Answer(format!("{place}: {self}"))
+    pub fn within(self, context: &str) -> Wrong {
+        Wrong::Answer(format!("{context}: {self}"))
     }
 }
 
@@ -148,9 +148,9 @@ impl World {
 
     /// Lists now and at a few revisions, and every change that can still be read.
     pub fn check_content(&self, keyspace: &Keyspace, rng: &mut Rng) -> Result<(), Wrong> {
-        let (floor, current) = (self.model.compacted.max(1), self.model.revision);
+        let (compacted, current) = (self.model.compacted.max(1), self.model.revision);
         let everything = storage::KeyRange::all();
-        for revision in [current, floor, rng.between(floor, current), rng.between(floor, current)] {
+        for revision in [current, compacted, rng.between(compacted, current), rng.between(compacted, current)] {
             let at = if revision == current { At::Latest } else { At::Revision(revision) };
             let reply = keyspace.range(&Range { at, ..Range::new(everything.clone()) })?;
             let found: Vec<KeyValue> = reply.kvs.iter().map(convert::key_value).collect();
@@ -167,25 +167,25 @@ impl World {
             let refused = matches!(keyspace.range(&below), Err(Error::Compacted { .. }));
             same("refused below the compacted revision", &true, &refused)?;
         }
-        self.check_changes(keyspace, floor)
+        self.check_changes(keyspace, compacted)
     }
 
-    /// What is stored above the floor is all that happened; below it, nothing that did not happen.
-    fn check_changes(&self, keyspace: &Keyspace, floor: i64) -> Result<(), Wrong> {
+    /// What is stored above the compacted is all that happened; below it, nothing that did not happen.
+    fn check_changes(&self, keyspace: &Keyspace, compacted: i64) -> Result<(), Wrong> {
         let stored = stored_changes(keyspace, Revision(self.model.revision))?;
-        let all = self.model.history.iter().flat_map(|(revision, changes)| {
+        let all = self.model.revisions.iter().flat_map(|(revision, changes)| {
             changes.iter().enumerate().map(|(sub, change)| ((*revision, sub as i64), change))
         });
         let mut expected = all.peekable();
         for change in &stored {
-            let place = (change.at.main.0, change.at.sub);
-            while expected.peek().is_some_and(|(at, _)| *at < place && at.0 < floor) {
+            let revision_pair = (change.at.main.0, change.at.sub);
+            while expected.peek().is_some_and(|(at, _)| *at < revision_pair && at.0 < compacted) {
                 expected.next();
             }
             let Some((at, next)) = expected.next() else {
-                return Err(Wrong::Answer(format!("a change at {place:?} that never was")));
+                return Err(Wrong::Answer(format!("a change at {revision_pair:?} that never was")));
             };
-            same("the next change", &at, &place)?;
+            same("the next change", &at, &revision_pair)?;
             same("the key of a change", &next.key.as_slice(), &change.key.as_ref())?;
             match (&next.version.record, &change.kind) {
                 (None, ChangeKind::Tombstone) => {}
@@ -197,7 +197,7 @@ impl World {
                 (record, found) => return Err(Wrong::Answer(format!("expected {record:?}, found {found:?}"))),
             }
         }
-        match expected.find(|(at, _)| at.0 >= floor) {
+        match expected.find(|(at, _)| at.0 >= compacted) {
             Some((at, _)) => Err(Wrong::Answer(format!("the change at {at:?} is missing"))),
             None => Ok(()),
         }
@@ -215,8 +215,8 @@ impl World {
                 None if change.is_tombstone() && change.at.main < compacted => "a deletion",
                 _ => continue,
             };
-            let place = (change.at.main.0, change.at.sub);
-            return Err(Wrong::Answer(format!("{rest} of {:?} is left, of {place:?}", change.key)));
+            let revision_pair = (change.at.main.0, change.at.sub);
+            return Err(Wrong::Answer(format!("{rest} of {:?} is left, of {revision_pair:?}", change.key)));
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ impl<'a, D: Driver> Run<'a, D> {
             80..87 => self.drain_something(),
             87..89 => self.ask_for_progress(),
             89..91 => self.watch_wrongly(),
-            91 if self.rng.chance(40) => self.rewrite(),
+            91 if self.rng.chance(40) => self.defragment(),
             91..94 => self.flush(),
             94..96 => self.page_through(),
             96..98 => self.compact_past_a_watch(),
@@ -136,26 +136,29 @@ impl<'a, D: Driver> Run<'a, D> {
         let got = early.unwrap_or_else(|| self.driver.apply(&request));
         Expected::check(&expected, &got).map_err(|wrong| format!("{request:?}\n{wrong}"))?;
         *self.model = after;
-        self.coverage.note_if(twice, "txn: several versions of a key");
+        self.coverage.count_if(twice, "txn: several versions of a key");
         let tombstone = |revision: &i64| {
-            self.model.history.get(revision).is_some_and(|all| all.iter().any(|change| change.version.record.is_none()))
+            self.model
+                .revisions
+                .get(revision)
+                .is_some_and(|all| all.iter().any(|change| change.version.record.is_none()))
         };
         let at_tombstone = matches!(&request, Request::Compact(_)) && got.is_ok() && tombstone(&self.model.compacted);
-        self.coverage.note_if(at_tombstone, "compaction: at a tombstone");
-        self.coverage.note_request(&request, &got, before);
+        self.coverage.count_if(at_tombstone, "compaction: at a tombstone");
+        self.coverage.count_request(&request, &got, before);
         Ok(Some(got))
     }
 
     /// Reads everything at some of the live revisions, and next to them what cannot be read.
     fn read_everything(&mut self, samples: usize) -> Checked {
-        let (floor, current) = (self.model.compacted.max(1), self.model.revision);
-        let all = (current - floor) as usize <= samples;
+        let (compacted, current) = (self.model.compacted.max(1), self.model.revision);
+        let all = (current - compacted) as usize <= samples;
         for sample in 0..samples as i64 {
-            let revision = if all { floor + sample } else { self.rng.between(floor, current) };
+            let revision = if all { compacted + sample } else { self.rng.between(compacted, current) };
             self.read_all_at(revision.min(current))?;
         }
-        self.read_all_at(floor)?;
-        self.read_all_at(floor - 1)?;
+        self.read_all_at(compacted)?;
+        self.read_all_at(compacted - 1)?;
         self.read_all_at(current)?;
         self.read_all_at(current + 1)
     }
@@ -164,12 +167,12 @@ impl<'a, D: Driver> Run<'a, D> {
         self.request(Request::Range(RangeRequest { key: vec![0], range_end: vec![0], revision, ..Default::default() }))
     }
 
-    fn rewrite(&mut self) -> Checked {
+    fn defragment(&mut self) -> Checked {
         let wait = self.rng.chance(50);
         self.trace(format!("rewrite, waited for {wait}"));
-        if self.driver.rewrite(wait) {
-            self.coverage.note(if wait { "rewrite: waited for" } else { "rewrite: in the background" });
-            self.coverage.note_if(self.live_watchers() > 0, "rewrite: open watch");
+        if self.driver.defragment(wait) {
+            self.coverage.count(if wait { "rewrite: waited for" } else { "rewrite: in the background" });
+            self.coverage.count_if(self.live_watchers() > 0, "rewrite: open watch");
         }
         Ok(())
     }
@@ -177,8 +180,8 @@ impl<'a, D: Driver> Run<'a, D> {
     fn flush(&mut self) -> Checked {
         self.trace("flush".into());
         if self.driver.flush() {
-            self.coverage.note("flush");
-            self.coverage.note_if(self.live_watchers() > 0, "flush: open watch");
+            self.coverage.count("flush");
+            self.coverage.count_if(self.live_watchers() > 0, "flush: open watch");
         }
         Ok(())
     }
@@ -187,9 +190,9 @@ impl<'a, D: Driver> Run<'a, D> {
         let killed = self.rng.chance(50);
         self.trace(format!("reopen, killed {killed}"));
         if self.driver.reopen(killed) {
-            self.coverage.note("reopen");
-            self.coverage.note_if(killed, "reopen: killed");
-            self.coverage.note_if(self.live_watchers() > 0, "reopen: open watch");
+            self.coverage.count("reopen");
+            self.coverage.count_if(killed, "reopen: killed");
+            self.coverage.count_if(self.live_watchers() > 0, "reopen: open watch");
             self.resume_watches()?;
         }
         Ok(())
@@ -213,7 +216,7 @@ impl<'a, D: Driver> Run<'a, D> {
             key.push(0);
             self.between_pages()?;
         }
-        self.coverage.note_if(pages > 1, "pages: several");
+        self.coverage.count_if(pages > 1, "pages: several");
         Ok(())
     }
 
@@ -228,11 +231,11 @@ impl<'a, D: Driver> Run<'a, D> {
                 self.request(Request::DeleteRange(delete))
             }
             7 | 8 => {
-                self.coverage.note_if(self.driver.flush(), "flush: between pages");
+                self.coverage.count_if(self.driver.flush(), "flush: between pages");
                 Ok(())
             }
             9 if self.rng.chance(self.reopens_per_mille * 5) => {
-                self.coverage.note("reopen: between pages");
+                self.coverage.count("reopen: between pages");
                 self.reopen()
             }
             10 => self.request(Request::Compact(CompactionRequest { revision: self.model.revision, physical: false })),
@@ -243,7 +246,7 @@ impl<'a, D: Driver> Run<'a, D> {
 
 /// True if the revision after `before` holds two changes of one key.
 fn changes_a_key_twice(model: &Model, before: i64) -> bool {
-    let changes = model.history.get(&(before + 1)).map_or(&[][..], Vec::as_slice);
+    let changes = model.revisions.get(&(before + 1)).map_or(&[][..], Vec::as_slice);
     let again = |index: usize| changes[..index].iter().any(|other| other.key == changes[index].key);
     (0..changes.len()).any(again)
 }

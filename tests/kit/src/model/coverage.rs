@@ -112,7 +112,7 @@ const ALWAYS: &[&str] = &[
 
 /// What a run meets if it can flush and reopen, and what it meets while base is rewritten.
 const REOPENING: &[&str] = &["reopen", "reopen: killed", "reopen: open watch", "reopen: between pages"];
-const REWRITING: &[&str] = &["rewrite: waited for", "rewrite: in the background", "rewrite: open watch"];
+const DEFRAGMENTING: &[&str] = &["rewrite: waited for", "rewrite: in the background", "rewrite: open watch"];
 const FLUSHING: &[&str] = &[
     "flush",
     "flush: open watch",
@@ -123,14 +123,14 @@ const FLUSHING: &[&str] = &[
 
 impl Coverage {
     /// Counts one more.
-    pub fn note(&mut self, name: &'static str) {
+    pub fn count(&mut self, name: &'static str) {
         *self.0.entry(name).or_default() += 1;
     }
 
     /// Counts one more if so.
-    pub fn note_if(&mut self, condition: bool, name: &'static str) {
+    pub fn count_if(&mut self, condition: bool, name: &'static str) {
         if condition {
-            self.note(name);
+            self.count(name);
         }
     }
 
@@ -153,7 +153,7 @@ impl Coverage {
         let refusals = refusals.filter(|name| streams_lists || !name.contains("RangeStream"));
         let mut names: Vec<&'static str> = ALWAYS.iter().copied().chain(refusals).collect();
         names.extend(REOPENING.iter().filter(|_| reopens));
-        names.extend(REWRITING);
+        names.extend(DEFRAGMENTING);
         names.extend(FLUSHING.iter().filter(|_| flushes));
         names.extend(["range: streamed"].iter().filter(|_| streams_lists));
         names.retain(|name| !self.0.contains_key(name));

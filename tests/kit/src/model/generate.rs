@@ -102,11 +102,11 @@ impl Generator<'_> {
     /// A revision to read at; 0 most of the time.
     pub fn revision(&mut self) -> i64 {
         let current = self.model.revision;
-        let floor = self.model.compacted.max(1);
+        let compacted = self.model.compacted.max(1);
         match self.rng.below(100) {
             0..55 => 0,
-            55..85 => self.rng.between(floor, current),
-            85..90 => floor,
+            55..85 => self.rng.between(compacted, current),
+            85..90 => compacted,
             90..94 => self.rng.between(1, current),
             94..97 => current + self.rng.between(1, 3),
             _ => -self.rng.between(1, 4),
@@ -164,7 +164,7 @@ impl Generator<'_> {
 
     fn compaction(&mut self) -> CompactionRequest {
         let Model { revision: current, compacted, .. } = *self.model;
-        let deletions = self.model.history.range(compacted.max(1) + 1..);
+        let deletions = self.model.revisions.range(compacted.max(1) + 1..);
         let deletions = deletions.filter(|(_, changes)| changes.iter().any(|change| change.version.record.is_none()));
         let deletions: Vec<i64> = deletions.map(|(revision, _)| *revision).collect();
         let revision = match self.rng.below(100) {

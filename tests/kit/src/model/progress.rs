@@ -38,7 +38,7 @@ impl<D: Driver> Run<'_, D> {
                     && got.header.as_ref().is_some_and(|header| header.revision == current);
                 self.take(stream, got)?;
                 if done {
-                    self.coverage.note("watch: progress");
+                    self.coverage.count("watch: progress");
                     return Ok(());
                 }
                 if self.streams[stream].watchers.values().any(|watcher| watcher.compacted) {
@@ -46,7 +46,7 @@ impl<D: Driver> Run<'_, D> {
                 }
             }
         }
-        self.coverage.note_if(waits, "watch: no progress while one waits");
+        self.coverage.count_if(waits, "watch: no progress while one waits");
         let watchers = &self.streams[stream].watchers;
         if tries > 1 { Err(format!("progress never came, the store is at {current}: {watchers:?}")) } else { Ok(()) }
     }

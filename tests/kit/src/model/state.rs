@@ -32,7 +32,7 @@ pub struct Change {
 #[derive(Clone, Debug)]
 pub struct Model {
     pub keys: BTreeMap<Blob, Vec<Version>>,
-    pub history: BTreeMap<i64, Vec<Change>>,
+    pub revisions: BTreeMap<i64, Vec<Change>>,
     pub revision: i64,
     pub compacted: i64,
     /// Each lease with the TTL that it was granted.
@@ -60,7 +60,7 @@ impl Model {
     pub fn new() -> Model {
         Model {
             keys: BTreeMap::new(),
-            history: BTreeMap::new(),
+            revisions: BTreeMap::new(),
             revision: 1,
             compacted: -1,
             leases: BTreeMap::new(),
@@ -116,14 +116,14 @@ impl Model {
     pub fn commit(&mut self) -> i64 {
         if !self.pending.is_empty() {
             self.revision += 1;
-            self.history.insert(self.revision, std::mem::take(&mut self.pending));
+            self.revisions.insert(self.revision, std::mem::take(&mut self.pending));
         }
         self.revision
     }
 
     /// The events of a range from a revision on, a list per revision, with what each key was before.
     pub fn events(&self, start: &[u8], end: &[u8], from: i64) -> Vec<(i64, Vec<Event>)> {
-        let revisions = self.history.range(from..).map(|(revision, changes)| {
+        let revisions = self.revisions.range(from..).map(|(revision, changes)| {
             let inside = changes.iter().filter(|change| in_range(&change.key, start, end));
             (*revision, inside.map(|change| self.event(change)).collect::<Vec<_>>())
         });

@@ -85,10 +85,12 @@ impl Watcher {
             for (expected, event) in group.iter().zip(these) {
                 check_event(expected, event, model.compacted)?;
             }
-            coverage.note_if(same_key_twice(these), "watch: several versions of a key");
+            coverage.count_if(same_key_twice(these), "watch: several versions of a key");
             let deletion = these.iter().any(|event| event.r#type == 1);
-            coverage
-                .note_if(deletion && revision == model.compacted, "compaction: watch from the floor sees the deletion");
+            coverage.count_if(
+                deletion && revision == model.compacted,
+                "compaction: watch from the floor sees the deletion",
+            );
             self.next = revision + 1;
             events = rest;
         }
@@ -102,7 +104,7 @@ impl Watcher {
         if rules.revisions_are_promises {
             self.promised(model, header)?;
         }
-        coverage.note("watch: events");
+        coverage.count("watch: events");
         Ok(())
     }
 
@@ -124,14 +126,17 @@ impl Watcher {
         let revision = got.header.as_ref().map(|header| header.revision);
         same("revision", &Some(0), &revision)?;
         same("reason", &"", &got.cancel_reason.as_str())?;
-        let floor = got.compact_revision;
-        let behind = self.outstanding(model).first().is_some_and(|(due, _)| *due < floor);
-        let possible = self.next < floor && floor <= model.compacted && (behind || !self.synced);
+        let compact_revision = got.compact_revision;
+        let behind = self.outstanding(model).first().is_some_and(|(due, _)| *due < compact_revision);
+        let possible = self.next < compact_revision && compact_revision <= model.compacted && (behind || !self.synced);
         self.compacted = true;
         if possible {
             Ok(())
         } else {
-            Err(format!("ended by compaction at {floor}, but was at {}, compacted {}", self.next, model.compacted))
+            Err(format!(
+                "ended by compaction at {compact_revision}, but was at {}, compacted {}",
+                self.next, model.compacted
+            ))
         }
     }
 
@@ -142,9 +147,9 @@ impl Watcher {
 }
 
 /// What a key was before may be missing where it cannot be read any more.
-fn check_event(expected: &Event, got: &Event, floor: i64) -> Result<(), String> {
+fn check_event(expected: &Event, got: &Event, compact_revision: i64) -> Result<(), String> {
     let at = expected.kv.as_ref().map_or(0, |kv| kv.mod_revision);
-    if got.prev_kv.is_none() && at - 1 < floor {
+    if got.prev_kv.is_none() && at - 1 < compact_revision {
         let without = Event { prev_kv: None, ..expected.clone() };
         return same("event", &without, got);
     }

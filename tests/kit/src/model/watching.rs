@@ -11,7 +11,7 @@ use super::watcher::Watcher;
 use crate::wire::*;
 
 /// How long a message that must come may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A stream of watches.
 pub struct Stream {
@@ -60,12 +60,12 @@ impl<D: Driver> Run<'_, D> {
     }
 
     fn watch_spec(&mut self) -> WatchCreateRequest {
-        let (floor, current) = (self.model.compacted.max(1), self.model.revision);
+        let (compacted, current) = (self.model.compacted.max(1), self.model.revision);
         let start_revision = match self.rng.below(10) {
             0..3 => 0,
-            3..5 => floor,
-            5..8 => self.rng.between(floor, current),
-            8 => self.rng.between(1, floor),
+            3..5 => compacted,
+            5..8 => self.rng.between(compacted, current),
+            8 => self.rng.between(1, compacted),
             _ => current + self.rng.between(1, 4),
         };
         let key = if self.rng.chance(10) { Blob::new() } else { self.generator().key() };
@@ -108,7 +108,7 @@ impl<D: Driver> Run<'_, D> {
         same("id", &id, &got.watch_id)?;
         same("canceled", &(false, String::new()), &(got.canceled, got.cancel_reason))?;
         same("events with the creation", &0, &got.events.len())?;
-        self.note_watch(&spec);
+        self.count_watch(&spec);
         let watcher = Watcher::new(spec, self.model.revision);
         self.streams[stream].watchers.insert(id, watcher);
         Ok(())
@@ -138,28 +138,28 @@ impl<D: Driver> Run<'_, D> {
             &(-1, true, 0, reason),
             &(got.watch_id, got.canceled, got.compact_revision, got.cancel_reason.as_str()),
         )?;
-        self.coverage.note(counter);
+        self.coverage.count(counter);
         Ok(())
     }
 
-    fn note_watch(&mut self, spec: &WatchCreateRequest) {
-        let (floor, current, start) = (self.model.compacted, self.model.revision, spec.start_revision);
-        self.coverage.note(match start {
+    fn count_watch(&mut self, spec: &WatchCreateRequest) {
+        let (compacted, current, start) = (self.model.compacted, self.model.revision, spec.start_revision);
+        self.coverage.count(match start {
             0 => "watch: now",
             _ if start > current => "watch: in the future",
-            _ if start < floor => "watch: below the floor",
+            _ if start < compacted => "watch: below the floor",
             _ => "watch: from the past",
         });
-        self.coverage.note(match spec.range_end.as_slice() {
+        self.coverage.count(match spec.range_end.as_slice() {
             _ if spec.key.is_empty() => "watch: empty key",
             [] => "watch: one key",
             [0] => "watch: from a key on",
             _ => "watch: interval",
         });
-        self.coverage.note_if(spec.prev_kv, "watch: previous");
-        self.coverage.note_if(spec.filters.contains(&0), "watch: no puts");
-        self.coverage.note_if(spec.filters.contains(&1), "watch: no deletes");
-        self.coverage.note_if(spec.watch_id != 0, "watch: chosen id");
+        self.coverage.count_if(spec.prev_kv, "watch: previous");
+        self.coverage.count_if(spec.filters.contains(&0), "watch: no puts");
+        self.coverage.count_if(spec.filters.contains(&1), "watch: no deletes");
+        self.coverage.count_if(spec.watch_id != 0, "watch: chosen id");
     }
 
     pub fn watch_wrongly(&mut self) -> Checked {
@@ -182,7 +182,7 @@ impl<D: Driver> Run<'_, D> {
             }
             _ => {
                 self.send(stream, WatchUnion::CancelRequest(WatchCancelRequest { watch_id: 4711 }));
-                self.coverage.note("watch: cancel unknown");
+                self.coverage.count("watch: cancel unknown");
                 Ok(())
             }
         }
@@ -210,7 +210,7 @@ impl<D: Driver> Run<'_, D> {
                     &(got.watch_id, revision, got.cancel_reason.as_str()),
                 )?;
                 self.streams[stream].watchers.remove(&id);
-                self.coverage.note("watch: canceled");
+                self.coverage.count("watch: canceled");
                 return Ok(());
             }
             self.take(stream, got)?;
@@ -243,7 +243,7 @@ impl<D: Driver> Run<'_, D> {
     }
 
     fn must_come(&mut self, stream: usize) -> Result<WatchResponse, String> {
-        let got = self.driver.watch_next(self.streams[stream].id, PATIENCE);
+        let got = self.driver.watch_next(self.streams[stream].id, TIMEOUT);
         got.ok_or_else(|| {
             let watchers = &self.streams[stream].watchers;
             let due: Vec<_> =
@@ -271,8 +271,8 @@ impl<D: Driver> Run<'_, D> {
             }
             None => Err("no such watch".into()),
             Some(watcher) if got.canceled => {
-                coverage.note("watch: overtaken");
-                coverage.note_if(
+                coverage.count("watch: overtaken");
+                coverage.count_if(
                     watcher.spec.start_revision >= 0 && !watcher.outstanding(model).is_empty(),
                     "watch: passed by compaction while catching up",
                 );
@@ -280,7 +280,7 @@ impl<D: Driver> Run<'_, D> {
             }
             Some(watcher) if is_progress(&got) && watcher.spec.progress_notify => watcher.promised(model, revision),
             Some(watcher) if !got.events.is_empty() => {
-                coverage.note_if(watcher.future, "watch: future came");
+                coverage.count_if(watcher.future, "watch: future came");
                 watcher.take(model, &got, rules, coverage)
             }
             Some(_) => Err("a message without a meaning".into()),

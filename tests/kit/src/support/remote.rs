@@ -185,15 +185,15 @@ impl Driver for Remote {
         false
     }
 
-    fn rewrite(&mut self, wait: bool) -> bool {
+    fn defragment(&mut self, wait: bool) -> bool {
         let channel = self.channel.clone();
-        let rewritten = async move {
+        let defragmented = async move {
             unary::<_, DefragmentResponse>(&channel, "/etcdserverpb.Maintenance/Defragment", DefragmentRequest {}).await
         };
         if wait {
-            self.runtime.block_on(rewritten).expect("there is room");
+            self.runtime.block_on(defragmented).expect("there is room");
         } else {
-            drop(self.runtime.spawn(rewritten));
+            drop(self.runtime.spawn(defragmented));
         }
         true
     }

@@ -18,7 +18,7 @@ pub use crate::settings::reference;
 use crate::wire::{RangeRequest, RangeResponse};
 
 /// How long a start or an end may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where servers listen.
 const PORTS: std::ops::Range<u16> = 10_000..30_000;
@@ -118,7 +118,7 @@ impl Server {
 
     /// Waits until the process answers, or ends: then with which status.
     pub async fn answers_or_ends(&mut self) -> Option<ExitStatus> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.exited() {
                 return Some(status);
@@ -216,7 +216,7 @@ impl Server {
 
     /// Waits for the process to end.
     pub async fn wait(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.exited() {
                 self.process = None;
@@ -291,7 +291,7 @@ impl Server {
 
     /// The same after `nth` such lines.
     pub async fn await_nth_line(&self, part: &str, nth: usize) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let log = self.log();
             if let Some(line) =

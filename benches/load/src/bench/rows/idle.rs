@@ -8,8 +8,8 @@ use crate::Failure;
 use crate::bench::apiserver::Apiserver;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::certificates::Certificates;
-use crate::bench::figures::{Figures, note};
-use crate::bench::rows::members::{cpu_micros, found};
+use crate::bench::figures::{Figures, set_figure};
+use crate::bench::rows::members::{bootstrap, cpu_micros};
 use crate::bench::server::Server;
 use crate::connection::{Connection, Replies, Requests};
 use crate::drive::workers;
@@ -41,7 +41,7 @@ const SAMPLE_PERIOD: Duration = Duration::from_millis(250);
 /// Two servers take lone puts at the same time, so that noise hits both: one beside many idle streams, the other beside one.
 /// The usual figures are those of the first. Errors: a stream was not open to the end.
 pub(crate) async fn streams(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let server = Server::start(cell.server.kind, cell.binaries, &cell.place.path().join("control"), &[]).await?;
+    let server = Server::start(cell.server.kind, cell.binaries, &cell.volume.path().join("control"), &[]).await?;
     let control = Cell { server, ..*cell };
     let count = cell.scaled(STREAMS);
     let many = open_streams(cell, count).await?;
@@ -50,13 +50,13 @@ pub(crate) async fn streams(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let ((mut figures, _), (alone, _)) =
         tokio::try_join!(cell.steady(WRITER, PUT, PUTS_PER_SECOND), control.steady(WRITER, PUT, PUTS_PER_SECOND))?;
     let (with_many, with_one) = figures.get("cpu_us").copied().zip(alone.get("cpu_us")).ok_or("no CPU time")?;
-    note(&mut figures, "one_stream_cpu_us", *with_one);
+    set_figure(&mut figures, "one_stream_cpu_us", *with_one);
     // A very short run may stay below one tick of the CPU clock.
     if *with_one > 0.0 {
-        note(&mut figures, "cpu_ratio", with_many / with_one);
+        set_figure(&mut figures, "cpu_ratio", with_many / with_one);
     }
     let [heap, control_heap] = [&*cell, &control].map(|side| usage(side).heap_kib as f64);
-    note(&mut figures, "stream_kib", (heap - control_heap) / count as f64);
+    set_figure(&mut figures, "stream_kib", (heap - control_heap) / count as f64);
 
     check_streams(cell, many).await?;
     check_streams(&control, one).await?;
@@ -99,7 +99,7 @@ async fn check_streams(cell: &Cell<'_>, streams: Vec<(Requests, Replies)>) -> Re
 /// The server's use in an hour, extrapolated from `observed_s`. Errors: the apiserver is not ready at the end.
 pub(crate) async fn hour_under_apiserver(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     // The first start creates the cluster's objects. A restart keeps their flush out of the observed time.
-    let directory = cell.place.make_elsewhere()?;
+    let directory = cell.volume.make_elsewhere()?;
     drop(Apiserver::start(&cell.server.endpoint(), &directory).await?);
     cell.rest().await?;
     let apiserver = Apiserver::start(&cell.server.endpoint(), &directory).await?;
@@ -108,35 +108,35 @@ pub(crate) async fn hour_under_apiserver(cell: &mut Cell<'_>) -> Result<Figures,
     let mut client = workers(&cell.common(LEASES), PUT).await?.pop().ok_or("no client")?;
     renew_leases(&mut client, SETTLING.mul_f64(cell.scale), || {}).await?;
 
-    let written_before = cell.place.written(Some(pid))?;
+    let written_before = cell.volume.written(Some(pid))?;
     let before = usage(cell);
     let mut wake_ups = WakeUps::from_now(pid);
     let began = Instant::now();
-    renew_leases(&mut client, OBSERVED.mul_f64(cell.scale), || wake_ups.look()).await?;
+    renew_leases(&mut client, OBSERVED.mul_f64(cell.scale), || wake_ups.sample()).await?;
     let observed = began.elapsed();
     let after = usage(cell);
-    let written = cell.place.written(Some(pid))? - written_before;
+    let written = cell.volume.written(Some(pid))? - written_before;
     apiserver.check_ready().await?;
 
     let per_hour = HOUR.div_duration_f64(observed);
     let mut figures = Figures::new();
-    note(&mut figures, "observed_s", observed.as_secs_f64());
-    note(&mut figures, "cpu_s_per_hour", (after.cpu_micros - before.cpu_micros) as f64 / 1e6 * per_hour);
-    note(&mut figures, "wake_ups_per_s", wake_ups.count() as f64 / observed.as_secs_f64());
-    note(&mut figures, "written_mb_per_hour", written as f64 / 1e6 * per_hour);
-    note(&mut figures, "resident_mib", after.resident_kib as f64 / 1024.0);
-    note(&mut figures, "heap_mib", after.heap_kib as f64 / 1024.0);
+    set_figure(&mut figures, "observed_s", observed.as_secs_f64());
+    set_figure(&mut figures, "cpu_s_per_hour", (after.cpu_micros - before.cpu_micros) as f64 / 1e6 * per_hour);
+    set_figure(&mut figures, "wake_ups_per_s", wake_ups.count() as f64 / observed.as_secs_f64());
+    set_figure(&mut figures, "written_mb_per_hour", written as f64 / 1e6 * per_hour);
+    set_figure(&mut figures, "resident_mib", after.resident_kib as f64 / 1024.0);
+    set_figure(&mut figures, "heap_mib", after.heap_kib as f64 / 1024.0);
     Ok(figures)
 }
 
 /// The use of three members together, with mutual TLS and without a client.
 pub(crate) async fn members(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let tls = Certificates::make(&cell.place.path())?;
+    let tls = Certificates::make(&cell.volume.path())?;
     let prepare = |member: &mut Server| {
         member.tls = Some(tls.clone());
         member.disable_scrub();
     };
-    let [second, third] = found(cell, &cell.place.path(), prepare).await?;
+    let [second, third] = bootstrap(cell, &cell.volume.path(), prepare).await?;
     let members = [&cell.server, &second, &third];
     sleep(cell.warm_up()).await;
 
@@ -145,16 +145,16 @@ pub(crate) async fn members(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let began = Instant::now();
     while began.elapsed() < cell.measured {
         sleep(SAMPLE_PERIOD).await;
-        wake_ups.iter_mut().for_each(WakeUps::look);
+        wake_ups.iter_mut().for_each(WakeUps::sample);
     }
     let observed = began.elapsed();
     let cpu_s = cpu_micros(&members).saturating_sub(cpu_before) as f64 / 1e6;
     let count: u64 = wake_ups.iter().map(WakeUps::count).sum();
 
     let mut figures = Figures::new();
-    note(&mut figures, "observed_s", observed.as_secs_f64());
-    note(&mut figures, "cpu_s_per_hour", cpu_s * HOUR.div_duration_f64(observed));
-    note(&mut figures, "wake_ups_per_s", count as f64 / observed.as_secs_f64());
+    set_figure(&mut figures, "observed_s", observed.as_secs_f64());
+    set_figure(&mut figures, "cpu_s_per_hour", cpu_s * HOUR.div_duration_f64(observed));
+    set_figure(&mut figures, "wake_ups_per_s", count as f64 / observed.as_secs_f64());
     Ok(figures)
 }
 

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use tokio::time::interval;
 
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, set_figure};
 use crate::bench::heap::with_heap_peak;
 use crate::bench::rows::read::read_all;
 use crate::beside::compact_now;
@@ -82,7 +82,7 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let keys = cell.scaled(u64::from(cell.gigabytes) * KEYS_PER_GB);
     let common = cell.common(Size { clients: 1, connections: 1, keys, value_bytes: POD_BYTES });
     let mut steps = Steps { figures: Figures::new(), gigabytes: keys as f64 / KEYS_PER_GB as f64 };
-    note(&mut steps.figures, "values_gb", steps.gigabytes);
+    set_figure(&mut steps.figures, "values_gb", steps.gigabytes);
     let list = Work::Pages { limit: PAGE };
     let updates = keys.div_ceil(UPDATED_ONE_IN);
 
@@ -91,16 +91,16 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     steps.take(cell, "update", cell.put_all(keys, updates, keys, POD_BYTES)).await?;
     steps.take(cell, "compaction", compact_now(&common, true)).await?;
     let snapshot_bytes = steps.take(cell, "snapshot", read_snapshot(&common)).await?;
-    note(&mut steps.figures, "snapshot_gb", snapshot_bytes as f64 / 1e9);
+    set_figure(&mut steps.figures, "snapshot_gb", snapshot_bytes as f64 / 1e9);
     steps.take(cell, "defrag", defragment(&common)).await?;
-    note(&mut steps.figures, "file_bytes_per_pod", cell.place.bytes_of(&DATABASE_FILES)? as f64 / keys as f64);
+    set_figure(&mut steps.figures, "file_bytes_per_pod", cell.volume.bytes_of(&DATABASE_FILES)? as f64 / keys as f64);
     cell.server.await_wal_purge().await;
-    note(&mut steps.figures, "disk_gb", cell.place.bytes_of(&[""])? as f64 / 1e9);
+    set_figure(&mut steps.figures, "disk_gb", cell.volume.bytes_of(&[""])? as f64 / 1e9);
 
     // The kill follows writes, so that the start has a log to replay.
     cell.put_all(keys + updates, updates.min(10_000), keys, POD_BYTES).await?;
     cell.server.kill().await?;
-    note(&mut steps.figures, "ready_s", cell.server.run().await?.as_secs_f64());
+    set_figure(&mut steps.figures, "ready_s", cell.server.run().await?.as_secs_f64());
     steps.take(cell, "second_list", read_all(cell, keys, list)).await?;
     Ok(steps.figures)
 }
@@ -132,7 +132,7 @@ impl Steps {
     }
 
     fn add(&mut self, step: &str, figure: &str, own: f64, combine: impl Fn(f64, f64) -> f64) {
-        note(&mut self.figures, &format!("{step}_{figure}"), own);
+        set_figure(&mut self.figures, &format!("{step}_{figure}"), own);
         let all = self.figures.entry(figure.to_owned()).or_default();
         *all = combine(*all, own);
     }

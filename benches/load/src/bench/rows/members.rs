@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, set_figure};
 use crate::bench::server::Server;
 use crate::drive::{connect, workers};
 use crate::pb::etcdserverpb as pb;
@@ -22,8 +22,8 @@ const SIZE: Size = Size { clients: 1, connections: 1, keys: 50_000, value_bytes:
 /// How long a put may take while the leader is lost, before the next one is tried.
 const TRY: Duration = Duration::from_millis(100);
 /// How long a cluster may stay unavailable.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// After so many puts of pods a member reuses its WAL files: its log has outgrown the tail that it keeps.
 const WARM_UP_PODS: u64 = 80_000;
@@ -31,7 +31,7 @@ const LONE_PODS: u64 = 4000;
 
 /// Three light loads, 1000 clients, and three ways to lose the leader. The usual figures are the leader's under the 1000 clients.
 pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let mut followers = found(cell, &cell.place.path(), |_| {}).await?;
+    let mut followers = bootstrap(cell, &cell.volume.path(), |_| {}).await?;
     take_leader(cell, &mut followers).await?;
     cell.fill(cell.scaled(SIZE.keys), SIZE.value_bytes).await?;
     let [second, third] = &followers;
@@ -41,21 +41,25 @@ pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let three_rate = rate(cell, &all, PUT).await?;
     let cpu_before = cpu_micros(&all);
     let (mut figures, puts) = cell.steady_with(spread(cell, &all, 1000, PUT).await?, 0).await?;
-    note(&mut figures, "members_cpu_us", cpu_micros(&all).saturating_sub(cpu_before) as f64 / puts as f64);
-    note(&mut figures, "leader_put_us", 1e6 / put_rate);
-    note(&mut figures, "follower_get_us", 1e6 / get_rate);
-    note(&mut figures, "three_clients_rate", three_rate);
-    note(&mut figures, "after_mib", cell.server.pid().map(Usage::of).unwrap_or_default().resident_kib as f64 / 1024.0);
+    set_figure(&mut figures, "members_cpu_us", cpu_micros(&all).saturating_sub(cpu_before) as f64 / puts as f64);
+    set_figure(&mut figures, "leader_put_us", 1e6 / put_rate);
+    set_figure(&mut figures, "follower_get_us", 1e6 / get_rate);
+    set_figure(&mut figures, "three_clients_rate", three_rate);
+    set_figure(
+        &mut figures,
+        "after_mib",
+        cell.server.pid().map(Usage::of).unwrap_or_default().resident_kib as f64 / 1024.0,
+    );
     for (name, signal) in [("killed_ms", Signal::KILL), ("frozen_ms", Signal::STOP), ("stopped_ms", Signal::TERM)] {
-        note(&mut figures, name, silence(cell, &mut followers, signal).await?.as_secs_f64() * 1000.0);
+        set_figure(&mut figures, name, silence(cell, &mut followers, signal).await?.as_secs_f64() * 1000.0);
     }
     Ok(figures)
 }
 
 /// The flushes and bytes of one member's disk for each put of a lone client. Errors: it has no disk of its own.
 pub(crate) async fn lone_puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let disk = cell.place.own_disk()?;
-    let _others = found(cell, &cell.place.make_elsewhere()?, |_| {}).await?;
+    let disk = cell.volume.own_disk()?;
+    let _others = bootstrap(cell, &cell.volume.make_elsewhere()?, |_| {}).await?;
     cell.pods = true;
     let size = Size { keys: cell.scaled(LONE_PODS), value_bytes: POD_BYTES, ..SIZE };
     cell.put_all(0, cell.scaled(WARM_UP_PODS), size.keys, POD_BYTES).await?;
@@ -64,16 +68,16 @@ pub(crate) async fn lone_puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let common = Common { count: size.keys, ..cell.common(size) };
     cell.counted(&common, PUT).await?;
 
-    let (written, flushes) = (cell.place.written(None)?, process::flushes(disk)?);
+    let (written, flushes) = (cell.volume.written(None)?, process::flushes(disk)?);
     let mut figures = cell.counted(&common, PUT).await?;
-    note(&mut figures, "flushes", (process::flushes(disk)? - flushes) as f64 / size.keys as f64);
-    note(&mut figures, "written_bytes", (cell.place.written(None)? - written) as f64 / size.keys as f64);
+    set_figure(&mut figures, "flushes", (process::flushes(disk)? - flushes) as f64 / size.keys as f64);
+    set_figure(&mut figures, "written_bytes", (cell.volume.written(None)? - written) as f64 / size.keys as f64);
     Ok(figures)
 }
 
 /// Replaces the cell's server by one of three new members, and answers the others, whose data lies below `elsewhere`.
 /// `prepare` gets each member before its start.
-pub(super) async fn found(
+pub(super) async fn bootstrap(
     cell: &mut Cell<'_>,
     elsewhere: &Path,
     prepare: impl Fn(&mut Server),
@@ -83,9 +87,9 @@ pub(super) async fn found(
         prepare(&mut member);
         Ok::<Server, Failure>(member)
     };
-    let members = [new(&cell.place.path().join("a"))?, new(&elsewhere.join("b"))?, new(&elsewhere.join("c"))?];
+    let members = [new(&cell.volume.path().join("a"))?, new(&elsewhere.join("b"))?, new(&elsewhere.join("c"))?];
 
-    let [first, others @ ..] = Server::found(members).await?;
+    let [first, others @ ..] = Server::bootstrap(members).await?;
     cell.server = first;
     Ok(others)
 }
@@ -93,16 +97,16 @@ pub(super) async fn found(
 /// Rotates the members until the cell's server is the leader.
 pub(super) async fn take_leader(cell: &mut Cell<'_>, [second, third]: &mut [Server; 2]) -> Result<(), Failure> {
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let status = status(cell, &cell.server).await?;
         if status.header.is_some_and(|header| header.member_id == status.leader) {
             return Ok(());
         }
         std::mem::swap(&mut cell.server, second);
         std::mem::swap(second, third);
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
-    Err(format!("no leader after {PATIENCE:?}").into())
+    Err(format!("no leader after {TIMEOUT:?}").into())
 }
 
 /// Signals the leader, and answers the longest time between two puts through a follower. The leader is restarted afterwards.
@@ -114,8 +118,8 @@ async fn silence(cell: &mut Cell<'_>, followers: &mut [Server; 2], signal: Signa
     for turn in 0..cell.scaled(500) {
         let began = Instant::now();
         while !matches!(timeout(TRY, client.once(turn)).await, Ok(Ok(_))) {
-            if began.elapsed() > PATIENCE {
-                return Err(format!("no put was answered within {PATIENCE:?}").into());
+            if began.elapsed() > TIMEOUT {
+                return Err(format!("no put was answered within {TIMEOUT:?}").into());
             }
         }
         longest = longest.max(began.elapsed());

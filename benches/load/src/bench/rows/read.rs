@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, Meter, note, note_latencies};
+use crate::bench::figures::{Figures, Meter, record_latencies, set_figure};
 use crate::drive::{drive, workers};
 use crate::worker::Work;
 use crate::{Common, Failure};
@@ -60,8 +60,8 @@ async fn scan(cell: &mut Cell<'_>, work: Work) -> Result<Figures, Failure> {
         return Err(format!("{SCANS} scans of {keys} keys gave {items}").into());
     }
     let mut figures = used.figures(latencies.len());
-    note(&mut figures, "items_rate", items as f64 / used.seconds());
-    note(&mut figures, "growth_mib", used.growth_mib());
-    note_latencies(&mut figures, "", &latencies);
+    set_figure(&mut figures, "items_rate", items as f64 / used.seconds());
+    set_figure(&mut figures, "growth_mib", used.growth_mib());
+    record_latencies(&mut figures, "", &latencies);
     Ok(figures)
 }

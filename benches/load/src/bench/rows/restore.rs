@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crate::bench::cell::{Cell, Size};
 use crate::bench::data_volume::{output, text};
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, set_figure};
 use crate::bench::rows::read::read_all;
 use crate::bench::server::Server;
 use crate::drive::connect;
@@ -25,7 +25,7 @@ pub(crate) async fn pods(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let kind = cell.server.kind;
     let size = Size { clients: 1, connections: 1, keys: cell.scaled(KEYS), value_bytes: POD_BYTES };
     let gigabytes = size.keys as f64 * POD_BYTES as f64 / 1e9;
-    let snapshot = cell.place.path().join("snapshot");
+    let snapshot = cell.volume.path().join("snapshot");
     cell.fill(size.keys, POD_BYTES).await?;
     save_snapshot(&cell.common(size), &snapshot).await?;
 
@@ -37,13 +37,13 @@ pub(crate) async fn pods(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let mut figures = Figures::new();
     for (name, [command, subcommand]) in commands {
         cell.server.stop().await?;
-        let data = cell.place.path().join(name);
+        let data = cell.volume.path().join(name);
         let began = Instant::now();
         output(text(&tool)?, &[command, subcommand, text(&snapshot)?, "--data-dir", text(&data)?])?;
-        note(&mut figures, &format!("{name}_s_per_gb"), began.elapsed().as_secs_f64() / gigabytes);
+        set_figure(&mut figures, &format!("{name}_s_per_gb"), began.elapsed().as_secs_f64() / gigabytes);
         cell.server = Server::new(kind, cell.binaries, &data, &[])?;
         cell.server.run().await?;
-        note(&mut figures, &format!("{name}_and_start_s_per_gb"), began.elapsed().as_secs_f64() / gigabytes);
+        set_figure(&mut figures, &format!("{name}_and_start_s_per_gb"), began.elapsed().as_secs_f64() / gigabytes);
         read_all(cell, size.keys, Work::Counts).await?;
     }
     Ok(figures)
@@ -51,10 +51,10 @@ pub(crate) async fn pods(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
 
 async fn save_snapshot(common: &Common, path: &Path) -> Result<(), Failure> {
     let mut client = pb::maintenance_client::MaintenanceClient::new(connect(common).await?);
-    let mut pieces = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
+    let mut chunks = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
     let mut file = File::create(path)?;
-    while let Some(piece) = pieces.message().await? {
-        file.write_all(&piece.blob)?;
+    while let Some(chunk) = chunks.message().await? {
+        file.write_all(&chunk.blob)?;
     }
     Ok(file.sync_all()?)
 }

@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, set_figure};
 use crate::bench::late_syncs::with_late_syncs;
-use crate::bench::rows::members::{cpu_micros, found, status, take_leader};
+use crate::bench::rows::members::{bootstrap, cpu_micros, status, take_leader};
 use crate::bench::server::Server;
 use crate::connection::Connection;
 use crate::gaps::random_gap;
@@ -61,7 +61,7 @@ pub(crate) async fn latency(cell: &mut Cell<'_>, load: WriteLoad) -> Result<Figu
         member.sync_delay = Some(delay);
         member.last_flags = timer_flags(stretch);
     };
-    let mut followers = found(cell, &cell.place.path(), slow_down).await?;
+    let mut followers = bootstrap(cell, &cell.volume.path(), slow_down).await?;
     let size = Size { clients: 1, connections: 1, keys: cell.scaled(load.keys), value_bytes: load.value_bytes };
     take_leader(cell, &mut followers).await?;
     let term = status(cell, &cell.server).await?.raft_term;
@@ -102,14 +102,14 @@ pub(crate) async fn latency(cell: &mut Cell<'_>, load: WriteLoad) -> Result<Figu
     }
 
     let mut figures = Figures::new();
-    note_role(&mut figures, "leader", &leader_puts, &leader_gets, delay);
-    note_role(&mut figures, "follower", &follower_puts, &follower_gets, delay);
+    record_role(&mut figures, "leader", &leader_puts, &leader_gets, delay);
+    record_role(&mut figures, "follower", &follower_puts, &follower_gets, delay);
     let puts = (leader_puts.len() + follower_puts.len()) as f64;
     let measured_share = cell.measured.div_duration_f64(cell.warm_up() + cell.measured);
-    note(&mut figures, "puts", puts);
-    note(&mut figures, "cpu_us", cpu_used as f64 * measured_share / puts);
-    note(&mut figures, "delay_ms", delay.as_secs_f64() * 1000.0);
-    note(&mut figures, "fsync_ms", median_fsync(cell)?.as_secs_f64() * 1000.0);
+    set_figure(&mut figures, "puts", puts);
+    set_figure(&mut figures, "cpu_us", cpu_used as f64 * measured_share / puts);
+    set_figure(&mut figures, "delay_ms", delay.as_secs_f64() * 1000.0);
+    set_figure(&mut figures, "fsync_ms", median_fsync(cell)?.as_secs_f64() * 1000.0);
     Ok(figures)
 }
 
@@ -122,18 +122,18 @@ fn timer_flags(stretch: f64) -> Vec<String> {
     ]
 }
 
-fn note_role(figures: &mut Figures, role: &str, puts: &Latencies, gets: &Latencies, delay: Duration) {
+fn record_role(figures: &mut Figures, role: &str, puts: &Latencies, gets: &Latencies, delay: Duration) {
     for (name, quantile) in [("put", 0.5), ("put_p90", 0.9), ("put_p99", 0.99)] {
         let millis = quantile_ms(puts, quantile);
-        note(figures, &format!("{role}_{name}_ms"), millis);
-        note(figures, &format!("{role}_{name}_fsyncs"), millis / 1000.0 / delay.as_secs_f64());
+        set_figure(figures, &format!("{role}_{name}_ms"), millis);
+        set_figure(figures, &format!("{role}_{name}_fsyncs"), millis / 1000.0 / delay.as_secs_f64());
     }
-    note(figures, &format!("{role}_get_ms"), quantile_ms(gets, 0.5));
+    set_figure(figures, &format!("{role}_get_ms"), quantile_ms(gets, 0.5));
 }
 
 /// The real time of a delayed fsync, after one block was overwritten.
 fn median_fsync(cell: &Cell<'_>) -> Result<Duration, Failure> {
-    let file = File::create(cell.place.path().join("sample"))?;
+    let file = File::create(cell.volume.path().join("sample"))?;
     let sample = |_| {
         file.write_all_at(&[1; 4096], 0)?;
         let began = Instant::now();

@@ -10,7 +10,7 @@ use tokio::time::{sleep_until, timeout};
 
 use crate::Failure;
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, Meter, note_latencies};
+use crate::bench::figures::{Figures, Meter, record_latencies};
 use crate::drive::{connect, connect_kv};
 use crate::keys::{PREFIX, end, key};
 use crate::pb::etcdserverpb as pb;
@@ -21,7 +21,7 @@ const STREAMS: u64 = 100;
 const CONNECTIONS: usize = 10;
 const VALUE_BYTES: usize = 256;
 /// How long events may take that were caused before the end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What all streams of a run share.
 struct Delivery {
@@ -75,11 +75,11 @@ pub(crate) async fn fan_out(cell: &mut Cell<'_>, watches: u64, rate: u64) -> Res
     // Followers see that the end is known with the next event.
     put(kv, turn, delivery.epoch).await?;
     let mut all = latencies()?;
-    while let Some(ended) = timeout(PATIENCE, followers.join_next()).await? {
+    while let Some(ended) = timeout(TIMEOUT, followers.join_next()).await? {
         all.add(ended??)?;
     }
     let mut figures = used.figures(events);
-    note_latencies(&mut figures, "", &all);
+    record_latencies(&mut figures, "", &all);
     Ok(figures)
 }
 

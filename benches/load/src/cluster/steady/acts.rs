@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use crate::Failure;
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, set_figure};
 use crate::cluster::link::Presence;
 use crate::cluster::phase::Phase;
 use crate::cluster::run::Run;
@@ -78,23 +78,23 @@ impl Act {
     }
 
     /// Adds the number and the p99 of the writes during the act.
-    pub(super) fn note_writes(self, figures: &mut Figures, writes: &Latencies) {
-        note(figures, &format!("{}_writes", self.name()), writes.len() as f64);
+    pub(super) fn record_writes(self, figures: &mut Figures, writes: &Latencies) {
+        set_figure(figures, &format!("{}_writes", self.name()), writes.len() as f64);
         if !writes.is_empty() {
-            note(figures, &format!("{}_p99_ms", self.name()), quantile_ms(writes, 0.99));
+            set_figure(figures, &format!("{}_p99_ms", self.name()), quantile_ms(writes, 0.99));
         }
     }
 }
 
 impl ActCost {
     /// Adds the act's duration and CPU time. The load alone keeps `steady_cores` busy.
-    pub(super) fn note(&self, figures: &mut Figures, steady_cores: f64) {
+    pub(super) fn record(&self, figures: &mut Figures, steady_cores: f64) {
         let name = self.act.name();
         let of_load = (self.took + AFTERMATH).mul_f64(steady_cores);
 
-        note(figures, &format!("{name}_s"), self.took.as_secs_f64());
-        note(figures, &format!("{name}_cpu_s"), self.cpu_time.saturating_sub(of_load).as_secs_f64());
-        note(figures, &format!("{name}_with_load_cpu_s"), self.cpu_time.as_secs_f64());
+        set_figure(figures, &format!("{name}_s"), self.took.as_secs_f64());
+        set_figure(figures, &format!("{name}_cpu_s"), self.cpu_time.saturating_sub(of_load).as_secs_f64());
+        set_figure(figures, &format!("{name}_with_load_cpu_s"), self.cpu_time.as_secs_f64());
     }
 }
 

@@ -5,7 +5,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Failure;
-use crate::cluster::run::PATIENCE;
+use crate::cluster::run::TIMEOUT;
 use crate::cluster::store::Store;
 
 const METRIC: &str = "sternpost_flush_duration_seconds_count";
@@ -17,7 +17,7 @@ impl FlushCounts {
     pub(super) async fn read(store: &Store<'_>) -> Result<FlushCounts, Failure> {
         let mut counts = Vec::new();
         for address in &store.metrics_addresses {
-            let page = timeout(PATIENCE, fetch_metrics(address)).await??;
+            let page = timeout(TIMEOUT, fetch_metrics(address)).await??;
             let count = page.lines().find_map(|line| line.strip_prefix(METRIC));
             counts.push(count.ok_or_else(|| format!("the metrics at {address} lack {METRIC}"))?.trim().parse()?);
         }

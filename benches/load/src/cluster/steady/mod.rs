@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::Failure;
-use crate::bench::figures::{Figures, note, note_latencies};
+use crate::bench::figures::{Figures, record_latencies, set_figure};
 use crate::cluster::fill;
 use crate::cluster::run::Run;
 use crate::cluster::schedule::{Arrivals, RAMP_UP};
@@ -78,18 +78,18 @@ impl<'a> SteadyRun<'a> {
         store: &Store<'_>,
     ) -> Result<Option<SteadyRun<'a>>, Failure> {
         let Some(length) = options.steady.map(Duration::from_secs) else { return Ok(None) };
-        let place = store.place.ok_or("--steady needs --servers")?;
+        let volume = store.volume.ok_or("--steady needs --servers")?;
 
         // Twice, so that no lease expires during a long wait.
         fill::renew_leases(run).await?;
-        place.sync()?;
-        let calm = calm::wait(&place.path(), Duration::from_millis(options.calm_ms)).await?;
+        volume.sync()?;
+        let calm = calm::wait(&volume.path(), Duration::from_millis(options.calm_ms)).await?;
         fill::renew_leases(run).await?;
 
         let mut figures = Figures::new();
-        note(&mut figures, "seconds", length.as_secs_f64());
-        note(&mut figures, "calm_wait_s", calm.waited.as_secs_f64());
-        note(&mut figures, "fsync_ms", calm.median_fsync_ms);
+        set_figure(&mut figures, "seconds", length.as_secs_f64());
+        set_figure(&mut figures, "calm_wait_s", calm.waited.as_secs_f64());
+        set_figure(&mut figures, "fsync_ms", calm.median_fsync_ms);
         Ok(Some(SteadyRun { options, length, figures, phase: None, act_windows: Vec::new() }))
     }
 
@@ -110,7 +110,7 @@ impl<'a> SteadyRun<'a> {
 
         for &act in &self.options.acts {
             let cost = act.measure(run, store, watchers).await?;
-            cost.note(&mut self.figures, steady_cores);
+            cost.record(&mut self.figures, steady_cores);
             self.act_windows.push((act, cost.window));
         }
 
@@ -140,13 +140,13 @@ impl<'a> SteadyRun<'a> {
             return Err("the leader has changed in the steady phase".into());
         }
         if let Some(fewest) = flushes.check_since(&flushes_before, self.options.min_flushes)? {
-            note(&mut self.figures, "flushes", fewest as f64);
+            set_figure(&mut self.figures, "flushes", fewest as f64);
         }
 
         let tally = run.tally.borrow();
-        note(&mut self.figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
-        note(&mut self.figures, "late_p50_ms", quantile_ms(&tally.lateness, 0.5));
-        note(&mut self.figures, "late_p99_ms", quantile_ms(&tally.lateness, 0.99));
+        set_figure(&mut self.figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
+        set_figure(&mut self.figures, "late_p50_ms", quantile_ms(&tally.lateness, 0.5));
+        set_figure(&mut self.figures, "late_p99_ms", quantile_ms(&tally.lateness, 0.99));
         let peer_segments = traffic.zip(traffic_before).map(|(now, before)| now.segments_since(&before));
         Ok(SteadyPhase { window, usage, peer_segments })
     }
@@ -158,13 +158,13 @@ impl<'a> SteadyRun<'a> {
         let tally = run.tally.borrow();
 
         let latencies = tally.windows.latencies(phase.window);
-        note_latencies(&mut figures, "", &latencies.writes);
-        note_latencies(&mut figures, "event_", &latencies.events);
-        note(&mut figures, "failed_attempts", tally.errors as f64);
-        phase.note_costs(&mut figures, latencies.writes.len());
+        record_latencies(&mut figures, "", &latencies.writes);
+        record_latencies(&mut figures, "event_", &latencies.events);
+        set_figure(&mut figures, "failed_attempts", tally.errors as f64);
+        phase.record_costs(&mut figures, latencies.writes.len());
 
         for (act, window) in self.act_windows {
-            act.note_writes(&mut figures, &tally.windows.latencies(window).writes);
+            act.record_writes(&mut figures, &tally.windows.latencies(window).writes);
         }
 
         println!("  the steady phase, with costs per write, and the acts:");
@@ -177,19 +177,19 @@ impl<'a> SteadyRun<'a> {
 }
 
 impl SteadyPhase {
-    fn note_costs(&self, figures: &mut Figures, writes: u64) {
+    fn record_costs(&self, figures: &mut Figures, writes: u64) {
         let per_write = |count: u64| count as f64 / writes.max(1) as f64;
         let runs = self.usage.by_thread_name(|thread| thread.runs);
         let wake_ups = self.usage.by_thread_name(|thread| thread.wake_ups);
 
-        note(figures, "writes", writes as f64);
-        note(figures, "cpu_us", per_write(self.usage.cpu_micros()));
-        note(figures, "written_bytes", per_write(self.usage.written_bytes()));
-        note(figures, "thread_runs", per_write(runs.values().sum()));
-        note(figures, "wake_ups", per_write(wake_ups.values().sum()));
-        note(figures, "heap_mib", self.usage.heap_kib_max() as f64 / 1024.0);
+        set_figure(figures, "writes", writes as f64);
+        set_figure(figures, "cpu_us", per_write(self.usage.cpu_micros()));
+        set_figure(figures, "written_bytes", per_write(self.usage.written_bytes()));
+        set_figure(figures, "thread_runs", per_write(runs.values().sum()));
+        set_figure(figures, "wake_ups", per_write(wake_ups.values().sum()));
+        set_figure(figures, "heap_mib", self.usage.heap_kib_max() as f64 / 1024.0);
         if let Some(segments) = self.peer_segments {
-            note(figures, "peer_messages", per_write(segments));
+            set_figure(figures, "peer_messages", per_write(segments));
         }
     }
 
