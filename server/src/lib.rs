@@ -19,8 +19,8 @@ pub fn name_commit(commit: &'static str) {
     rpc_state::metrics::build::COMMIT.get_or_init(|| commit);
 }
 
-/// Carries out the command that the command line names. Without one it runs the server, as command line and environment say, until a
-/// signal or a final error ends it.
+/// Executes the command that the command line names. Without one it runs the server, as command line and environment
+/// say, until a signal or a final error ends it.
 pub fn run() -> ExitCode {
     process::run()
 }

@@ -1,4 +1,8 @@
-//! The gate: finds the caller of every call, and refuses a call that its rule does not allow or that has no rule.
+//! The gate: identifies the caller of each call, and checks the method's rule.
+//!
+//! A method without a rule is always refused, so a new call must be added to `rule`. The other checks apply only while
+//! authentication is on. The gate sees only the method and the headers: permissions for keys are checked later, with
+//! the decoded request.
 
 use std::sync::Arc;
 
@@ -13,16 +17,17 @@ use tonic::Status;
 
 use super::tokens::Tokens;
 
-/// The callers that pass the gate while authentication is on.
+/// Which callers may call a method while authentication is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GateRule {
-    /// Everybody; a token is not looked at.
+    /// Everybody. A token is ignored, even an invalid one.
     Open,
-    /// Everybody without a token, or with a good one.
+    /// Callers without credentials, and callers with valid ones.
     Anybody,
-    /// Everybody. The service judges each message of the stream by its `Credentials`.
+    /// Everybody may open the stream. The service authorizes each message by the stream's `Credentials`.
     EachMessage,
-    /// Every caller with a name. Permissions for keys, leases, users and alarms are judged with the request.
+    /// Every caller that a token or a certificate identifies. Permissions for keys, leases, users and alarms are
+    /// checked later, with the decoded request.
     Named,
     /// Users with the role `root`.
     Root,
@@ -67,14 +72,14 @@ pub struct AccessGate {
     pub tokens: Arc<Tokens>,
 }
 
-/// The token and the certificate's name that a call came with. It has no `Debug`, which would show the token.
+/// The token of a call, and the name in its client certificate. This type has no `Debug`, which would show the token.
 #[derive(Clone, Default)]
 pub struct Credentials {
     token: Option<HeaderValue>,
     certificate: Option<Arc<str>>,
 }
 
-/// The caller that the gate found; `Nobody` if it looked for none.
+/// The caller that the gate identified. It is `Nobody` if authentication is off, or the method is open to everybody.
 pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     request.extensions().get().cloned().unwrap_or_default()
 }
@@ -106,7 +111,7 @@ impl AccessGate {
                 GateRule::Root => access.check_root(&caller),
                 _ => access.check_named(&caller),
             };
-            // Also after a refusal, for the log.
+            // Record the caller even if the call is refused, so that the audit log can name it.
             request.extensions_mut().insert(caller);
             return verdict;
         }
@@ -123,19 +128,22 @@ impl Credentials {
         }
     }
 
-    /// The credentials that the gate kept for a stream.
+    /// The credentials that the gate stored for a stream whose messages are authorized one by one.
     pub fn of<T>(request: &tonic::Request<T>) -> Credentials {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
-    /// The token, if there is one. One that is no text is empty.
+    /// The token without its `Bearer ` prefix, if the call has one. A token that is not ASCII text is returned as
+    /// empty.
     pub fn token(&self) -> Option<&str> {
         let token = self.token.as_ref()?.to_str().unwrap_or_default();
         Some(token.strip_prefix("Bearer ").unwrap_or(token))
     }
 
-    /// The caller as of now. A token goes before a certificate. Errors: `LoginVoid` for an unknown or expired token;
-    /// `OldRevision` for a JWT of other users and roles.
+    /// Identifies the caller by the current users and tokens. A token takes precedence over a certificate.
+    ///
+    /// Errors: `LoginVoid` for an unknown or expired token; `OldRevision` for a JWT that was issued for another state
+    /// of the users and roles.
     pub fn caller(&self, tokens: &Tokens, access: &Access) -> Judged<Caller> {
         let Some(token) = self.token().filter(|_| access.is_enabled()) else {
             return Ok(self.certificate.clone().map_or(Caller::Nobody, Caller::Named));

@@ -1,4 +1,4 @@
-//! Lets logins take turns, so that one client's failing logins delay nobody else's.
+//! Queues logins fairly, so that one client's failing logins delay nobody else's.
 //!
 //! A login passes three queues before its password is checked: that of its name at its host, that of its name, and that of
 //! its host. Each lets only a few logins pass at once. The name is the claimed one, so a wait does not tell if a user exists.
@@ -13,7 +13,8 @@ use rpc_wire::status;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::Status;
 
-/// The logins that may wait with one name at one host; one more is refused. Each further limit leaves room for others.
+/// The logins that may wait with one name at one host; one more is refused. The wider limits below are higher, so that
+/// others can still log in.
 const QUEUED_MAX: usize = 2048;
 /// The same for one name, and for one host.
 const SHARED_MAX: usize = 3072;
@@ -42,7 +43,7 @@ struct Queue {
     logins: usize,
 }
 
-/// A login's places in its queues, until it is dropped.
+/// A login's slots in its queues, until it is dropped.
 pub(super) struct LoginPermit<'a> {
     login_queues: &'a LoginQueues,
     joined: Vec<QueueKey>,

@@ -86,7 +86,7 @@ impl Passwords {
     }
 }
 
-/// Strangers can ask for logins, so logins get half of the cores at most.
+/// Anybody can attempt a login, so logins get half of the cores at most.
 fn checks_at_once() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }

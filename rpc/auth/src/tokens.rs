@@ -1,4 +1,4 @@
-//! Issues tokens and finds their callers. `storage::access` decides whether a login still holds.
+//! Issues tokens and finds their callers. `storage::access` decides whether a login is still valid.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Starts whose future was dropped. Such a start may hold its directory and its ports a little longer.
+//! Starts whose future was dropped. Such a start may keep its directory and its ports a little longer.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};

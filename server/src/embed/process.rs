@@ -163,7 +163,8 @@ impl Host {
     }
 }
 
-/// The start of the program, without signals, supervisor and lobby. Also returns the first URL that it listens on.
+/// The start of the program, without signals, supervisor and startup server. Also returns the first URL that it listens
+/// on.
 async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, String), StartError> {
     settings.tls.as_ref().map(TlsSettings::check).transpose().map_err(StartError::Settings)?;
     let listeners = edge::bind(&settings.listen).await.map_err(StartError::Listen)?;

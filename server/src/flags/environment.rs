@@ -8,7 +8,8 @@ use super::root_password;
 
 const PREFIX: &str = "ETCD_";
 const CONFIG_FILE: &str = "config-file";
-/// An image sets this variable, not the user. So it is a default: a flag overrides it, and it holds beside a configuration file.
+/// An image sets this variable, not the user. So it is a default: a flag overrides it, and it also applies beside a
+/// configuration file.
 pub(super) const ADOPTION: &str = "ETCD_ADOPT_ETCD_DATA";
 
 /// Adds the variables to the command line's flags. Returns a warning about `ETCD_` variables that name no flag. An empty variable counts as

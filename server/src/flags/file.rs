@@ -150,7 +150,7 @@ impl FileContents {
         self.unknown.push(UnknownKey { block_path: block_path.to_owned(), name: key.to_owned(), value, siblings });
     }
 
-    /// Notes the value of a flag; nothing and the empty text count as not set.
+    /// Records the value of a flag; nothing and the empty text count as not set.
     fn set(&mut self, shown: &str, flag: &str, value: Value) {
         let (name, kind) = lookup(flag).expect("the caller has a known flag");
         // Only members parse this flag, so its kind is text.

@@ -1,4 +1,4 @@
-//! The flags for kept history and its page.
+//! The flags for kept history and the web UI.
 
 use clap::ArgMatches;
 use rpc_net::edge::{Address, Endpoint, Serves};
@@ -18,7 +18,7 @@ pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
     (!policy.retention.is_zero()).then_some(policy)
 }
 
-/// The page shows every value, so other machines reach it only with a certificate.
+/// The web UI shows every value, so other machines reach it only with a certificate.
 pub(super) fn ui(
     matches: &ArgMatches,
     listen: &[Endpoint],

@@ -77,13 +77,13 @@ pub(crate) struct Settings {
     /// Whether a nearly full store is compacted before its apiserver does that.
     pub(crate) compacts_early: bool,
     pub(crate) compresses_values: bool,
-    /// The history that outlives a compaction.
+    /// The kept history, which outlives a compaction.
     pub(crate) history: Option<storage::HistoryPolicy>,
     /// The backup in a bucket; `None` if there is none.
     pub(crate) backup: Option<BackupSettings>,
     /// The operator has confirmed that there is none.
     pub(crate) wants_no_backup: bool,
-    /// The page for browsers.
+    /// The web UI.
     pub(crate) ui: UiSettings,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
     pub(crate) shrink_interval: Option<Duration>,
@@ -332,7 +332,7 @@ fn progress_interval(matches: &ArgMatches, warnings: &mut Vec<String>) -> Durati
     asked.max(PROGRESS_INTERVAL_MIN)
 }
 
-/// No flag with an effect holds a secret. Ignored flags such as `--discovery-password` do, and are left out.
+/// No flag with an effect contains a secret. Ignored flags such as `--discovery-password` do, and are left out.
 fn summary(matches: &ArgMatches) -> String {
     let changed = |flag: &Flag| {
         let value = matches.get_raw(flag.name)?.next()?.to_str().filter(|value| *value != flag.default)?;

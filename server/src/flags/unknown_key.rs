@@ -14,7 +14,7 @@ const OF_OLD_SAMPLE: &str = "peer-client-cert-auth";
 /// A name of this length may have two typing errors, and a shorter one has one at most.
 const LONG_NAME: usize = 10;
 
-/// A key that names no flag at its place.
+/// A key that names no flag in its block.
 pub(super) struct UnknownKey {
     /// The blocks around it, each followed by a colon and a blank.
     pub(super) block_path: String,

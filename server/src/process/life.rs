@@ -141,7 +141,7 @@ impl BoundServer {
         }
     }
 
-    /// Everything before the first request, with the lobby answering meanwhile.
+    /// Everything before the first request, with the startup server answering meanwhile.
     async fn start(&mut self, inheritance: Option<Inheritance>) -> Result<ServingNode, NoStart> {
         let BoundServer { settings, listeners, tls, state, signals, announced } = self;
         let progress = StartProgress::default();

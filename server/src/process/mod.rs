@@ -25,8 +25,8 @@ pub(crate) mod startup_server;
 mod stopped_backup;
 mod wiring;
 
-/// Concurrent reads; further ones wait. Each may hold a page of a list, and each thread retains some memory: with tokio's default, 64
-/// clients that list 500 keys now and then made 310 MiB resident.
+/// Concurrent reads; further ones wait. Each may buffer a page of a list, and each thread retains some memory: with
+/// tokio's default, 64 clients that list 500 keys now and then made 310 MiB resident.
 pub(crate) const READERS_MAX: usize = 16;
 
 /// Runs a command or the server and gives the exit code of the process.

@@ -57,7 +57,7 @@ pub(crate) async fn open(
         }
         for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
             match stored {
-                // A full disk must not stop the start: the setting follows when there is room.
+                // A full disk must not stop the start: the setting follows when there is space.
                 Ok(()) | Err(storage::Error::NoSpace) => {}
                 // A keyspace that is read-only serves with the stored setting.
                 Err(storage::Error::CorruptAlarm) => {}
@@ -80,7 +80,7 @@ fn hash(keyspace: &Keyspace, revision: i64) -> Option<KeysHash> {
     Some(KeysHash { compacted: hashed.compacted.0, hash: hashed.hash })
 }
 
-/// Runs beside a start. A replay, a copy or the wait for a majority may outlast any timeout of a unit.
+/// Runs beside a start. A replay, a copy or the wait for a quorum may outlast any timeout of a unit.
 pub(crate) async fn report_while_slow(settings: &Settings, progress: &StartProgress, announced: &Once) -> Infallible {
     tokio::time::sleep(QUIET_START).await;
     // The wait of a new directory for callers is short, and may end in a refusal, which is to be one line.

@@ -1,7 +1,7 @@
 //! Ends the process at a panic, which kills a thread that the server needs. Acknowledged changes are safe in the log.
 //!
-//! redb gets only pages that match their checksums. It can still panic on one that was damaged before its checksum was
-//! computed, so such a panic counts as corruption.
+//! redb gets only pages that match their checksums. It can still panic on one that was corrupted before its checksum
+//! was computed, so such a panic counts as corruption.
 
 use std::panic::PanicHookInfo;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
-//! The restart in place, by which a member comes to fetch the state, or to be replaced, and a server reopens its
-//! directory.
+//! The restart in place, by which a member resyncs or is replaced, and a server reopens its directory.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

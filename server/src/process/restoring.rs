@@ -46,7 +46,8 @@ impl BackupSource for BucketBackup {
         Ok(())
     }
 
-    /// A bucket that cannot be listed does not keep a store from serving, because a stranger uploads nothing later either.
+    /// A bucket that cannot be listed does not keep a store from serving, because a store uploads nothing into another
+    /// store's backup later either.
     fn bootstrap_refusal(&self, dir: &Path) -> Option<String> {
         let bucket = &self.0.bucket;
         let listed = bucket.outline();

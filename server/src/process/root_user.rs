@@ -33,7 +33,7 @@ pub(super) async fn provide(node: &Node, password: &RootPassword, passwords: Pas
             Ok(Ok(_)) if enables => info!("authentication is on, because ETCD_ROOT_PASSWORD is set"),
             // A refusal means that another member was faster.
             Ok(_) => {}
-            // The majority is away. The wait for it has been the pause.
+            // There is no quorum. The failed attempt has already waited, so the next one needs no pause.
             Err(Error::OutcomeUnknown) => {}
             Err(error) => return Err(failed(&error)),
         }

@@ -62,7 +62,7 @@ impl WiredNode {
         WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
     }
 
-    /// Begins the upkeep and serves the addresses. The connections of the `startup_connections` end with the others.
+    /// Begins the upkeep and serves the addresses. The `startup_connections` end with the others.
     pub(crate) fn serve(
         self,
         settings: &Settings,
@@ -186,7 +186,7 @@ impl ServingNode {
 
     async fn close_keyspace(&self) -> Result<(), ExitCode> {
         let keyspace = self.node.keyspace().clone();
-        // Abandoned reads may still hold all blocking threads of the runtime.
+        // Abandoned reads may still occupy all blocking threads of the runtime.
         let error = match on_own_thread(&CLOSING, move || keyspace.close()).await {
             // The clients of the puts that found no space have their answers.
             Ok(Ok(()) | Err(storage::Error::NoSpace)) => return Ok(()),

@@ -1,11 +1,12 @@
-//! Answers at the client URLs while the server starts: probes and metrics, and nothing from the keyspace.
+//! Answers at the client URLs while the server starts: probes and metrics, but nothing from the keyspace.
 //!
 //! `Status` fails like any other call, because kubeadm takes every answer to it for a healthy member.
 //!
-//! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
-//! the server is ready, the lobby keeps its connections and passes their calls on.
+//! A call waits if this server is the only one. It is refused at once if the client can try another member. Once the
+//! server is ready, the startup server keeps its connections, and forwards their calls to the services.
 //!
-//! While a member of etcd's cluster migrates, gRPC clients get no connection at all, so that they turn to the others.
+//! While a member of etcd's cluster migrates, gRPC clients get no connection at all, so that they try the other
+//! members.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -38,19 +39,19 @@ use crate::flags::Settings;
 const OPENS_AFTER: Duration = Duration::from_millis(250);
 /// How long a call waits for a server that is alone: as long as etcd gives a request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
-/// How long a failed start waits for the lobby's connections.
+/// How long a failed start waits for the startup server's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 
-/// The services and pages of an open keyspace.
+/// The services and HTTP routes of an open keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenServices {
     pub(crate) grpc: Grpc,
     pub(crate) view: Arc<dyn ServerView>,
 }
 
-/// The lobby of one start.
+/// Serves the client URLs during one start.
 pub(crate) struct StartupServer {
     handler: Arc<StartupHandler>,
     sockets: ClientSockets,
@@ -58,7 +59,7 @@ pub(crate) struct StartupServer {
     connections: StartupConnections,
 }
 
-/// The addresses of one start, and the limits that the connections of the lobby and of the node share.
+/// The listeners of one start, and the memory budgets. The startup server and the node share both.
 pub(crate) struct ClientSockets {
     pub(crate) listeners: Vec<SharedListener>,
     pub(crate) budgets: ConnectionBudgets,
@@ -85,7 +86,7 @@ impl StartupConnections {
     }
 }
 
-/// What the lobby answers from.
+/// The state from which the startup server answers calls and probes.
 #[derive(Debug)]
 struct StartupHandler {
     progress: StartProgress,
@@ -112,7 +113,7 @@ impl StartupServer {
         });
         let sockets = ClientSockets::new(listeners.to_vec(), settings, state);
         let routes = Arc::clone(&handler).routes(settings).within(sockets.budgets.clone());
-        // Browsers wait.
+        // The web UI is not served yet: browsers wait until the node accepts them.
         let listeners =
             sockets.listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
         let limits = settings.limits.clone();
@@ -139,7 +140,7 @@ impl StartupServer {
         StartupServer { handler, sockets, stop_accepting, connections: StartupConnections { stop, task } }
     }
 
-    /// Lets the open keyspace answer `MemberList` and the pages.
+    /// Lets the open keyspace answer `MemberList` and the HTTP routes.
     pub(crate) fn learn(&self, services: OpenServices) {
         self.handler.open.get_or_init(|| services);
     }
@@ -229,7 +230,7 @@ impl ServerView for StartupHandler {
         self.view().map(ServerView::alarms).unwrap_or_default()
     }
 
-    /// The serializable read is the test for life, and a start is alive.
+    /// The serializable read is the liveness probe, and a starting server is alive.
     fn read(&self, serializable: bool) -> Result<(), String> {
         if !serializable && !*self.is_ready.borrow() {
             return Err(self.not_ready().message().to_owned());

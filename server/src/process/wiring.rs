@@ -101,7 +101,7 @@ pub(super) fn quota_bytes(settings: &Settings) -> i64 {
     settings.storage.quota_bytes.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
 }
 
-/// The view of the server that the pages report.
+/// The view of the server that the HTTP routes report.
 pub(crate) fn subject(
     node: &Node,
     settings: &Settings,

@@ -78,7 +78,7 @@ impl Server {
         self.process.as_ref().map(|(_, keyspace)| keyspace)
     }
 
-    /// The temporary data directory, which the server never syncs. On a simulated disk, the data lies at this path of
+    /// The temporary data directory, which the server never fsyncs. On a simulated disk, the data lies at this path of
     /// that disk.
     pub fn data_dir(&self) -> &Path {
         self.site.directory.path()
@@ -94,8 +94,8 @@ impl Server {
 
     /// Ends the server at once. Calls under way get no answer, and new connections are refused.
     ///
-    /// On a simulated disk this is a power cut, which keeps a random part of the sectors that were not synced. In a real
-    /// directory nothing that was written is lost, as after `kill -9`.
+    /// On a simulated disk this is a power cut, which keeps a random part of the sectors that were not fsynced. In a
+    /// real directory nothing that was written is lost, as after `kill -9`.
     pub async fn crash(&mut self) {
         self.crash_with(CrashStyle::Sectors).await;
     }
@@ -115,7 +115,7 @@ impl Server {
     /// Starts the server again with its data, at the same endpoint. A server that still runs is stopped first.
     /// A simulated disk that a fault has frozen goes through a power cut.
     ///
-    /// Errors: the start is refused, for example because the data is damaged. The server is then down.
+    /// Errors: the start is refused, for example because the data is corrupt. The server is then down.
     pub async fn restart(&mut self) -> Result<(), ServerError> {
         self.stop().await;
         if self.disk.as_ref().is_some_and(SimFs::is_frozen) {

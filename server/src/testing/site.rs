@@ -19,7 +19,7 @@ const CONNECTIONS_MAX: usize = 10_000;
 /// The server has the small buffers and segments of such a volume. So it starts soon, and tests meet flushes.
 const VOLUME_BYTES: u64 = 64 << 20;
 
-/// The place of one test server.
+/// The address and the data directory of one test server.
 #[derive(Debug)]
 pub(super) struct ServerSite {
     pub(super) endpoint: String,

@@ -1,4 +1,4 @@
-//! The system's files without syncs. A temporary directory need not survive a power cut, and syncs would take most of
+//! The system's files without fsyncs. A temporary directory need not survive a power cut, and fsyncs would take most of
 //! the time of a start.
 
 use std::io;

@@ -26,7 +26,7 @@ impl AuditNotes {
         self.0.as_ref().map(|facts| record(&mut facts.lock()))
     }
 
-    /// Notes the keys of all conditions and branches, until it is known which are written.
+    /// Records the keys of all conditions and branches, until it is known which are written.
     pub fn txn(&self, txn: &Txn) -> AuditedTxn<'_> {
         self.add(|facts| facts.txn(txn));
         AuditedTxn(self, self.0.is_some().then(|| Box::new(txn.clone())))
@@ -104,7 +104,7 @@ impl CallFacts {
         }
     }
 
-    /// Notes the conditions. Returns the branches, the last one first.
+    /// Records the conditions. Returns the branches, the last one first.
     fn enter<'a>(&mut self, txn: &'a Txn) -> [std::slice::Iter<'a, Op>; 2] {
         txn.compares.iter().for_each(|compare| self.range("read", &compare.range));
         [txn.failure.iter(), txn.success.iter()]

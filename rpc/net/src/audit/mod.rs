@@ -1,7 +1,11 @@
-//! Who did what: the audit log, and the server's lines about denied calls.
+//! The audit log, and the warnings about denied calls in the server's log.
 //!
 //! gRPC, the gateway and the web UI all reach the services through `Grpc::answer`, which follows each call to its end.
-//! So a call has its line even if the gate refuses it or its client leaves. The services only add keys and revisions.
+//! So a call is recorded even if the gate refuses it or its client disconnects. The services only add details, such as
+//! keys and revisions (`facts.rs`).
+//!
+//! `AuditLevel` decides which calls are logged. `line.rs` formats a call as one line of JSON, and `file.rs` appends it
+//! on a thread of its own. `denials.rs` counts denied calls and warns of them, also without an audit log.
 
 mod denials;
 mod facts;
@@ -26,7 +30,7 @@ use file::AuditFile;
 #[derive(Clone, Debug)]
 pub struct AuditSettings {
     pub path: PathBuf,
-    /// Users and common names whose everyday writes get no line.
+    /// Users and certificates' common names whose calls of `AuditLevel::Write` are not logged.
     pub skipped_users: Vec<String>,
 }
 
@@ -41,20 +45,20 @@ pub struct CallOrigin {
     pub common_name: Option<Arc<str>>,
 }
 
-/// When a call that is not denied gets a line.
+/// Decides whether a call is written to the audit log. A denied call is written at every level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditLevel {
-    /// Never.
+    /// Not logged.
     Read,
-    /// Unless its user is skipped.
+    /// Logged, unless the caller is one of the `skipped_users`.
     Write,
-    /// Always: operators often borrow the certificate of the apiserver.
+    /// Logged for skipped users too, because operators often borrow the certificate of the apiserver.
     #[default]
     Administration,
 }
 
 impl AuditLevel {
-    /// A new call is logged until it is listed here.
+    /// The level of a gRPC method. A method that is not listed here is logged, so a new call cannot escape the audit.
     fn of(path: &str) -> AuditLevel {
         match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
             ("etcdserverpb.KV", "Range" | "RangeStream")
@@ -82,7 +86,7 @@ enum Outcome {
     Done,
     Denied(Denial, Status),
     Failed(Status),
-    /// It may have taken effect.
+    /// The call failed or was abandoned, but may have taken effect.
     Unknown(Status),
 }
 
@@ -96,7 +100,7 @@ impl Outcome {
     }
 }
 
-/// The records of one server.
+/// The audit log and the log of denied calls of one server.
 #[derive(Debug)]
 pub struct Audit {
     denials: DenialLog,
@@ -112,7 +116,7 @@ impl Audit {
         Audit { denials: DenialLog::new(registry), dropped_lines, log: OnceLock::new() }
     }
 
-    /// Opens the audit log, if there is to be one. The error is one line.
+    /// Opens the audit log, if `settings` asks for one. The error is a message of one line.
     pub fn open(&self, settings: Option<&AuditSettings>) -> Result<(), String> {
         let Some(settings) = settings else { return Ok(()) };
         let file = AuditFile::open(&settings.path, self.dropped_lines.clone()).map_err(|error| {
@@ -131,10 +135,12 @@ impl Audit {
         }
     }
 
-    /// Follows a call, and gives its service the notes through `extensions`.
+    /// Starts the record of a call. If details are wanted, adds a handle to `extensions`, through which the service
+    /// reports them.
     pub(crate) fn begin(self: &Arc<Self>, origin: CallOrigin, extensions: &mut Extensions) -> AuditedCall {
         let mut notes = AuditNotes::default();
-        // Only the service knows the user of a login.
+        // A login needs details even without an audit log: the warning about a denied login names the user, whom only
+        // the service knows.
         if self.log.get().is_some() || origin.path == "/etcdserverpb.Auth/Authenticate" {
             notes = AuditNotes::new(AuditLevel::of(origin.path));
             extensions.insert(notes.clone());
@@ -150,7 +156,8 @@ impl Audit {
     fn record(&self, mut origin: CallOrigin, mut facts: CallFacts, outcome: &Outcome) {
         origin.user = facts.claimed_user.take().or(origin.user);
         if let Outcome::Denied(denial, refusal) = outcome {
-            // Each command, and the web UI, probes a server with this call before it logs in.
+            // Each command, and the web UI, probes the server with this call before it logs in. That denial is
+            // expected, and is not recorded.
             if *denial == Denial::Anonymous && origin.path == "/etcdserverpb.Maintenance/Status" {
                 return;
             }
@@ -170,11 +177,12 @@ impl Audit {
     }
 }
 
-/// A call under way. The first end counts; if it is dropped before any, its client has left.
+/// A running call. Only its first outcome is recorded. If it is dropped without an outcome, its client has
+/// disconnected, and the outcome is recorded as unknown.
 #[derive(Debug)]
 pub(crate) struct AuditedCall {
     audit: Arc<Audit>,
-    /// `None` once it has ended.
+    /// `None` once the outcome is recorded.
     origin: Option<CallOrigin>,
     notes: AuditNotes,
 }

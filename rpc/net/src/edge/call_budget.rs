@@ -1,7 +1,10 @@
-//! Bounds the memory of open calls, and refuses a new call of a connection that has more than its share.
+//! Limits the memory of open calls, and refuses a new call on a connection that has used up its share.
 //!
-//! HTTP/2's own limit of streams cannot do that: at the limit a client waits for a free stream, and watches never free theirs.
-//! The budget is separate from that of requests, because it never takes memory back. An admitted call runs to its end.
+//! HTTP/2's limit on concurrent streams cannot do that. At that limit a client waits for a stream to end, and watch
+//! streams never end.
+//!
+//! This budget is separate from the budget of requests, because it never reclaims memory: an admitted call runs to its
+//! end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,32 +19,36 @@ use super::message_size::header_bytes;
 use crate::memory::MemoryBudget;
 use crate::meters::RareLine;
 
-/// The memory of an open call without its headers and messages. An idle watch stream takes about that much.
+/// The memory charged for an open call, not counting its headers and messages. An idle watch stream uses about this
+/// much.
 const CALL_BYTES: usize = 16 << 10;
-/// The same for a `Range`. A connection's ranges wait in line, so few of them have buffers.
+/// The memory charged for an open `Range`. It is less, because the ranges of a connection wait in a queue, and only a
+/// few have buffers at one time.
 const RANGE_BYTES: usize = 6 << 10;
-/// The watch streams of a connection may always take so much, whatever the others hold. So may its other calls.
+/// A connection may always use this much for its watch streams, and this much again for its other calls, even if the
+/// budget is exhausted.
 const FREE_BYTES: usize = 128 << 10;
-/// The smallest budget of all connections.
+/// The lower bound of the budget.
 const BUDGET_BYTES_MIN: usize = 64 << 20;
-/// The watch streams of a connection may take this percentage of the memory that all other calls leave, and so may its other calls. So a
-/// connection that is full of watches can still write and renew, and leaves room for later connections.
+/// A connection's share, as a percentage of the memory that all other calls leave free. It applies to the connection's
+/// watch streams and to its other calls separately. So a connection that is full of watches can still write and renew
+/// leases, and some memory always remains for later connections.
 const SHARE_PERCENT: usize = 90;
-/// The ends of the paths of watch streams, in gRPC and in the gateway.
+/// The path suffixes that identify a watch stream, in gRPC and in the gateway.
 const WATCH_PATHS: [&str; 4] = ["/Watch", "/watch", "/Observe", "/observe"];
 
 static REFUSED: RareLine = RareLine::new();
 
-/// The open calls of all connections that have a login.
+/// The budget for the open calls of all authenticated connections.
 #[derive(Debug)]
 pub(super) struct CallBudget {
     bytes_max: usize,
-    /// Replies may use the memory that calls leave.
+    /// The bytes in use. The reply budget reads this too, because replies may use the memory that calls leave free.
     pub(super) bytes: Arc<AtomicUsize>,
 }
 
 impl CallBudget {
-    /// A budget of five sixths of that of `requests`.
+    /// Creates a budget that is 83 % (5/6) as large as the budget of `requests`.
     pub(super) fn beside(requests: &MemoryBudget) -> Arc<CallBudget> {
         Arc::new(CallBudget { bytes_max: (requests.bytes().0 / 6 * 5).max(BUDGET_BYTES_MIN), bytes: Arc::default() })
     }
@@ -53,7 +60,7 @@ pub(super) struct OpenCalls {
     budget: Arc<CallBudget>,
     watch_bytes: AtomicUsize,
     other_bytes: AtomicUsize,
-    /// The part of both that counts in the budget.
+    /// The part of `watch_bytes` and `other_bytes` that is currently charged to the budget.
     charged: AtomicUsize,
 }
 
@@ -67,7 +74,8 @@ impl OpenCalls {
         })
     }
 
-    /// Counts a call until the result is dropped. Errors: the connection has used up its share.
+    /// Admits a call, and counts its memory until the returned guard is dropped. Errors: the connection has used up its
+    /// share.
     pub(super) fn admit(self: &Arc<Self>, request: &Request<Body>) -> Result<OpenCall, Status> {
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let own_bytes = if target.ends_with("/Range") { RANGE_BYTES } else { CALL_BYTES };
@@ -89,8 +97,8 @@ impl OpenCalls {
         self.watch_bytes.load(Ordering::Relaxed) + self.other_bytes.load(Ordering::Relaxed)
     }
 
-    /// Brings the budget up to date, and returns the bytes for which it has no room. Connections that admit calls at the same time can
-    /// exceed it together.
+    /// Charges the connection's open calls to the budget, and returns the bytes that do not fit. `admit` does not
+    /// charge, so connections that admit calls at the same time can together admit more than fits.
     pub(super) fn charge(&self) -> usize {
         let wanted = self.bytes().saturating_sub(FREE_BYTES);
         let before = self.charged.load(Ordering::Relaxed);
@@ -142,7 +150,7 @@ impl Drop for OpenCall {
 mod tests {
     use super::*;
 
-    /// A budget for so many calls of `fill`.
+    /// A budget for this number of the calls that `fill` makes.
     fn budget(calls: usize) -> Arc<CallBudget> {
         Arc::new(CallBudget { bytes_max: calls * (CALL_BYTES + "/".len()), bytes: Arc::default() })
     }

@@ -1,4 +1,8 @@
-//! One connection: HTTP/1.1 or HTTP/2 by its first bytes, with limits, a deadline for the greeting and an orderly end.
+//! Serves one connection, from its first bytes to an orderly end.
+//!
+//! The first bytes select HTTP/1.1 or HTTP/2, and must arrive within the handshake timeout. One task then runs the
+//! socket, the HTTP library and all requests (`handlers.rs`). After each poll cycle it charges the connection's memory
+//! to the budgets, and closes the connection if that memory does not fit.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -36,13 +40,15 @@ use super::when_woken::WhenWoken;
 use super::write_buffer::BufferedStream;
 use crate::meters::RareLine;
 
-/// Time for an evicted client to receive GOAWAY, which tells it which requests were not started.
+/// How long an evicted connection stays open. In that time the client receives GOAWAY, which tells it which requests
+/// were not started.
 pub(super) const CLOSE_GRACE: Duration = Duration::from_millis(100);
 
-/// Header lines of an HTTP/1 request; a request with more gets status 431.
+/// The most header lines in an HTTP/1 request. A request with more gets status 431.
 const HTTP1_HEADERS_MAX: usize = 1000;
 
-/// The most bytes of one read over HTTP/1. The library doubles its buffer whenever a read fills it, and an idle connection keeps it.
+/// The most bytes in one read over HTTP/1. The library doubles its buffer whenever a read fills it, and keeps that
+/// buffer while the connection is idle.
 const HTTP1_READ_BYTES_MAX: usize = 30 << 10;
 
 static NO_MEMORY: RareLine = RareLine::new();
@@ -59,7 +65,7 @@ pub(super) struct Protocol {
 }
 
 impl Protocol {
-    /// Connections that are answered by `router` until `stop` turns true.
+    /// The state for connections that `router` answers until `stop` becomes true.
     pub(super) fn new(
         router: EndpointRouter,
         http2_ban: Http2Ban,
@@ -93,7 +99,8 @@ fn builder(limits: &Limits, new_handlers: NewHandlers) -> Builder<NewHandlers> {
     builder
 }
 
-/// Serves one connection until it ends, or until it is idle and its place is needed. Requests carry the client's verified name, if any.
+/// Serves one connection until it ends, or until it is idle and another connection needs its slot. `client` is the
+/// verified name from the client's certificate, if any. It is added to each request.
 pub(super) async fn serve<S>(stream: S, client: Option<ClientName>, slot: &ConnectionSlot, protocol: Protocol)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -132,14 +139,14 @@ where
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Serving,
-    /// Its place is needed. It closes after `CLOSE_GRACE`, unless it is in use.
+    /// Another connection needs the slot. This one closes after `CLOSE_GRACE`, unless a request is being answered.
     Evicted,
-    /// It takes no new request, and ends after the open ones.
+    /// The connection accepts no new request, and closes when the open ones are answered.
     Finishing,
     Closed,
 }
 
-/// What a connection's requests and its task share.
+/// The state that a connection's requests share with its task.
 struct Connection<'a> {
     protocol: Protocol,
     slot: &'a ConnectionSlot,
@@ -165,7 +172,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Logs and resolves when the connection must close at once, in any state.
+    /// Resolves when the connection must close at once, whatever its `State`, and logs the reason.
     async fn failure(&self) {
         let late = async {
             tokio::time::sleep(self.protocol.limits.handshake_timeout).await;
@@ -187,7 +194,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Waits for the event that ends `state`.
+    /// Waits for the event that ends `state`, and returns the next state.
     async fn next_state(&self, state: State) -> State {
         match state {
             State::Serving => {
@@ -203,7 +210,8 @@ impl<'a> Connection<'a> {
                 if !self.slot.is_in_use() {
                     return State::Closed;
                 }
-                // A request was in flight; the connection closes after answering it. A stranger's other requests may never end.
+                // A request was in flight. An authenticated connection finishes its requests and then closes. The other
+                // requests of an unauthenticated one may never end, so it is checked again instead.
                 if self.slot.occupant().is_authenticated() { State::Finishing } else { State::Evicted }
             }
             State::Finishing | State::Closed => std::future::pending().await,
@@ -235,7 +243,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
         ConnectionTask { connection, memory, stream, handlers: Handlers::new(connection.new_handlers.clone()) }
     }
 
-    /// One turn of the HTTP library and the requests.
+    /// Runs one poll cycle of the HTTP library and the handlers, and then charges the connection's memory.
     fn poll_http<F>(&mut self, context: &mut Context<'_>, mut http: Pin<&mut F>) -> Poll<Result<(), BoxError>>
     where
         F: Future<Output = Result<(), BoxError>>,
@@ -276,8 +284,10 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 }
 
-/// Answers a request, or refuses it if the connection has too many open calls. A refused request is dropped at once: the library may accept
-/// thousands before the first is polled.
+/// Answers a request, or refuses it if the connection has too many open calls.
+///
+/// The refusal is decided before the future is polled, so a refused request frees its memory at once. That matters
+/// because the library may accept thousands of requests before the first is polled.
 fn answer(
     connection: &Connection<'_>,
     request: Request<Incoming>,
@@ -289,7 +299,7 @@ fn answer(
     if connection.protocol.router.serves_members() {
         request.extensions_mut().insert(SameTask(connection.new_handlers.clone()));
     }
-    // Only this method needs the address, and an extension costs an allocation.
+    // Only `MemberList` needs the address that the client dialled, and each extension costs an allocation.
     if let Some(local) = connection.protocol.reached
         && ["/MemberList", "/member/list"].iter().any(|end| request.uri().path().ends_with(end))
     {
@@ -324,7 +334,8 @@ fn warn_of_no_memory() {
     }
 }
 
-/// Resolves when an idle websocket must end. A call that is being answered notices a stop itself.
+/// Resolves when an idle websocket must close, because its slot is needed or the server stops. A call that is being
+/// answered notices the stop by itself.
 async fn close_request(slot: &ConnectionSlot, mut stop: watch::Receiver<bool>, state: State) -> CloseReason {
     let stopped = async {
         drop(stop.wait_for(|stop| *stop).await);
@@ -337,7 +348,8 @@ async fn close_request(slot: &ConnectionSlot, mut stop: watch::Receiver<bool>, s
     }
 }
 
-/// A stream that counts the bytes it reads and writes.
+/// The socket as the HTTP library sees it. It counts the bytes read and written, and passes the input through the
+/// `FrameReader`.
 struct MeteredStream<S> {
     stream: S,
     reader: FrameReader,
@@ -364,7 +376,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let MeteredStream { stream, reader, unread, input, http2_ban, .. } = &mut *self;
-        // The end of a pause resets the count of small frames, so the library must have them all.
+        // Pause only when the reader has no frames left to deliver. The end of a pause resets the count of small
+        // frames, so the library must have received all frames that were counted.
         if reader.is_caught_up() && unread.pause_if_due() {
             return Poll::Pending;
         }

@@ -1,4 +1,5 @@
-//! Charges the memory that the HTTP library holds for a connection: long heads, unread bodies, reset streams, and calls that their own budget does not cover.
+//! Charges the memory that the HTTP library buffers for a connection: long heads, unread bodies, reset streams, and
+//! calls that their own budget does not cover.
 //!
 //! These bytes cannot be released one by one, so a connection that a budget refuses is closed.
 
@@ -34,11 +35,11 @@ pub(super) fn body_budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
     Arc::new(MemoryBudget::new((requests.bytes().0 / 6).max(BODY_BUDGET_BYTES_MIN)))
 }
 
-/// Measures the input that the HTTP library holds. Delivered bodies are charged by their readers.
+/// Measures the input that the HTTP library buffers. Delivered bodies are charged by their readers.
 #[derive(Debug, Default)]
 pub(super) struct InputMeter {
     head_bytes_max: usize,
-    /// The bytes read since the library last delivered a head or a piece of a body.
+    /// The bytes read since the library last delivered a head or a chunk of a body.
     undelivered: AtomicUsize,
     /// The library keeps the buffer of a finished head.
     longest_head: AtomicUsize,
@@ -67,7 +68,7 @@ impl InputMeter {
         self.undelivered.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Records the head of `request`, and later the pieces of its body.
+    /// Records the head of `request`, and later the chunks of its body.
     pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>, from: &Occupant) -> Request<Body> {
         self.undelivered.store(0, Ordering::Relaxed);
         self.has_sent_request.store(true, Ordering::Relaxed);
@@ -114,7 +115,7 @@ impl InputMeter {
     }
 }
 
-/// A request body that tells the meter of each delivered piece.
+/// A request body that tells the meter of each delivered chunk.
 struct MeteredBody {
     body: Incoming,
     input: Arc<InputMeter>,
@@ -124,7 +125,7 @@ struct MeteredBody {
 
 impl Drop for MeteredBody {
     fn drop(&mut self) {
-        // The end may have arrived behind pieces that nobody has read.
+        // The end may have arrived behind chunks that nobody has read.
         while self.must_end {
             if Pin::new(&mut *self).poll_frame(&mut Context::from_waker(Waker::noop())).is_pending() {
                 self.input.excused_streams.fetch_sub(1, Ordering::Relaxed);
@@ -177,10 +178,11 @@ impl ConnectionMemory {
         ConnectionMemory { heads_and_calls, bodies, resets: ResetStreams::new(limits), input, accounts }
     }
 
-    /// Updates the charges; `backlog_bytes` are unread bodies outside the library. False if a budget refuses one or calls its memory back.
+    /// Updates the charges; `backlog_bytes` are unread bodies outside the library. False if a budget refuses one or
+    /// reclaims its memory.
     pub(super) fn fits(&mut self, from: &Occupant, backlog_bytes: usize, task: &mut Context<'_>) -> bool {
         let ConnectionAccounts { calls, unsent, .. } = &self.accounts;
-        // A stranger must not use up the budget of calls, which takes nothing back.
+        // An unauthenticated connection must not use up the budget of calls, which never reclaims memory.
         let call_bytes = if from.is_authenticated() { calls.charge() } else { calls.bytes() };
         // Between two requests of HTTP/1, all input belongs to the next head.
         let input_is_head = !from.is_authenticated() || self.input.is_http1() && calls.bytes() == 0;
@@ -208,7 +210,7 @@ struct ConnectionCharge {
 }
 
 impl ConnectionCharge {
-    /// False if the budget refuses the bytes or calls them back.
+    /// False if the budget refuses the bytes or reclaims them.
     fn set(&mut self, bytes: usize, task: &mut Context<'_>) -> bool {
         let bytes = bytes.saturating_sub(FREE_BYTES);
         let before = std::mem::replace(&mut self.bytes, bytes);

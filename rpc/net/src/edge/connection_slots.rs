@@ -1,10 +1,13 @@
-//! Places for connections: how many each address may have, and which connection is evicted for a new one.
+//! Connection slots: how many connections each address may have, and which connection is evicted for a new one.
 //!
-//! All addresses share the process's connection limit. Idle connections must not lock other clients out, so one is evicted when its place
-//! is needed: first those that never sent a request, then the longest idle. A connection with a login and an open request or watch is never
-//! evicted. A connection without a login is idle unless the server is working on a whole request of it (`unauthenticated.rs`).
-//! Busy connections could still fill every place, so each client address has a reserved share. Each address also has one guest place beyond
-//! the limit. A guest may be a probe and gets pages at once; its gRPC calls wait for a regular place.
+//! All addresses share the process's connection limit. Idle connections must not lock other clients out, so one is
+//! evicted when its slot is needed: first those that never sent a request, then the longest idle. An authenticated
+//! connection with an open request or watch is never evicted. An unauthenticated one counts as idle unless the server
+//! is working on a complete request from it (`unauthenticated.rs`).
+//!
+//! Busy connections could still fill every slot, so each client address has a reserved share. Each address also has one
+//! overflow slot beyond the limit. The connection in it may be a health probe, so its plain HTTP requests are answered
+//! at once. Its gRPC calls wait for a regular slot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +22,17 @@ use tracing::warn;
 use super::endpoint::{Endpoint, Serves};
 use crate::meters::RareLine;
 
-/// One place in this many is reserved for the client addresses, in equal shares.
+/// One slot in this many is reserved for the client addresses, in equal shares.
 const RESERVED_PART: usize = 4;
-/// Idle time before a connection may be evicted; until then it may be greeting, or between two requests.
+/// Idle time before a connection may be evicted; until then it may be in its handshake, or between two requests.
 const IDLE_MIN: Duration = Duration::from_secs(1);
-/// The pause between two attempts to find a place.
+/// The pause between two attempts to find a slot.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 static CLOSED: RareLine = RareLine::new();
 static FULL: RareLine = RareLine::new();
 
-/// The places of all addresses.
+/// The slots of all addresses.
 #[derive(Debug)]
 struct ConnectionSlots {
     slots_max: usize,
@@ -49,7 +52,7 @@ struct TakenSlots {
 #[derive(Debug)]
 struct AddressShare {
     endpoint: Endpoint,
-    /// Places that no other address gets.
+    /// Slots that no other address gets.
     reserved: usize,
     taken: usize,
     has_overflow: bool,
@@ -66,7 +69,7 @@ pub(super) struct Occupant {
     calls: AtomicUsize,
     /// The same for calls of the gateway.
     gateway_calls: AtomicUsize,
-    /// Whole requests that the server is working on. They keep the place without a login.
+    /// Complete requests that the server is working on. They keep the slot without a login.
     busy_guards: AtomicUsize,
     /// True once a call with a valid login was answered.
     is_authenticated: AtomicBool,
@@ -78,18 +81,18 @@ pub(super) struct Occupant {
     cut: Notify,
 }
 
-/// The places of one address.
+/// The slots of one address.
 #[derive(Debug)]
 pub(super) struct AddressSlots {
     all: Arc<ConnectionSlots>,
     address: usize,
 }
 
-/// A place; dropping it frees it.
+/// A slot; dropping it frees it.
 #[derive(Debug)]
 pub(super) struct ConnectionSlot(Arc<Occupant>);
 
-/// A page, or a stranger's call, that is being answered.
+/// Marks a connection as busy while an HTTP request or an unauthenticated call is being answered.
 #[derive(Debug)]
 pub(super) struct BusyGuard(Arc<Occupant>);
 
@@ -97,7 +100,7 @@ pub(super) struct BusyGuard(Arc<Occupant>);
 #[derive(Debug)]
 pub(super) struct GatewayCall(Arc<Occupant>);
 
-/// Divides `slots_max` places among the endpoints.
+/// Divides `slots_max` slots among the endpoints.
 pub(super) fn share<'a>(slots_max: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressSlots> {
     let all = Arc::new(ConnectionSlots::new(slots_max, endpoints));
     let count = all.taken.lock().addresses.len();
@@ -105,7 +108,7 @@ pub(super) fn share<'a>(slots_max: usize, endpoints: impl Iterator<Item = &'a En
 }
 
 impl AddressSlots {
-    /// Waits for a place.
+    /// Waits for a slot.
     pub(super) async fn find(&self) -> ConnectionSlot {
         loop {
             let freed = self.all.freed.notified();
@@ -176,7 +179,7 @@ impl ConnectionSlots {
         Some(ConnectionSlot(occupant))
     }
 
-    /// Evicts the longest idle connection that frees a place for `address`; false if none is idle.
+    /// Evicts the longest idle connection that frees a slot for `address`; false if none is idle.
     fn evict_one(&self, taken: &TakenSlots, address: usize) -> bool {
         let above_share = |other: usize| taken.addresses.get(other).is_some_and(|share| share.taken > share.reserved);
         let may_leave =
@@ -194,7 +197,7 @@ impl ConnectionSlots {
         true
     }
 
-    /// Evicts the guest of an address, unless it is being answered.
+    /// Evicts the connection in the overflow slot of an address, unless it is being answered.
     fn evict_overflow(&self, taken: &TakenSlots, address: usize) {
         let overflow = taken.occupants.values().find(|other| other.is_overflow() && other.address == address);
         overflow
@@ -203,7 +206,7 @@ impl ConnectionSlots {
             .for_each(|overflow| overflow.ask_to_leave());
     }
 
-    /// Gives a guest a regular place, if one is free now.
+    /// Moves a connection from the overflow slot to a regular slot. If none is free, evicts an idle connection instead.
     fn promote(&self, overflow: &Occupant) {
         let mut taken = self.taken.lock();
         if overflow.is_overflow() && taken.take(self.slots_max, overflow.address) {
@@ -227,7 +230,7 @@ impl ConnectionSlots {
         self.freed.notify_waiters();
     }
 
-    /// Milliseconds since the places were made.
+    /// Milliseconds since the slots were made.
     fn now(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -238,7 +241,7 @@ impl TakenSlots {
         self.addresses.get_mut(address).expect("a number that an endpoint was given")
     }
 
-    /// Takes a place if there is one that is not kept for another address.
+    /// Takes a slot if there is one that is not reserved for another address.
     fn take(&mut self, slots_max: usize, address: usize) -> bool {
         let committed: usize = self.addresses.iter().map(|share| share.taken.max(share.reserved)).sum();
         let share = self.share(address);
@@ -271,7 +274,7 @@ impl Occupant {
         self.calls.load(Ordering::Relaxed) > 0 || self.gateway_calls.load(Ordering::Relaxed) > 0
     }
 
-    /// True while a request is being answered. The open calls of a guest or a stranger do not count.
+    /// True while a request is being answered. Open calls count only on an authenticated connection in a regular slot.
     fn is_in_use(&self) -> bool {
         self.busy_guards.load(Ordering::Relaxed) > 0
             || self.has_calls() && self.is_authenticated() && !self.is_overflow()
@@ -294,7 +297,7 @@ impl Occupant {
         self.idle_since.store(self.slots.now(), Ordering::Relaxed);
     }
 
-    /// Marks the connection busy with a page until the result is dropped.
+    /// Marks the connection as busy until the result is dropped.
     pub(super) fn mark_busy(self: &Arc<Self>) -> BusyGuard {
         self.has_sent_request.store(true, Ordering::Relaxed);
         self.busy_guards.fetch_add(1, Ordering::Relaxed);
@@ -312,7 +315,7 @@ impl Occupant {
         self.cut.notify_one();
     }
 
-    /// Waits until the connection has a regular place.
+    /// Waits until the connection has a regular slot.
     pub(super) async fn await_regular_slot(&self) {
         while self.is_overflow() {
             let freed = self.slots.freed.notified();
@@ -325,7 +328,7 @@ impl Occupant {
 }
 
 impl ConnectionSlot {
-    /// The connection in this place.
+    /// The connection in this slot.
     pub(super) fn occupant(&self) -> &Arc<Occupant> {
         &self.0
     }
@@ -344,7 +347,7 @@ impl ConnectionSlot {
         }
     }
 
-    /// Returns when the place is needed and nothing is being answered.
+    /// Returns when the slot is needed and nothing is being answered.
     pub(super) async fn is_needed(&self) {
         loop {
             self.0.leave.notified().await;

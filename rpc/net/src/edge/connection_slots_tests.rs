@@ -1,4 +1,4 @@
-//! Who gets a place, and who leaves for it.
+//! Which connection gets a slot, and which one is evicted for it.
 
 use super::*;
 use crate::edge::Address;
@@ -6,7 +6,7 @@ use crate::edge::Address;
 const CLIENTS: usize = 0;
 const PROBES: usize = 1;
 
-/// Eight places for an address that clients use, whose share are two of them, and one for probes.
+/// Eight slots for an address that clients use, whose share are two of them, and one for probes.
 fn slots() -> Arc<ConnectionSlots> {
     let endpoint = |serves| Endpoint { address: Address::Unix("a".into()), tls: false, localhost: false, serves };
     let slots = ConnectionSlots::new(8, [endpoint(Serves::Everything), endpoint(Serves::Probes)].iter());

@@ -9,7 +9,7 @@ const KEPT: u64 = 150;
 /// Value files get `1 / VALUE_FILES_SHARE` of the descriptors above the usual soft limit.
 const VALUE_FILES_SHARE: u64 = 16;
 const USUAL_LIMIT: u64 = 1024;
-/// With the standard size of a segment, so many files hold 16 GiB.
+/// With the standard size of a segment, this many files store 16 GiB.
 const VALUE_FILES_MAX: usize = 4096;
 /// With fewer connections the server would look alive but be useless.
 const CONNECTIONS_MIN: usize = 16;

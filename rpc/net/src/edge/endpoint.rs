@@ -29,15 +29,15 @@ pub enum Address {
 /// The kinds of request that an endpoint serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serves {
-    /// gRPC and the pages.
+    /// gRPC and the HTTP routes.
     Everything,
     /// gRPC alone.
     Grpc,
-    /// The pages alone.
+    /// The HTTP routes alone.
     Http,
-    /// The health and metrics pages alone.
+    /// The health and metrics routes alone.
     Probes,
-    /// The page for browsers.
+    /// The web UI.
     Ui,
 }
 

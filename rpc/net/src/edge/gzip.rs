@@ -25,7 +25,7 @@ pub(super) struct InflatedBody {
     received: BytesMut,
     bytes_max: usize,
     memory: Arc<MemoryBudget>,
-    /// Pays for the last message: a few bytes on the wire can make a service hold megabytes.
+    /// The account of the last message: a few bytes on the wire can inflate to megabytes in a service.
     message_memory: MemoryAccount,
     /// True after a large message, so that a run of them does not keep the thread.
     must_yield: bool,

@@ -1,8 +1,11 @@
 //! Runs the requests of one connection inside the connection's task.
 //!
-//! The HTTP/2 library would spawn a task per request. Requests that wait for the same sync finish together, but each reply would be a
-//! separate write, because the task woken last runs first. In one task all ready replies become one write (`write_buffer.rs`) and one wake-up.
-//! A call that may block for long runs on another thread (`Context::read`).
+//! By default, the HTTP/2 library spawns one task per request. Requests that wait for the same fsync then finish
+//! together, but each reply becomes a write of its own: tokio runs the task that was woken last first, so the
+//! connection's task would run after every single reply. Within one task, all ready replies need one wake-up and one
+//! write (`write_buffer.rs`).
+//!
+//! So a handler must not block. The services move a read that may take long to a blocking thread.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,12 +21,13 @@ use super::poll_cycle::Turn;
 use super::when_woken::WakeFlag;
 use super::write_buffer::BufferedStream;
 
-/// How many times wake-ups may extend a turn before the task yields.
+/// The most rounds in one poll cycle. After that the task yields to the runtime, even if more work is ready.
 const ROUNDS_MAX: usize = 16;
 
 type Handler = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Collects the new requests of a connection; clones share them.
+/// The executor that the HTTP library gets. It spawns nothing, and collects the handlers of new requests for the
+/// connection's task. Clones share the list.
 #[derive(Clone, Default)]
 pub(super) struct NewHandlers(Arc<Mutex<Vec<Handler>>>);
 
@@ -33,29 +37,30 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for NewHandlers {
     }
 }
 
-/// An extension of a request at a peer URL. Its handler can give the connection's task further work.
+/// Lets the handler of a request at a peer URL add work to the connection's task. It is an extension of the request.
 #[derive(Clone)]
 pub struct SameTask(pub(super) NewHandlers);
 
 impl SameTask {
-    /// Call this within the handler. The work ends with the connection, after a last poll.
+    /// Runs `work` in the connection's task. Call this from the handler, because it does not wake the task. When the
+    /// connection ends, `work` is polled once more and then dropped.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.0.execute(work);
     }
 }
 
-/// The requests of a connection that are not answered yet. Dropping it ends them.
+/// The running handlers of one connection. Dropping this value cancels them.
 pub(super) struct Handlers {
     new_handlers: NewHandlers,
     running: FuturesUnordered<Handler>,
     cycle: Arc<Turn>,
     waker: Waker,
-    /// The wake-ups of the HTTP library and its socket.
+    /// Set when the HTTP library or its socket is woken. Without it, a round does not poll the connection.
     of_connection: WakeFlag,
 }
 
 impl Handlers {
-    /// Runs the requests that `new_handlers` collects.
+    /// Runs the handlers that `new_handlers` collects.
     pub(super) fn new(new_handlers: NewHandlers) -> Handlers {
         let cycle = Arc::new(Turn::default());
         Handlers {
@@ -72,12 +77,13 @@ impl Handlers {
         self.running.len()
     }
 
-    /// Lets the requests read what arrived just before the connection's end.
+    /// Polls the handlers one last time, so that they read what arrived just before the connection ended.
     pub(super) fn poll_last(&mut self) {
         while let Poll::Ready(Some(())) = self.running.poll_next_unpin(&mut Context::from_waker(&self.waker)) {}
     }
 
-    /// Polls the requests and the connection in turn, so that ready replies are written together; then sends the buffer.
+    /// Runs one poll cycle. Each round polls the handlers and then the connection. When a round causes no further
+    /// wake-up, the cycle sends the write buffer, so all ready replies leave in one write.
     pub(super) fn poll_with<C: Future, S: AsyncWrite + Unpin>(
         &mut self,
         task: &mut Context<'_>,
@@ -86,7 +92,8 @@ impl Handlers {
     ) -> Poll<C::Output> {
         self.cycle.begin(task.waker());
         let context = &mut Context::from_waker(&self.waker);
-        // The caller may have changed the connection, which wakes nobody.
+        // Always poll the connection in the first round. The caller may have changed it, for example by starting its
+        // shutdown, and that causes no wake-up.
         let mut must_poll = true;
         for _ in 0..ROUNDS_MAX {
             self.cycle.go_on();
@@ -110,7 +117,7 @@ impl Handlers {
                 if written.send(context) {
                     return Poll::Pending;
                 }
-                // One more poll reports the error to the connection.
+                // The write failed. Poll the connection once more, so that it sees the error.
                 must_poll = true;
             }
         }

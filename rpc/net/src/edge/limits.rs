@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Limits {
     /// Open connections on all addresses together. A further connection evicts an idle one, or waits.
     pub connections_max: usize,
-    /// Time for the TLS handshake, and again for the greeting; a slower connection is closed.
+    /// Time for the TLS handshake, and again for the first bytes of HTTP; a slower connection is closed.
     pub handshake_timeout: Duration,
     /// An HTTP/1 connection that takes longer between or within request heads is closed.
     pub head_timeout: Duration,

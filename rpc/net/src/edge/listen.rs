@@ -12,7 +12,7 @@ use tracing::warn;
 use super::endpoint::{Address, Endpoint};
 use super::unix::UnixSocket;
 
-/// Connections that the kernel holds until they are accepted.
+/// Connections that the kernel queues until they are accepted.
 const BACKLOG: u32 = 1024;
 /// Idle time before a TCP keep-alive probe, and between probes. The watches of a vanished machine end in minutes; HTTP/2 pings would need
 /// hours.

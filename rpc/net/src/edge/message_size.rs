@@ -176,7 +176,7 @@ impl Messages {
         std::mem::take(&mut self.counted)
     }
 
-    /// Advances over `data`. An error carries the number of bytes in `data` before the refused prefix.
+    /// Advances over `data`. An error contains the number of bytes in `data` before the refused prefix.
     pub(super) fn scan(&mut self, data: &[u8]) -> Result<(), (usize, Status)> {
         let mut at = 0;
         let mut prefix_at = 0;
@@ -233,7 +233,7 @@ mod tests {
         bytes
     }
 
-    /// Scans `data` in pieces of every size; each must come to the same end.
+    /// Scans `data` in chunks of every size; each must come to the same end.
     #[track_caller]
     fn check(data: &[u8], expected: Option<(Code, &str)>) {
         for chunk in 1..=data.len() {

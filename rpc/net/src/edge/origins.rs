@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderValue, Request, StatusCode};
 pub struct WebSettings {
     /// True if the JSON gateway answers.
     pub gateway: bool,
-    /// The origins that may call the gateway and read pages; `*` is every origin.
+    /// The origins that may call the gateway and read the HTTP routes; `*` is every origin.
     pub origins: Vec<String>,
     /// The host names that are answered without TLS; `*` or none is every name.
     pub hosts: Vec<String>,
@@ -27,10 +27,12 @@ impl WebSettings {
         refused.then(|| (StatusCode::MISDIRECTED_REQUEST, "--host-whitelist does not list this host\n").into_response())
     }
 
-    /// The refusal of a call from a page. CORS alone would only hide the answer: forms and websockets need no preflight.
+    /// The refusal of a call from a web page. CORS alone would only hide the answer: forms and websockets need no
+    /// preflight.
     pub(super) fn refuse_origin(&self, request: &Request<Body>) -> Option<Response> {
         let origin = request.headers().get(ORIGIN)?.to_str().unwrap_or_default();
-        // Websocket libraries name the server as their origin. A page can do so only with a name that it can rebind.
+        // Websocket libraries name the server as their origin. A web page can do so only with a name that it can
+        // rebind.
         let authority = authority(request);
         let host = host_name(authority);
         let is_own = origin.split_once("://").is_some_and(|(_, rest)| rest == authority)

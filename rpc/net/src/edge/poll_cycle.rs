@@ -1,7 +1,8 @@
-//! One turn of a connection's task: a wake-up during the turn extends it.
+//! A poll cycle: a task keeps polling while wake-ups arrive, before it returns to the runtime.
 //!
-//! A request that has sent data is often woken at once to send more, and other requests wake meanwhile. Returning to the runtime each time
-//! would split their output into many writes.
+//! A request that has sent data is often woken at once to send more, and other requests wake meanwhile. Returning to
+//! the runtime each time would split their output into many writes. So a wake-up during a cycle only adds a round to
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -9,14 +10,14 @@ use std::task::{Wake, Waker};
 
 use parking_lot::Mutex;
 
-/// No turn is running: a wake-up goes to the runtime.
+/// No cycle is running: a wake-up goes to the runtime.
 const RESTING: u8 = 0;
-/// A turn is running, and checks for wake-ups at its end.
+/// A cycle is running, and checks for wake-ups at its end.
 const RUNNING: u8 = 1;
-/// Work is pending, and another round or turn is certain.
+/// Work is pending, and another round or cycle is certain.
 const WOKEN: u8 = 2;
 
-/// Wakes the task of a connection, unless its turn has not ended yet.
+/// Wakes the task of a connection, unless a cycle is running, which then gets another round.
 #[derive(Debug, Default)]
 pub struct Turn {
     state: AtomicU8,
@@ -24,7 +25,7 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// Starts a turn of the task that `waker` wakes.
+    /// Starts a cycle of the task that `waker` wakes.
     pub fn begin(&self, waker: &Waker) {
         let mut task = self.task.lock();
         if !task.as_ref().is_some_and(|task| task.will_wake(waker)) {
@@ -37,12 +38,12 @@ impl Turn {
         self.state.store(RUNNING, Ordering::SeqCst);
     }
 
-    /// Ends the turn; false if there was a wake-up since `go_on`.
+    /// Ends the cycle. Returns false, and ends nothing, if there was a wake-up during this round.
     pub fn rest(&self) -> bool {
         self.state.compare_exchange(RUNNING, RESTING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     }
 
-    /// Ends the turn with more to do: the runtime gives the task another.
+    /// Ends the cycle although work remains, and asks the runtime to poll the task again.
     pub fn pause(&self) {
         self.state.store(WOKEN, Ordering::SeqCst);
         self.wake_task();
@@ -95,7 +96,7 @@ mod tests {
         inner.wake_by_ref();
         inner.wake_by_ref();
         assert_eq!(woken(), 1);
-        // A wake-up during a turn extends it.
+        // A wake-up during a cycle extends it.
         cycle.begin(&outer);
         cycle.go_on();
         inner.wake_by_ref();
@@ -105,7 +106,7 @@ mod tests {
         assert_eq!(woken(), 1);
         inner.wake_by_ref();
         assert_eq!(woken(), 2);
-        // A turn that is too long is followed by another.
+        // A cycle that is too long is followed by another.
         cycle.begin(&outer);
         cycle.go_on();
         inner.wake_by_ref();

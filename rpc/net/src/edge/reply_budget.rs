@@ -1,7 +1,11 @@
-//! Slows a connection down while the replies that wait for their sockets exceed their budget.
+//! Slows a connection down while unsent replies exceed their memory budget.
 //!
-//! The HTTP library buffers a piece for each stream, and a client may open thousands of streams and read none.
-//! No reply is refused: a connection waits for its own client, and is closed only if that client stops reading.
+//! The HTTP library buffers one chunk for each stream, and a client may open thousands of streams and read none of
+//! them. So each chunk is counted until the library drops it. While the budget is exceeded, a connection with a backlog
+//! starts no request and continues no reply.
+//!
+//! No reply is refused. A connection is closed only if its client has stopped reading and others need the memory.
+//! `memory/replies.rs` has the budget itself.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -21,21 +25,23 @@ use tokio::sync::Semaphore;
 use super::call_budget::OpenCall;
 use crate::memory::replies::ReplyAccount;
 
-/// The memory of a piece beside its bytes: the rest of its buffer, and its entries in the library's queues.
+/// The memory that a chunk needs beyond its bytes: the unused part of its buffer, and its entries in the library's
+/// queues.
 const CHUNK_OVERHEAD_BYTES: usize = 1 << 10;
-/// The reads of one connection that are worked on at once. Pages and small replies count only when they are made.
+/// The most reads that one connection runs at once. The replies of HTTP routes and small replies are counted only after
+/// they are built, so the budget alone would not limit them.
 const READS_MAX: usize = 256;
 /// How often a connection with unsent replies is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After so many checks without progress a connection is stalled.
+/// A connection counts as stalled after this many checks without progress.
 const CHECKS_MAX: usize = 5;
-/// The written bytes that count as progress. Answers to pings are fewer.
+/// The socket must accept this many bytes to count as progress. Answers to pings alone stay below it.
 const PROGRESS_BYTES: usize = 4 << 10;
 
 /// The unsent replies of one connection.
 pub(super) struct UnsentReplies {
     pub(super) account: Arc<ReplyAccount>,
-    /// The bytes that the socket took since the last progress.
+    /// The bytes written to the socket since progress was last recorded.
     written: AtomicUsize,
     waiting: Mutex<Vec<Waker>>,
     reads: Semaphore,
@@ -51,7 +57,8 @@ impl UnsentReplies {
         })
     }
 
-    /// Answers `request` once there is room, and counts the pieces of the reply. `call` ends when all of them are sent.
+    /// Waits until the budget allows another reply, answers `request`, and counts the chunks of the reply. `call` stays
+    /// open until all chunks are sent.
     pub(super) async fn answer<F: Future<Output = Response>>(
         self: Arc<Self>,
         request: Request<Body>,
@@ -67,12 +74,13 @@ impl UnsentReplies {
         response.map(|body| Body::new(CountedReply { body, unsent: self, has_begun: false, call: Arc::new(call) }))
     }
 
-    /// Records that the socket took `bytes`.
+    /// Records that `bytes` were written to the socket.
     pub(super) fn wrote(&self, bytes: usize) {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Resolves when the memory of the replies is needed and the client has stopped reading. The connection must then end.
+    /// Resolves when the client has stopped reading and other connections need the memory of its replies. The caller
+    /// must then close the connection.
     pub(super) async fn stalled(&self) {
         loop {
             self.account.backlog_begun().await;
@@ -80,7 +88,7 @@ impl UnsentReplies {
             while self.account.has_backlog() {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 checks += 1;
-                // With nothing to send, the client waits for the server.
+                // With nothing to send, the client is waiting for the server, so it has not stalled.
                 if self.account.is_sent() || self.written.load(Ordering::Relaxed) >= PROGRESS_BYTES {
                     self.written.store(0, Ordering::Relaxed);
                     checks = 0;
@@ -89,14 +97,15 @@ impl UnsentReplies {
                     return;
                 }
                 if !self.account.chunks_must_wait() {
-                    // Other connections may have made room.
+                    // Other connections may have freed memory.
                     self.wake_waiting();
                 }
             }
         }
     }
 
-    /// Needs no lock around the check: the calls, the pieces and `stalled` all belong to the connection's task.
+    /// Ready when the connection may produce another chunk. No wake-up can be lost between the check and the
+    /// registration, because the calls, the chunks and `stalled` all run in the connection's task.
     fn poll_budget(&self, task: &Context<'_>) -> Poll<()> {
         if !self.account.chunks_must_wait() {
             return Poll::Ready(());
@@ -116,11 +125,12 @@ impl UnsentReplies {
     }
 }
 
-/// Counts until the library drops it.
+/// A chunk of a reply. It counts against the budget until the library drops it.
 struct UnsentChunk {
     data: Bytes,
     unsent: Arc<UnsentReplies>,
-    /// The library keeps the stream for an unsent piece, also after the reply's end.
+    /// Keeps the call counted. The library keeps a stream as long as it has an unsent chunk, even after the reply has
+    /// ended.
     _call: Arc<OpenCall>,
 }
 
@@ -141,7 +151,8 @@ impl Drop for UnsentChunk {
 struct CountedReply {
     body: Body,
     unsent: Arc<UnsentReplies>,
-    /// The first piece does not wait: it is usually in memory already, and must be counted.
+    /// False before the first chunk. That chunk never waits: it is usually in memory already, so it must be counted at
+    /// once.
     has_begun: bool,
     call: Arc<OpenCall>,
 }

@@ -1,4 +1,7 @@
-//! Routes a request to a gRPC service or a plain page, or refuses it.
+//! Routes a request to a gRPC service, the JSON gateway or a plain HTTP route, or refuses it.
+//!
+//! `Grpc::answer` is the one way into the services. It checks the method and the headers, asks the gate, starts the
+//! call's metrics and audit record, and limits the size of its messages.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,7 +33,7 @@ use crate::memory::MemoryBudget;
 use crate::memory::replies::{self, ReplyBudget};
 use crate::meters::Calls;
 
-/// The router of one endpoint; clones share it.
+/// The router of one endpoint. Its clones share the routes.
 #[derive(Clone, Debug)]
 pub(super) struct EndpointRouter {
     routers: Arc<Routers>,
@@ -46,12 +49,12 @@ struct Routers {
     /// Answers every other request.
     plain: Router,
     web: WebSettings,
-    /// True at a peer URL, whose requests never end and have no login.
+    /// True at a peer URL. Requests between members have no login, and their streams stay open indefinitely.
     serves_members: bool,
     budgets: Option<ConnectionBudgets>,
 }
 
-/// The memory of all client connections; clones share it.
+/// The memory budgets that all client connections draw on. Clones share them.
 #[derive(Clone, Debug)]
 pub struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
@@ -61,7 +64,7 @@ pub struct ConnectionBudgets {
 }
 
 impl ConnectionBudgets {
-    /// The budgets that follow from that of requests.
+    /// Creates the budgets for unread bodies, open calls and replies. Their sizes derive from the budget of `requests`.
     pub fn beside(requests: &Arc<MemoryBudget>) -> ConnectionBudgets {
         let calls = CallBudget::beside(requests);
         ConnectionBudgets {
@@ -73,7 +76,7 @@ impl ConnectionBudgets {
     }
 }
 
-/// The budgets as one connection uses them; clones share them.
+/// One connection's access to the `ConnectionBudgets`. Clones share the accounts.
 #[derive(Clone)]
 pub(super) struct ConnectionAccounts {
     pub(super) requests: Arc<MemoryBudget>,
@@ -84,36 +87,36 @@ pub(super) struct ConnectionAccounts {
 
 /// Decides whether a call reaches its service.
 pub trait Admission: std::fmt::Debug + Send + Sync {
-    /// Work that must be done before `admit` can judge this call.
+    /// Returns work that must finish before `admit` can decide on this call, if there is any.
     fn prepare(&self, _: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         None
     }
 
-    /// Refuses the call, or adds its caller to its extensions.
+    /// Refuses the call, or records its caller in the request's extensions.
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status>;
 }
 
 /// The gRPC services.
 #[derive(Clone, Debug)]
 pub struct Grpc {
-    /// Answers calls.
+    /// The routes of the services.
     pub routes: Router,
-    /// Every call passes it.
+    /// The gate, which admits or refuses each call before it is routed.
     pub gate: Arc<dyn Admission>,
-    /// Decides which connections keep their places.
+    /// Verifies logins. A connection with a valid login is not evicted while it has open calls.
     pub logins: Arc<dyn Logins>,
     /// The known services and methods.
     pub methods: &'static Methods,
-    /// The largest message; a request with a larger one is refused.
+    /// The size limit of one message. A request with a larger message is refused.
     pub message_bytes_max: usize,
-    /// Counts calls.
+    /// The metrics and the audit log of calls.
     pub calls: Arc<Calls>,
     /// The budget for partly received messages.
     pub memory: Arc<MemoryBudget>,
 }
 
 impl EndpointRouter {
-    /// The router for one TCP client.
+    /// Returns this router for the TCP client at the address `client`.
     pub(super) fn for_client(self, client: SocketAddr) -> EndpointRouter {
         EndpointRouter { client: Some(client), ..self }
     }
@@ -122,7 +125,7 @@ impl EndpointRouter {
         self.routers.serves_members
     }
 
-    /// The accounts of a new connection; `None` at a peer URL.
+    /// Opens the accounts of a new connection. Returns `None` at a peer URL, where no budget applies.
     pub(super) fn connection_accounts(&self) -> Option<ConnectionAccounts> {
         self.routers.budgets.as_ref().map(|budgets| ConnectionAccounts {
             requests: Arc::clone(&budgets.requests),
@@ -153,7 +156,7 @@ impl EndpointRouter {
         if *serves_members {
             from.set_authenticated(true);
         } else if request.version() < Version::HTTP_2 {
-            // The previous request has ended, and its login with it.
+            // HTTP/1 has one request at a time. The previous request has ended, so its login no longer counts.
             from.set_authenticated(false);
         }
         if let Some(refusal) = web.refuse_host(&request) {
@@ -175,7 +178,8 @@ impl EndpointRouter {
                 if let Some(client) = self.client {
                     request.extensions_mut().insert(ClientAddress(client));
                 }
-                // A page may make a call while it reads the reply of another.
+                // A route may call a service while it still reads the reply of an earlier call. With reservations, the
+                // second call could wait for the memory of the first forever.
                 replies::unreserved(oneshot(plain, request)).await
             }
         };
@@ -185,7 +189,8 @@ impl EndpointRouter {
 }
 
 impl Grpc {
-    /// Answers a call of a connection that may lack a regular place or a login.
+    /// Answers a call on a connection that is in the overflow slot, or has not shown a valid login yet. The call first
+    /// waits for a regular slot. If its login is valid, the connection then counts as authenticated.
     pub(super) async fn answer_first_calls(
         &self,
         request: Request<Body>,
@@ -235,7 +240,7 @@ impl Grpc {
     }
 }
 
-/// Refuses a request before it is routed, in the form that its client reads.
+/// Builds the refusal of a request that is not routed: a gRPC status for a gRPC call, and JSON for any other request.
 pub(super) fn refuse(request: &Request<Body>, status: Status) -> Response {
     if is_grpc(request) { status.into_http() } else { gateway::refusal(&status, false) }
 }
@@ -244,7 +249,7 @@ async fn oneshot(router: &Router, request: Request<Body>) -> Response {
     router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
 }
 
-/// gRPC needs trailers and so HTTP/2. Over HTTP/1 a call gets 404.
+/// True for a gRPC call. gRPC needs trailers, and so HTTP/2. Over HTTP/1, the same request gets status 404.
 fn is_grpc(request: &Request<Body>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let suffix = kind.and_then(|kind| kind.strip_prefix("application/grpc"));
@@ -252,7 +257,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
         && suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with(['+', ';']))
 }
 
-/// All routers of the server; each endpoint uses some of them.
+/// All routes of the server. Each endpoint serves some of them.
 #[derive(Debug)]
 pub struct Doors {
     grpc: Option<Grpc>,
@@ -265,23 +270,24 @@ pub struct Doors {
 }
 
 impl Doors {
-    /// `grpc` answers calls and `http_routes` everything else; `probes` has only the health and metrics pages.
+    /// `grpc` answers gRPC and gateway calls, and `http_routes` all other requests. `probes` has only the routes for
+    /// health and metrics.
     pub fn new(grpc: Grpc, http_routes: Router, probes: Router, web: WebSettings) -> Doors {
         let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
         Doors { budgets, grpc: Some(grpc), http_routes, probes, ui: Router::new(), web, http2_ban: Http2Ban::default() }
     }
 
-    /// Draws on `budgets`, which other doors may share.
+    /// Makes the connections draw on `budgets`, which another set of routes may share.
     pub fn within(self, budgets: ConnectionBudgets) -> Doors {
         Doors { budgets: Some(budgets), ..self }
     }
 
-    /// Adds the page for browsers.
+    /// Adds the web UI.
     pub fn with_ui(self, ui: Router) -> Doors {
         Doors { ui, ..self }
     }
 
-    /// Peer URLs serve these routes and nothing else.
+    /// The routes of the peer URLs, which serve `http_routes` and nothing else.
     pub fn for_members(http_routes: Router) -> Doors {
         Doors {
             budgets: None,
@@ -304,7 +310,7 @@ impl Doors {
         if has_grpc { self.http2_ban.clone() } else { Http2Ban::default() }
     }
 
-    /// The router for an endpoint of this kind.
+    /// Builds the router for `endpoint`, from the routes that it serves.
     pub(super) fn router(&self, endpoint: &Endpoint) -> EndpointRouter {
         let (grpc, plain, mut web) = match endpoint.serves {
             Serves::Everything => (true, self.http_routes.clone(), self.web.clone()),

@@ -17,7 +17,8 @@ pub struct ClientAddress(pub SocketAddr);
 #[derive(Clone, Debug)]
 pub struct ReachedAddress {
     pub local: SocketAddr,
-    /// The authority of the request. Behind a published port or a proxy, only that is of use to the client.
+    /// The `:authority` or `Host` of the request. Behind a published port or a proxy, only that is of use to the
+    /// client.
     pub dialled: String,
 }
 

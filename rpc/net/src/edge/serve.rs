@@ -29,7 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// their reads bypass one of a single byte.
 const PEER_READ_BYTES: usize = 64 << 10;
 
-/// A listener with its share of the places for connections. Clones share both.
+/// A listener with its share of the slots for connections. Clones share both.
 #[derive(Clone)]
 pub struct SharedListener {
     listener: Listener,
@@ -37,7 +37,7 @@ pub struct SharedListener {
 }
 
 impl SharedListener {
-    /// Divides the places among the listeners.
+    /// Divides the slots among the listeners.
     pub fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<SharedListener> {
         let slots = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
         let shared = |(listener, slots)| SharedListener { listener, slots: Arc::new(slots) };
@@ -134,7 +134,8 @@ async fn serve_address(
     while connections.join_next().await.is_some() {}
 }
 
-/// Accepts first and then waits for a place, so that a quiet address reserves none. Each address may thus hold one unserved connection.
+/// Accepts first and then waits for a slot, so that a quiet address reserves none. Each address may thus have one
+/// unserved connection.
 async fn accept_all<F>(
     listener: &Listener,
     serve: impl Fn(Accepted, ConnectionSlot) -> F,
@@ -162,7 +163,7 @@ async fn accept_all<F>(
     }
 }
 
-/// The connection is closed before its place is free.
+/// The connection is closed before its slot is free.
 async fn serve_accepted(accepted: Accepted, slot: ConnectionSlot, tls: Option<Arc<Tls>>, protocol: Protocol) {
     match accepted {
         Accepted::Tcp(stream, from) => {

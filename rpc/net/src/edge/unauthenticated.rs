@@ -1,6 +1,7 @@
-//! Follows the requests of a stranger, a connection without an answered login: it keeps its place only while the server works for it.
+//! Follows the requests of a connection that has not shown a valid login yet.
 //!
-//! While authentication is off, every answered call counts as a login.
+//! Such a connection keeps its slot only while the server works on a complete request from it. While authentication is
+//! off, every answered call counts as a login.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +24,7 @@ pub trait Logins: std::fmt::Debug + Send + Sync {
     fn check_of(&self, request: &Request<Body>) -> LoginCheck;
 }
 
-/// Keeps the place from the end of a request's body until it is dropped.
+/// Keeps the slot from the end of a request's body until it is dropped.
 pub(super) struct WorkBegun(Arc<OnceLock<BusyGuard>>);
 
 impl WorkBegun {
@@ -45,7 +46,8 @@ impl WorkBegun {
     }
 }
 
-/// Answers a stranger's call. A valid login counts once a whole request is answered, or a stream has its first reply.
+/// Answers a call on an unauthenticated connection. A valid login counts once a whole request is answered, or a stream
+/// has its first reply.
 pub(super) async fn answer_call<F: Future<Output = Response>>(
     request: Request<Body>,
     from: &Arc<Occupant>,

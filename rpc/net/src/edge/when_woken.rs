@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use parking_lot::Mutex;
 
-/// A waker that notes its wake-ups, and passes them on to a task.
+/// A waker that records its wake-ups, and passes them on to a task.
 pub(super) struct WakeFlag {
     shared: Arc<FlagState>,
     waker: Waker,

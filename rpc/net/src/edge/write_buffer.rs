@@ -1,7 +1,7 @@
-//! Buffers the writes of one connection until the end of its task's turn.
+//! Buffers the writes of one connection until the end of its task's poll cycle.
 //!
-//! The HTTP/2 library writes all but the shortest frames to the socket one by one. With many streams on a connection, and in a long
-//! reply, the system calls cost more than a copy, so the writes of one turn are sent together.
+//! The HTTP/2 library writes all but the shortest frames to the socket one by one. With many streams on a connection,
+//! and in a long reply, the system calls cost more than a copy, so the writes of one cycle are sent together.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -176,7 +176,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedStream<S> {
         self.lock().stream.is_write_vectored()
     }
 
-    /// Sends nothing: `send` does that at the end of the turn.
+    /// Sends nothing: `send` does that at the end of the poll cycle.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.lock().failure.take().map_or(Ok(()), Err))
     }
@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    /// A socket with room for `capacity_bytes` bytes in all; it keeps each write.
+    /// A socket that accepts `capacity_bytes` bytes in all; it keeps each write.
     #[derive(Default)]
     struct Socket {
         capacity_bytes: usize,

@@ -1,4 +1,4 @@
-//! The memory that this process may take.
+//! The memory that this process may use.
 
 use rustix::process::{Resource, getrlimit};
 

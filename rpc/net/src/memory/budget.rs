@@ -1,4 +1,7 @@
-//! A memory budget and the accounts that draw on it.
+//! A memory budget, and the accounts that draw on it.
+//!
+//! When the budget is exhausted, it reclaims the largest account. Reclaiming frees nothing by itself: it signals the
+//! owner of the account, which ends its request and drops the account.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +16,14 @@ use parking_lot::Mutex;
 pub struct MemoryBudget {
     bytes_max: usize,
     accounts: Mutex<Accounts>,
-    /// How often an account was refused memory or told to release its memory.
+    /// How often an account was refused memory, or was reclaimed.
     refusals: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Accounts {
     bytes: usize,
-    /// The share of `bytes` held by accounts that were told to release it.
+    /// The part of `bytes` that belongs to reclaimed accounts, and is about to be released.
     reclaiming: usize,
     /// The open accounts, oldest first.
     open: BTreeMap<u64, AccountState>,
@@ -30,7 +33,7 @@ struct Accounts {
 #[derive(Debug)]
 struct AccountState {
     bytes: usize,
-    /// The account's memory cannot be reclaimed.
+    /// True while the account must not be reclaimed.
     pinned: bool,
     signal: Arc<ReclaimSignal>,
 }
@@ -60,12 +63,12 @@ impl MemoryBudget {
         MemoryBudget { bytes_max, accounts: Mutex::default(), refusals: AtomicU64::new(0) }
     }
 
-    /// The limit and the bytes in use.
+    /// Returns the limit and the bytes in use.
     pub fn bytes(&self) -> (usize, usize) {
         (self.bytes_max, self.accounts.lock().bytes)
     }
 
-    /// How often an account was refused memory or told to release its memory.
+    /// How often an account was refused memory, or was reclaimed.
     pub fn refusals(&self) -> u64 {
         self.refusals.load(Ordering::Relaxed)
     }
@@ -82,9 +85,11 @@ impl MemoryBudget {
 }
 
 impl MemoryAccount {
-    /// Reserves `bytes` more. If the budget is exhausted, reclaims the largest account, provided it is at least as
-    /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
-    /// this account is being reclaimed.
+    /// Reserves `bytes` more. If the budget is exhausted, this reclaims the largest other account, provided that it is
+    /// at least as large as this one would become.
+    ///
+    /// Errors: no account is that large; reclaimed accounts have not yet released enough memory; or this account has
+    /// itself been reclaimed.
     pub fn take(&self, bytes: usize) -> Result<(), NoMemory> {
         let mut accounts = self.budget.accounts.lock();
         let bytes_max = self.budget.bytes_max;
@@ -97,7 +102,7 @@ impl MemoryAccount {
             let largest = accounts.largest().filter(|(number, largest)| *number != self.number && *largest >= wanted);
             accounts.reclaim(largest.ok_or(NoMemory)?.0);
         }
-        // Reclaimed accounts may still hold their memory. Allow at most 25 % above the limit.
+        // Reclaimed accounts may not have released their memory yet. Even so, stay within 125 % of the limit.
         if accounts.bytes + bytes > bytes_max + bytes_max / 4 {
             return Err(NoMemory);
         }
@@ -161,7 +166,7 @@ impl Drop for MemoryAccount {
 }
 
 impl Accounts {
-    /// The number and size of the largest reclaimable account; the oldest in a tie.
+    /// The number and size of the largest account that can be reclaimed. In a tie, the oldest is chosen.
     fn largest(&self) -> Option<(u64, usize)> {
         let reclaimable = |account: &AccountState| !account.pinned && !account.signal.is_set.load(Ordering::Relaxed);
         let reclaimable = self.open.iter().rev().filter(|(_, account)| reclaimable(account));

@@ -1,6 +1,8 @@
-//! The default limits of the cache, the changes in memory and the queue.
+//! The default sizes of the store's buffers: the cache of the database file, the changes in memory, and the write
+//! queue.
 //!
-//! The cache does not grow with the machine: the system's page cache has the same pages, and gives its memory back.
+//! Only the limit of the changes in memory grows with the machine. The cache does not, because the kernel's page cache
+//! has the same pages, and releases them under memory pressure.
 
 use std::path::Path;
 
@@ -9,11 +11,14 @@ use storage::fs::{FileSystem, RealFs};
 
 use super::available;
 
-/// The memory for each standard size of the changes in memory. A machine with 4 GiB reports a little less than that.
+/// `recent_bytes` is a multiple of its standard size, called a unit here. Each unit needs this much memory. The value
+/// is just below 4 GiB, because a machine with 4 GiB reports a little less.
 const MEMORY_PER_UNIT: usize = 3840 << 20;
-/// The store reserves up to five times `recent_bytes` of its volume, for the log and a flush: 8 % of this.
+/// Each unit needs this much free disk space. The store reserves up to five times `recent_bytes` for the WAL and a
+/// flush, which is 8 % of this value.
 const FREE_SPACE_PER_UNIT: u64 = 4 << 30;
-/// A start after a crash replays the changes that were in memory. Their number keeps its limit, too.
+/// The most units. A start after a crash replays the changes that were in memory, so more would slow it down. The limit
+/// on the number of changes does not grow at all.
 const RECENT_UNITS_MAX: usize = 8;
 /// With little memory, each buffer gets `1 / SMALL_SHARE` of it, so that the program and requests fit beside them.
 const SMALL_SHARE: usize = 8;

@@ -1,7 +1,10 @@
-//! Limits the memory of requests. Each request has an account. When the budget is exhausted, the largest account must
-//! release its memory.
+//! The memory budgets, which keep requests from exhausting the memory of the process.
 //!
-//! The memory budget is what the program and its buffers leave. It is divided like this:
+//! Each request has an account in a budget (`budget.rs`). When the budget is exhausted, the largest account must
+//! release its memory, which ends its request. Replies are not refused: they wait for memory instead (`replies.rs`).
+//!
+//! The total is the available memory (`available.rs`), less the program itself and the store's buffers (`buffers.rs`).
+//! It is divided like this:
 //!
 //! | use | share | at least |
 //! |---|---|---|
@@ -9,12 +12,16 @@
 //! | open watches | 12.5 % | 8 MiB |
 //! | open calls and replies | 37.5 % | 96 MiB |
 //! | of that, open calls | 31 % | 64 MiB |
-//! | replies of connections that take turns beyond that share | 6.25 % | 15 MiB |
+//! | overdrafts: one reply each for a few connections, while the share of replies is exceeded | 6.25 % | 15 MiB |
 //! | requests that wait behind unread replies, or for a leader | 6.25 % | 64 MiB |
 //!
-//! These count as running requests too: headers above 32 KiB while their connection is open, each open call of an
-//! unauthenticated connection, and three times the size of a gateway's reply, for its JSON. A websocket counts only
-//! the last, and does not wait for its turn.
+//! Three more things count as running requests:
+//!
+//! - Headers above 32 KiB, as long as their connection is open.
+//! - Each open call of an unauthenticated connection.
+//! - Three times the size of a reply of the gateway, for its JSON.
+//!
+//! A websocket's reply is counted only in that last way, and does not wait for the budget of replies.
 
 mod available;
 mod budget;
@@ -45,8 +52,9 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Budgets half of the available memory that the keyspace leaves. The other half is for open calls, replies and
-    /// unread bodies, whose budgets follow from that of requests.
+    /// Creates the budgets for a server with this keyspace. They get half of the memory that the program and the
+    /// keyspace's buffers leave. The other half is for open calls, replies and unread bodies
+    /// (`edge::ConnectionBudgets`).
     pub fn beside(keyspace: &Options) -> Memory {
         Memory::of(half_budget(keyspace))
     }
@@ -58,14 +66,15 @@ impl Memory {
     }
 }
 
-/// The memory that deleted keys may take until they are flushed, in bytes. It is not reserved: large deletions are rare.
+/// The most memory that deleted keys may use until they are flushed, in bytes. No budget reserves it, because large
+/// deletions are rare.
 pub fn deletion_bytes(keyspace: &Options) -> usize {
     half_budget(keyspace)
 }
 
-/// Half of the available memory that the keyspace leaves, in bytes.
+/// Half of the memory that the program and the keyspace's buffers leave, in bytes.
 fn half_budget(keyspace: &Options) -> usize {
-    // `PROGRAM_BYTES` has room for the cache of a rewrite's copy.
+    // `PROGRAM_BYTES` includes the cache of the copy that a defragmentation builds.
     let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + PROGRAM_BYTES;
     (available::bytes().saturating_sub(taken) / 2).max(BUDGET_BYTES_MIN)
 }

@@ -1,7 +1,11 @@
-//! Counts replies from the read that builds them until the socket has taken them, and makes further reads wait for room.
+//! The memory budget of replies, from the read that builds a reply until it is written to the socket.
 //!
-//! The size of a reply is known only after its read, so a read reserves the size of a large piece. While the budget is exceeded, a
-//! connection builds one reply at a time, and only a few connections do so at once. Nothing is refused.
+//! The size of a reply is known only after its read. So a read first reserves the size of a large chunk, and the real
+//! chunks are counted once they exist.
+//!
+//! Nothing is refused. While the budget is exceeded, a connection must send its backlog before its next read, and that
+//! read needs one of a few overdrafts. So each connection builds one reply at a time, and only a few connections do so
+//! at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,13 +16,13 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::MemoryBudget;
 
-/// A reply up to this size need not wait: its open call counts about as much.
+/// A reply up to this size needs no reservation, because about as much is already charged for its open call.
 pub const SMALL_REPLY_BYTES: usize = 16 << 10;
-/// The memory reserved for a read: the largest value, or the largest piece of a long reply.
+/// The memory reserved for a read: the largest value, or the largest chunk of a long reply.
 const READ_BYTES: usize = 1536 << 10;
-/// A connection that holds at most so many bytes has no backlog.
+/// A connection has a backlog when its unsent chunks and reservations exceed this size.
 const FREE_BYTES: usize = 64 << 10;
-/// The smallest budget, open calls included.
+/// The lower bound of the budget. Open calls count against it too.
 const BUDGET_BYTES_MIN: usize = 96 << 20;
 
 tokio::task_local! {
@@ -26,19 +30,20 @@ tokio::task_local! {
     static CURRENT: Option<Arc<ReplyAccount>>;
 }
 
-/// The replies of all connections. They may use the memory that open calls leave.
+/// The budget for the replies of all connections. It is shared with open calls, and replies get what those leave.
 #[derive(Debug)]
 pub(crate) struct ReplyBudget {
     bytes_max: usize,
     call_bytes: Arc<AtomicUsize>,
     unsent: AtomicUsize,
     reserved: AtomicUsize,
-    /// One for each connection that may hold a reply beyond the budget.
+    /// One permit for each connection that may build a reply while the budget is exceeded.
     overdrafts: Arc<Semaphore>,
 }
 
 impl ReplyBudget {
-    /// A budget as large as that of `requests`, with overdrafts of a sixth. `call_bytes` follows the memory of open calls.
+    /// Creates a budget as large as the budget of `requests`. The overdrafts add another 17 % (1/6). `call_bytes` is
+    /// the current memory of open calls.
     pub(crate) fn beside(requests: &MemoryBudget, call_bytes: Arc<AtomicUsize>) -> Arc<ReplyBudget> {
         let bytes_max = requests.bytes().0.max(BUDGET_BYTES_MIN);
         Arc::new(ReplyBudget {
@@ -81,20 +86,21 @@ pub(crate) struct ReplyAccount {
     reserved: AtomicUsize,
     /// Signals that a backlog has begun.
     backlog: Notify,
-    /// The reads that wait, in order. Only the first waits for `may_read`.
+    /// The queue of reads that wait for a reservation. The first one holds this lock, and waits for `may_read`.
     read_queue: tokio::sync::Mutex<()>,
     may_read: Notify,
-    /// Held until the backlog is gone.
+    /// The connection's overdraft. It is returned when the backlog is sent, or the budget is no longer exceeded.
     overdraft: Mutex<Option<OwnedSemaphorePermit>>,
-    /// Spares a turn the lock of `overdraft`.
+    /// True if `overdraft` has a permit. It saves each poll cycle from taking that lock.
     is_overdrawn: AtomicBool,
 }
 
 impl ReplyAccount {
-    /// Runs `poll`, one turn of the connection. The reads of its calls draw on this account.
+    /// Runs `poll`, one poll cycle of the connection. Reads that call `reserve` within it draw on this account.
     pub(crate) fn in_scope<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
         let polled = CURRENT.sync_scope(Some(Arc::clone(self)), poll);
-        // Not earlier: within a turn, a reservation ends just before its reply is counted.
+        // Check only after the cycle. Within it, a reservation ends just before its reply is counted, so the backlog
+        // briefly looks smaller than it is.
         if !self.reads_must_wait() {
             if self.is_overdrawn.load(Ordering::Relaxed) {
                 self.set_overdraft(None);
@@ -104,7 +110,7 @@ impl ReplyAccount {
         polled
     }
 
-    /// Counts a piece that waits for the socket.
+    /// Counts a chunk that waits to be written to the socket.
     pub(crate) fn add_unsent(&self, bytes: usize) {
         self.budget.unsent.fetch_add(bytes, Ordering::Relaxed);
         let before = self.unsent.fetch_add(bytes, Ordering::Relaxed);
@@ -113,19 +119,20 @@ impl ReplyAccount {
         }
     }
 
-    /// Ends `add_unsent`. True if pieces that had to wait may go on.
+    /// Reverses `add_unsent`. Returns true if the unsent chunks have just fallen to `FREE_BYTES`, so that waiting
+    /// replies may continue.
     pub(crate) fn remove_unsent(&self, bytes: usize) -> bool {
         self.budget.unsent.fetch_sub(bytes, Ordering::Relaxed);
         let before = self.unsent.fetch_sub(bytes, Ordering::Relaxed);
         before > FREE_BYTES && before - bytes <= FREE_BYTES
     }
 
-    /// True if the socket has taken every piece.
+    /// True if every chunk has been written to the socket.
     pub(crate) fn is_sent(&self) -> bool {
         self.unsent.load(Ordering::Relaxed) == 0
     }
 
-    /// True if unsent pieces or reservations hold more than a little.
+    /// True if the unsent chunks and the reservations together exceed `FREE_BYTES`.
     pub(crate) fn has_backlog(&self) -> bool {
         self.unsent.load(Ordering::Relaxed) + self.reserved.load(Ordering::Relaxed) > FREE_BYTES
     }
@@ -135,12 +142,15 @@ impl ReplyAccount {
         self.backlog.notified().await;
     }
 
-    /// True if no further piece may be made. Own reservations do not count as a backlog here: they end only when their pieces are made.
+    /// True if the connection must not produce another chunk yet. Its reservations do not count as a backlog here: a
+    /// reservation ends only after its chunks are produced, so they would wait for each other forever.
     pub(crate) fn chunks_must_wait(&self) -> bool {
         self.unsent.load(Ordering::Relaxed) > FREE_BYTES && self.budget.is_exceeded()
     }
 
-    /// True if others need the memory of the backlog. Their reservations prove no need, because most replies are far smaller.
+    /// True if other connections need the memory of this backlog. That is so if the budget is exceeded, or if this
+    /// connection has an overdraft and none is left. The reservations of other connections are not counted, because
+    /// most replies are far smaller than their reservation.
     pub(crate) fn is_needed(&self) -> bool {
         let blocks_reads = self.is_overdrawn.load(Ordering::Relaxed) && self.budget.overdrafts.available_permits() == 0;
         self.has_backlog() && (blocks_reads || self.budget.is_exceeded_with(self.reserved.load(Ordering::Relaxed)))
@@ -174,12 +184,12 @@ impl ReplyAccount {
     }
 }
 
-/// Room for one piece of a reply at a time. Keep it until the last piece is made.
+/// Reserved memory for one chunk of a reply at a time. Keep it until the last chunk is produced.
 #[derive(Debug, Default)]
 pub struct Reservation(Option<Arc<ReplyAccount>>);
 
 impl Reservation {
-    /// Keeps the reservation as long as `chunks`.
+    /// Keeps the reservation until the stream `chunks` is dropped.
     pub fn until_end_of<S: Stream>(self, chunks: S) -> impl Stream<Item = S::Item> {
         chunks.map(move |chunk| {
             let _kept = &self;
@@ -197,10 +207,12 @@ impl Drop for Reservation {
     }
 }
 
-/// Waits for room for a reply of the current connection; outside a connection's turn, for nothing.
+/// Reserves memory for a reply of the current connection, and waits if there is none. Outside a connection's poll
+/// cycle, it returns an empty reservation at once.
 ///
-/// The connection's other reads queue behind this future. So await it before the reply begins or in a task of its own, never in a reply's
-/// body, which rests while the client does not read. The caller must hold no other reservation.
+/// The connection's other reads queue behind this future, so it must keep being polled. Await it before the reply
+/// begins, or in a task of its own. Never await it in a reply's body, which is not polled while the client does not
+/// read. The caller must have no other reservation.
 pub fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
     let account = CURRENT.try_with(Option::clone).ok().flatten();
     async move {
@@ -212,12 +224,12 @@ pub fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
     }
 }
 
-/// True if a large reply of the current connection must `reserve`, even if it is built at once.
+/// True while the budget is exceeded. A large reply must then call `reserve`, even if it is built without waiting.
 pub fn is_scarce() -> bool {
     CURRENT.try_with(|account| account.as_ref().is_some_and(|account| account.budget.is_exceeded())).unwrap_or(false)
 }
 
-/// Runs `work`, whose calls are answered to the server itself, without reservations.
+/// Runs `work` without reservations. It is for calls whose replies the server reads itself.
 pub(crate) async fn unreserved<F: Future>(work: F) -> F::Output {
     CURRENT.scope(None, work).await
 }

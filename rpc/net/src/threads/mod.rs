@@ -1,7 +1,11 @@
-//! Threads for short calls that must be answered while all others are busy.
+//! Threads outside tokio's blocking pool, and aligned timers.
 //!
-//! The runtime has few blocking threads, and some reads hold one for seconds. A probe or a handshake queued behind them would make the
-//! server look dead.
+//! The runtime has few blocking threads, and some reads occupy one for seconds. A probe or a handshake that queued
+//! behind them would make the server look dead.
+//!
+//! - `on_own_thread` runs such a short call on a spare thread (`spare.rs`).
+//! - `repeat_on_own_thread` runs a periodic call on a dedicated thread.
+//! - `aligned_ticks.rs` lets periodic tasks wake at the same moments.
 
 mod aligned_ticks;
 mod spare;
@@ -18,8 +22,8 @@ use self::spare::SpareThreads;
 
 static THREADS: SpareThreads = SpareThreads::new();
 
-/// Runs a blocking call on an idle or a new thread, once `permits` has a permit. If the future is dropped, the call continues and keeps the permit.
-/// Errors: no thread could be started.
+/// Waits for one of the `permits`, and then runs a blocking call on an idle or a new thread. If the future is dropped,
+/// the call continues and keeps its permit. Errors: no thread could be started, or the call panicked.
 pub async fn on_own_thread<T: Send + 'static>(
     permits: &'static Semaphore,
     call: impl FnOnce() -> T + Send + 'static,
@@ -35,7 +39,8 @@ pub async fn on_own_thread<T: Send + 'static>(
     answered.await.map_err(io::Error::other)
 }
 
-/// Repeats a blocking call on one lasting thread, until the future is dropped. The thread times its pauses itself.
+/// Repeats a blocking call on a dedicated thread, with `pause` between calls, until the future is dropped. The thread
+/// times the pauses itself, so a busy runtime does not delay them. After a panic, a new thread takes over.
 pub async fn repeat_on_own_thread(name: &str, pause: Duration, call: impl FnMut() + Clone + Send + 'static) {
     loop {
         let (_alive, ended) = mpsc::channel::<()>();

@@ -1,4 +1,6 @@
-//! Keeps the thread of a finished call for the next one. A call never waits for a busy thread.
+//! A pool that keeps the thread of a finished call for the next call.
+//!
+//! If no thread is idle, it starts a new one, so a call never waits for a busy thread.
 
 use std::collections::VecDeque;
 use std::io;
@@ -7,7 +9,8 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// A thread ends after so long without a call. That outlasts the pause between two state comparisons.
+/// A thread ends after this long without a call. It is longer than the interval at which members compare their states,
+/// so those calls reuse one thread.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 type Call = Box<dyn FnOnce() + Send>;
@@ -19,7 +22,7 @@ pub(super) struct SpareThreads {
 
 struct Waiting {
     threads: usize,
-    /// Never more than `threads`.
+    /// The calls that an idle thread is about to take. There are never more calls than `threads`.
     calls: VecDeque<Call>,
 }
 
@@ -28,7 +31,7 @@ impl SpareThreads {
         SpareThreads { waiting: Mutex::new(Waiting { threads: 0, calls: VecDeque::new() }), arrived: Condvar::new() }
     }
 
-    /// Errors: no thread is idle, and none could be started.
+    /// Runs `call` on an idle thread, or on a new one. Errors: no thread is idle, and none could be started.
     pub(super) fn run(&'static self, call: Call) -> io::Result<()> {
         let mut waiting = self.waiting.lock();
         if waiting.calls.len() < waiting.threads {

@@ -24,7 +24,7 @@ use crate::memory::MemoryAccount;
 
 /// Time for the client to close its side. Closing a socket with unread bytes resets it, which can destroy the Close frame.
 const LINGER: Duration = Duration::from_secs(2);
-/// A Close frame has room for 125 bytes, its code included.
+/// A Close frame can contain 125 bytes, its code included.
 const REASON_BYTES_MAX: usize = 123;
 /// The head of a client's control frame.
 const CONTROL_HEAD_BYTES: usize = 6;

@@ -69,7 +69,7 @@ pub(super) async fn answer(
         Ok(replies) => replies,
         Err(status) => return refusal(&status, false),
     };
-    // The first piece decides the HTTP status.
+    // The first chunk decides the HTTP status.
     let first = match replies.next().await {
         Ok(first) => first.unwrap_or_default(),
         Err(status) => return refusal(&status, route.streams_responses),
@@ -89,7 +89,8 @@ pub(super) async fn answer(
     json_response(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
 }
 
-/// Ends the connection if the memory of a reply is called back: nothing polls a reply that its client does not read. Dropping the result ends the task.
+/// Ends the connection if the memory of a reply is reclaimed: nothing polls a reply that its client does not read.
+/// Dropping the result ends the task.
 fn cut_off_when_reclaimed(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<()> {
     JoinSet::from_iter([async move {
         poll_fn(|task| memory.poll_call(task)).await;
@@ -117,7 +118,7 @@ impl JsonCall {
     ) -> Result<JsonReplies, Status> {
         let requests = JsonRequests::new(json, self.route.request, &self.grpc);
         let body = if self.route.streams_requests { requests.all() } else { requests.first().await? };
-        // A new request has no certificate's name: a browser would lend its certificate to any page.
+        // A new request has no certificate's name: a browser would lend its certificate to any web page.
         let mut call = Request::new(body);
         *call.method_mut() = Method::POST;
         *call.version_mut() = Version::HTTP_2;

@@ -1,4 +1,4 @@
-//! Turns the body of a gRPC reply into pieces of JSON.
+//! Turns the body of a gRPC reply into chunks of JSON.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,7 +14,8 @@ use tonic::Status;
 
 use crate::memory::MemoryAccount;
 
-/// A single reply above this size is sent in pieces. A stream sends one piece per message: clients parse each chunk.
+/// A single reply above this size is sent in chunks. A stream sends one chunk per message: clients parse each one by
+/// itself.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Each byte of a reply is in memory once encoded and about twice as JSON.
 const COPIES: usize = 3;
@@ -41,7 +42,7 @@ impl JsonReplies {
         JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, piece_bytes }
     }
 
-    /// Makes every piece a whole message.
+    /// Makes every chunk a whole message.
     pub(super) fn unsplit(self) -> JsonReplies {
         JsonReplies { piece_bytes: usize::MAX, ..self }
     }
@@ -50,7 +51,7 @@ impl JsonReplies {
         self.body.is_none()
     }
 
-    /// The next piece. Nothing follows an error.
+    /// The next chunk. Nothing follows an error.
     pub(super) async fn next(&mut self) -> Result<Option<String>, Status> {
         let Some(mut body) = self.body.take() else { return Ok(None) };
         self.refusal.take().map_or(Ok(()), Err)?;

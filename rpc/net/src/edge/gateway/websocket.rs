@@ -1,4 +1,4 @@
-//! The handshake of a websocket, which carries one call of the gateway: each message is one JSON object.
+//! The handshake of a websocket, which transports one call of the gateway: each message is one JSON object.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::edge::connection_slots::GatewayCall;
 /// RFC 6455 appends this to the client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Holds the call that follows an upgrade. The connection's own task runs it, so the connection keeps its place.
+/// Stores the call that follows an upgrade. The connection's own task runs it, so the connection keeps its slot.
 #[derive(Clone, Default)]
 pub(in crate::edge) struct WebsocketSlot(Arc<Mutex<Option<Box<WebsocketCall>>>>);
 

@@ -57,7 +57,7 @@ struct Literal {
 }
 
 impl HeaderTable {
-    /// Mends a block. Headers that cannot be read are left to the library.
+    /// Repairs a block. Headers that cannot be read are left to the library.
     pub(super) fn repair(&mut self, block: &mut [u8]) {
         let mut read = 0;
         let mut written = 0;
@@ -84,7 +84,7 @@ impl HeaderTable {
         block.get_mut(written..read).unwrap_or_default().fill(IGNORED_HEADER);
     }
 
-    /// Mends a block that lies in several `frames`.
+    /// Repairs a block that lies in several `frames`.
     pub(super) fn repair_fragments(&mut self, frames: &mut [u8], fragments: &[Range<usize>]) {
         let offsets = || fragments.iter().cloned().flatten();
         let mut block: Vec<u8> = offsets().filter_map(|at| frames.get(at).copied()).collect();
@@ -229,7 +229,7 @@ fn write_integer(bytes: &mut [u8], at: &mut usize, flags: u8, prefix: u32, numbe
     write(0, rest);
 }
 
-/// Decodes a string, unless it is damaged. Symbols beyond `SYMBOLS` become 0.
+/// Decodes a string, unless it is corrupt. Symbols beyond `SYMBOLS` become 0.
 fn decode(value: &[u8]) -> Option<Vec<u8>> {
     let mut bits = value.iter().flat_map(|byte| (0..8).rev().map(move |bit| usize::from(byte >> bit & 1)));
     let mut text = Vec::new();

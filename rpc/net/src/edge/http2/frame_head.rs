@@ -45,7 +45,8 @@ impl FrameHead {
         HEAD_BYTES + self.length
     }
 
-    /// The place of the headers in a whole HEADERS `frame`, between its priority and its padding. Empty if those do not fit.
+    /// The location of the headers in a whole HEADERS `frame`, between its priority and its padding. Empty if those do
+    /// not fit.
     pub(super) fn fragment(&self, frame: &[u8]) -> Range<usize> {
         let padding = if self.has(PADDED) { frame.get(HEAD_BYTES).copied().unwrap_or(0) } else { 0 };
         let begin = HEAD_BYTES + usize::from(self.has(PADDED)) + if self.has(PRIORITY) { 5 } else { 0 };

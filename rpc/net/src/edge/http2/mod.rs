@@ -17,10 +17,10 @@
 //! | closes a connection at its 101st empty DATA frame, not counting one behind each frame with data | the reader drops those without padding | `empty_data_frames_end_no_connection` |
 //! | remembers twice as many reset streams as may be open, or 8,192 if no limit is advertised | the default advertises none | `h2_remembers_a_bounded_number_of_reset_streams` |
 //! | remembers them for 5 s, in a table that never shrinks | the peak is charged | `reset_streams_count_against_the_memory` (server) |
-//! | stops counting a frame when its body yields it | draining makes room | `stalled_streams_keep_all_their_tiny_messages_in_order` |
+//! | stops counting a frame when its body yields it | draining lowers the count | `stalled_streams_keep_all_their_tiny_messages_in_order` |
 //! | reads few bytes at a time, and hands over all requests before it waits for more | a pause comes in time, and finds every body | `a_burst_that_cannot_be_merged_keeps_its_connection` |
-//! | holds little more of a block of headers than its bytes | those bytes are charged | `unfinished_heads_after_a_login_count_against_the_memory` (server) |
-//! | holds little more of an unread body than its bytes | those bytes are charged | `requests_behind_unread_replies_count_against_the_memory` (server) |
+//! | buffers little more of a block of headers than its bytes | those bytes are charged | `unfinished_heads_after_a_login_count_against_the_memory` (server) |
+//! | buffers little more of an unread body than its bytes | those bytes are charged | `requests_behind_unread_replies_count_against_the_memory` (server) |
 //! | is started only after the preface, so no SETTINGS frame leaves earlier | a ban closes the connection in time | `a_banned_client_gets_no_settings` |
 
 mod authority;

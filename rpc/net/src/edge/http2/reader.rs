@@ -1,6 +1,7 @@
-//! Follows the frames of a connection's input, and mends, merges and counts them in the library's own read buffer.
+//! Follows the frames of a connection's input, and repairs, merges and counts them in the library's own read buffer.
 //!
-//! Only the head of a frame or a block of headers is held back, if a read cuts it off. All other bytes pass as they arrive.
+//! Only the head of a frame or a block of headers is buffered, if a read cuts it off. All other bytes pass as they
+//! arrive.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use super::authority::HeaderTable;
 use super::frame_head::{CONTINUATION, DATA, END_HEADERS, FrameHead, HEAD_BYTES, HEADERS, PAYLOAD_BYTES_MAX, PREFACE};
 use super::small_frames::FrameMerger;
 
-/// A block of headers is held back until it is whole, or has this many bytes or frames.
+/// A block of headers is buffered until it is whole, or has this many bytes or frames.
 const PENDING_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX;
 const PENDING_FRAMES_MAX: usize = 64;
 
@@ -26,7 +27,7 @@ pub(in crate::edge) struct FrameReader {
     is_within_block: bool,
     /// Input that waits for the rest of its head or block.
     pending: Vec<u8>,
-    /// Output that was made of held input, from `taken` on.
+    /// Output that was made of buffered input, from `taken` on.
     ready: Vec<u8>,
     taken: usize,
 }
@@ -38,9 +39,9 @@ pub(in crate::edge) struct FrameCounts {
     pub(in crate::edge) body_bytes: usize,
     /// How many of those frames may be small, after merging.
     pub(in crate::edge) small_frames: usize,
-    /// The blocks of headers that began since then. Each opens a stream, unless it holds trailers.
+    /// The blocks of headers that began since then. Each opens a stream, unless it contains trailers.
     pub(in crate::edge) header_blocks: usize,
-    /// The bytes of a block of headers that was too long to be held back, and is not whole yet.
+    /// The bytes of a block of headers that was too long to be buffered, and is not whole yet.
     pub(in crate::edge) unfinished_head_bytes: usize,
 }
 
@@ -161,7 +162,7 @@ impl FrameReader {
         }
     }
 
-    /// Looks at the next frame. A block of headers passes like one frame.
+    /// Inspects the next frame. A block of headers passes like one frame.
     fn begin_frame(&mut self, merger: &mut FrameMerger<'_>) -> Option<Position> {
         let head = FrameHead::parse(merger.unread())?;
         // Within a block of headers the frame is an error, which the library must see.
@@ -187,7 +188,7 @@ impl FrameReader {
         Some(Position::Frame { left, ends_block: head.kind == CONTINUATION && head.has(END_HEADERS) })
     }
 
-    /// Mends the block at the start of `bytes`, and returns the length of its frames. `None` until they have arrived.
+    /// Repairs the block at the start of `bytes`, and returns the length of its frames. `None` until they have arrived.
     fn repair_block(&mut self, bytes: &mut [u8], first: FrameHead) -> Option<usize> {
         let mut end = first.frame_bytes();
         let fragment = first.fragment(bytes.get(..end)?);

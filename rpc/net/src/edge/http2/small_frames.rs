@@ -1,8 +1,8 @@
 //! Merges adjacent small DATA frames of a stream, so that flow control alone limits a burst of tiny messages.
 //!
-//! The HTTP/2 library closes a connection when it holds too many small frames, long before the stream's window is used up. Clients send
-//! one frame for each lease renewal. A merged frame has the same payload, so both sides count the same window.
-//! Frames that arrive apart cannot be merged; `unread_bodies.rs` handles those.
+//! The HTTP/2 library closes a connection when it buffers too many small frames, long before the stream's window is
+//! used up. Clients send one frame for each lease renewal. A merged frame has the same payload, so both sides count the
+//! same window. Frames that arrive apart cannot be merged; `unread_bodies.rs` handles those.
 
 use super::frame_head::{DATA, END_STREAM, FrameHead, HEAD_BYTES, PADDED, PAYLOAD_BYTES_MAX};
 
@@ -59,7 +59,7 @@ impl<'a> FrameMerger<'a> {
 
     /// Call this at the head of each frame. True if the head is dropped, and the payload extends the frame before.
     pub(super) fn merge(&mut self, next: FrameHead) -> bool {
-        // The library would hold the earlier messages back until a partial frame is complete.
+        // The library would delay the earlier messages until a partial frame is complete.
         let is_whole = self.unread().len() >= next.frame_bytes();
         let Some((at, frame)) = self.latest.as_mut().filter(|(_, frame)| is_whole && can_absorb(frame, &next)) else {
             self.small_frames += usize::from(may_be_small(&next));

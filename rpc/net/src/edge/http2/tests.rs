@@ -11,7 +11,7 @@ use super::small_frames::may_be_small;
 use super::{FrameCounts, FrameReader};
 use crate::edge::tests::frames::frame;
 
-/// Room for any input of these tests.
+/// A capacity for any input of these tests.
 const WHOLE: usize = 1 << 20;
 
 /// The output of one read into a buffer of `capacity` bytes.
@@ -49,7 +49,7 @@ fn headers(block: &[u8]) -> Vec<u8> {
     frame(HEADERS, END_HEADERS, 1, block)
 }
 
-/// The frames of a block that is too long to be held back, without the last.
+/// The frames of a block that is too long to be buffered, without the last.
 fn long_head() -> Vec<u8> {
     [HEADERS, CONTINUATION, CONTINUATION].map(|kind| frame(kind, 0, 1, &[0x90; PAYLOAD_BYTES_MAX])).concat()
 }
@@ -82,7 +82,7 @@ fn meaning(bytes: &[u8]) -> Vec<(FrameKey, Vec<u8>)> {
     found
 }
 
-/// Of headers, which may be mended, only the length remains.
+/// Of headers, which may be repaired, only the length remains.
 fn meaning_without_headers(bytes: &[u8]) -> Vec<(FrameKey, Vec<u8>)> {
     let mut found = meaning(bytes);
     for ((kind, ..), payload) in &mut found {

@@ -179,7 +179,7 @@ impl BufferedBody {
         polled
     }
 
-    /// Takes everything that the library holds of this body.
+    /// Takes everything that the library has buffered of this body.
     fn drain(&mut self) {
         let task = &mut Context::from_waker(Waker::noop());
         while self.last.is_none()

@@ -125,7 +125,7 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    /// The next piece of the reply.
+    /// The next chunk of the reply.
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         self.body.data().await.map(|data| data.expect("an open stream").to_vec())
     }

@@ -99,7 +99,7 @@ fn plain(address: Address) -> Endpoint {
     Endpoint { address, tls: false, localhost: false, serves: Serves::Everything }
 }
 
-/// A page to ask for.
+/// An HTTP route to request.
 fn http_routes() -> Router {
     Router::new().route("/health", get(async || r#"{"health":"true","reason":""}"#))
 }

@@ -65,7 +65,7 @@ async fn gzip_is_inflated_up_to_the_limit() {
     }
 }
 
-/// Passes a gzip body through the edge in pieces, with a memory budget.
+/// Passes a gzip body through the edge in chunks, with a memory budget.
 async fn inflated(body: &[u8], chunk: usize, memory_bytes: usize) -> Option<Bytes> {
     let memory = super::Memory::of(memory_bytes);
     let call = super::calls().begin(CHECK, None).expect("a known method");

@@ -1,4 +1,4 @@
-//! Listening, greeting, and the end of connections.
+//! Listening, the HTTP/2 preface, and the end of connections.
 
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
@@ -34,7 +34,7 @@ async fn a_connection_that_does_not_greet_in_time_is_closed() {
     assert_eq!(exchange(&server.address, b"").await, b"");
     let (_, almost) = GREETING.split_last().expect("bytes");
     exchange(&server.address, almost).await;
-    // The client that greeted before them and asked nothing is still served.
+    // The client that sent its preface before them and asked nothing is still served.
     assert_eq!(idle.check_health().await.code, "0");
 }
 

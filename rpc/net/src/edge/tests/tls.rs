@@ -1,4 +1,4 @@
-//! Handshakes over real sockets, and the client name that requests carry.
+//! Handshakes over real sockets, and the client name that is added to requests.
 
 use std::fs;
 use std::path::Path;

@@ -17,7 +17,7 @@ async fn calls_are_answered_whatever_their_authority() {
         let mut stream = connect(&server.address).await;
         let first =
             [&[0x83, 0x86][..], &header(4, CHECK), &header(1, authority), &header(31, "application/grpc")].concat();
-        // The same three, by their places in the table.
+        // The same three, by their indexes in the table.
         let later = [0x83, 0x86, 0xc0, 0xbf, 0xbe];
         let mut sent = GREETING.to_vec();
         for call in 0..CALLS {
@@ -35,7 +35,7 @@ async fn calls_are_answered_whatever_their_authority() {
     }
 }
 
-/// Makes calls with empty DATA frames around the message, and with so many that hold only padding behind it.
+/// Makes calls with empty DATA frames around the message, and with so many that contain only padding behind it.
 async fn check_empty_frames(padded_frames: usize) {
     let server = start(loopback(), limits()).await;
     let mut stream = connect(&server.address).await;

@@ -56,8 +56,8 @@ impl TlsSettings {
         self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, self.flags, None, &mut Vec::new()).map(drop))
     }
 
-    /// Reads every file; the error is one line. Key pair, authorities and revocations each fall back to their `old` value, so that one
-    /// damaged file does not hold back a revocation in another. `failures` gets the cause of each fallback.
+    /// Reads every file; the error is one line. Key pair, CAs and revocations each fall back to their `old` value, so
+    /// that one corrupt file does not delay a revocation in another. `failures` gets the cause of each fallback.
     pub(super) fn build(&self, old: Option<&LoadedFiles>, failures: &mut Vec<String>) -> Result<LoadedFiles, String> {
         let provider = Arc::new(self.provider());
         let versions: Vec<&SupportedProtocolVersion> = [(self.versions.tls12, &TLS12), (self.versions.tls13, &TLS13)]
@@ -137,7 +137,7 @@ impl Named<'_> {
         })
     }
 
-    /// The verifier for a dialled server whose certificate comes from the authorities in this file.
+    /// The verifier for a dialled server whose certificate comes from the CAs in this file.
     pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
         Ok(Arc::new(ServerVerifier::new(trusted_cas(*self, None)?)))
     }
@@ -148,7 +148,7 @@ pub(super) fn key_pair(files: &[(&str, PathBuf); 2], provider: &CryptoProvider) 
     cert.with_key(key, provider).map(Arc::new)
 }
 
-/// A damaged file may be half written, so it does not replace a longer chain that is `in_use`.
+/// A corrupt file may be half written, so it does not replace a longer chain that is `in_use`.
 pub(super) fn whole_key_pair(
     files: &[(&str, PathBuf); 2],
     in_use: Option<&Arc<CertifiedKey>>,
@@ -202,7 +202,7 @@ fn verifier(
     Ok(Arc::new(Verifier::new(cas, revoked, clients.allowed.clone())))
 }
 
-/// A damaged file may be half written, so it ends the trust in no CA that is `in_use`.
+/// A corrupt file may be half written, so it ends the trust in no CA that is `in_use`.
 pub(super) fn trusted_cas(ca: Named<'_>, in_use: Option<&TrustedCertificates>) -> Result<TrustedCertificates, String> {
     let text = ca.read()?;
     let blocks = PemBlocks::parse(&text);

@@ -1,4 +1,4 @@
-//! Judges the certificate of a dialled member by the rules for callers, for as long as the connection is open.
+//! Verifies the certificate of a dialled member by the rules for callers, for as long as the connection is open.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -91,7 +91,7 @@ impl AsyncRead for DialledStream {
         this.has_answered |= read.is_ok();
 
         Poll::Ready(read.map_err(|error| match error.kind() {
-            // A member judges the address only after the handshake, so it sends no alert.
+            // A member checks the address only after the handshake, so it sends no alert.
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if !this.has_answered => io::Error::new(
                 error.kind(),
                 "it hung up after the TLS handshake, as it does if the caller's certificate is for another host; see its log",

@@ -29,7 +29,7 @@ pub struct HostCheck(Mutex<Mode>);
 enum Mode {
     #[default]
     Enforced,
-    /// Every caller is admitted, and members are judged afterwards. `undecided` verdicts are still open.
+    /// Every caller is admitted, and members are verified afterwards. `undecided` verdicts are still open.
     OnTrial { unverified: VecDeque<(SocketAddr, CertifiedHosts)>, undecided: usize },
     /// A member has failed the trial, and the cluster may depend on it.
     Suspended(WrongHost),
@@ -84,7 +84,8 @@ impl HostCheck {
         verify(&hosts, from.ip()).await
     }
 
-    /// Lets a connection count for the trial. A stranger's must not, or one call would keep the check off.
+    /// Lets a connection count for the trial. A connection that is no member's must not, or one call would keep the
+    /// check off.
     pub fn note_member(self: &Arc<Self>, from: SocketAddr) {
         let Mode::OnTrial { unverified, undecided } = &mut *self.0.lock() else { return };
         let index = unverified.iter().position(|(known, _)| *known == from);

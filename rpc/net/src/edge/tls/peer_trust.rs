@@ -20,7 +20,7 @@ use super::dialled::DialledStream;
 use super::files::Named;
 use super::reload::Tls;
 
-/// How long a new connection waits for a look at the files.
+/// How long a new connection waits for the check for changed files.
 const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The files for connections to other members.
@@ -28,7 +28,7 @@ const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct PeerTrust {
     /// `--peer-trusted-ca-file`.
     pub authorities: Option<PathBuf>,
-    /// Without authorities, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
+    /// Without CAs, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
     pub accepts_any: bool,
     /// Certificate and key, each with its flag.
     pub own: Option<[(&'static str, PathBuf); 2]>,

@@ -1,4 +1,4 @@
-//! Reloads changed TLS files, before a handshake and once a second, and judges open connections by them.
+//! Reloads changed TLS files, before a handshake and once a second, and verifies open connections against them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Tls {
         Ok(Tls { settings, stamps: Mutex::new(stamps), loaded, failures: Mutex::default(), self_check })
     }
 
-    /// Puts a self-signed certificate in the place of etcd's, once the data directory is ours. Blocks.
+    /// Puts a self-signed certificate in place of etcd's, once the data directory is ours. Blocks.
     pub fn replace_files_of_etcd(&self) -> std::io::Result<()> {
         self.settings.self_signed.as_ref().map_or(Ok(()), |_| self_signed::replace_files_of_etcd(&self.settings))
     }
@@ -121,8 +121,8 @@ impl Tls {
         self.until_refused_as(Purpose::Client, &chain).await
     }
 
-    /// Validity is judged at the time of the handshake, so a certificate that expires keeps its connection. A CA that was renewed since
-    /// then was not valid at that time, so the present counts too.
+    /// Validity is checked at the time of the handshake, so a certificate that expires keeps its connection. A CA that
+    /// was renewed since then was not valid at that time, so the present counts too.
     pub(super) async fn until_refused_as(&self, purpose: Purpose, chain: &[CertificateDer<'_>]) -> String {
         let mut loaded = self.loaded.subscribe();
         let accepted_at = UnixTime::now();

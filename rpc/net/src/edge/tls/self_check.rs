@@ -1,4 +1,4 @@
-//! Judges a server's own certificates as the other side will. Open connections hide a bad rotation until they close.
+//! Verifies a server's own certificates as the other side will. Open connections hide a bad rotation until they close.
 
 use std::path::Path;
 
@@ -21,7 +21,8 @@ pub(super) enum SelfCheck {
 }
 
 impl SelfCheck {
-    /// A member's rules may list only the others. So they judge its own certificates only once such have passed.
+    /// A member's rules may list only the others. So they apply to its own certificates only after one of those has
+    /// passed them.
     pub(super) fn learn_from(&mut self, settings: &TlsSettings, replaced: &LoadedFiles) {
         if is_mutual_peer_tls(settings) && SelfCheck::PeerRules.findings(settings, replaced).is_empty() {
             *self = SelfCheck::PeerRules;

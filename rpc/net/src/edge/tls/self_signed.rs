@@ -35,7 +35,8 @@ pub(super) fn prepare(settings: &TlsSettings, wanted: &SelfSigned) -> Result<(),
     Ok(())
 }
 
-/// Chooses other file names while the usual ones hold etcd's key: etcd must still start if the migration is called off.
+/// Chooses other file names while the usual ones contain etcd's key: etcd must still start if the migration is called
+/// off.
 pub(super) fn spare_files_of_etcd(settings: &mut TlsSettings) {
     let key = Named { flag: settings.flags.auto_tls, path: &settings.key_file }.private_key();
     if key.is_ok_and(|key| memchr::memmem::find(key.secret_der(), P_521).is_some()) {

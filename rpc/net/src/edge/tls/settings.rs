@@ -85,7 +85,7 @@ pub struct SelfSigned {
 /// The conditions that a client's certificate must meet.
 #[derive(Clone, Debug)]
 pub struct ClientCertificates {
-    /// Certificates of the authorities that may have issued it.
+    /// Certificates of the CAs that may have issued it.
     pub trusted_ca_file: PathBuf,
     /// The list of revoked certificates.
     pub crl_file: Option<PathBuf>,

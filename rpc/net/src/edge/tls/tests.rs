@@ -126,7 +126,7 @@ fn cipher_suites_go_by_gos_names() {
     assert_eq!(suites::all().suites.iter().filter(|suite| suite.tls13().is_some()).count(), 3);
 }
 
-/// The verifier for clients of one authority.
+/// The verifier for clients of one CA.
 fn verifier_of(ca: &Authority, revoked: &[u64]) -> verifier::Verifier {
     let anchors = TrustedCertificates::new(vec![der(&ca.pem)]).expect("an authority");
     let list = RevocationList::read(&list_of(ca, revoked), &anchors, &[]).expect("a list");

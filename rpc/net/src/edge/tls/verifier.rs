@@ -9,11 +9,11 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 
 use super::settings::Allowed;
 
-/// Accepts a certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
+/// Accepts a certificate that a trusted CA issued, that is not revoked, and that has an allowed subject.
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) cas: TrustedCertificates,
-    /// The subjects of the authorities, sent to clients.
+    /// The subjects of the CAs, sent to clients.
     hints: Vec<DistinguishedName>,
     handshake: WebPkiSupportedAlgorithms,
     /// Listed serial numbers are refused regardless of the issuer, as in etcd.
