@@ -5,7 +5,7 @@
 //! - `flags`: the command line, the environment and the configuration file as one `Settings`.
 //! - `process`: the life of the process. It reads top-down: settings, bind, open, serve, drain.
 //! - [`embed`]: the server within another program.
-//! - [`testing`]: a server and a Kubernetes apiserver for tests.
+//! - [`testing`]: a server and a Kubernetes apiserver for tests, built on `embed`.
 
 use std::process::ExitCode;
 

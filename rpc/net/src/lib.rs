@@ -1,11 +1,15 @@
-//! The server's network layer. A module imports only from those below it in this list.
+//! The server's network layer: everything between a socket and a gRPC service.
 //!
-//! - `edge`: sockets, TLS, connections and the JSON gateway.
-//! - `meters`: the metrics of gRPC calls.
+//! Start with `edge`, whose first page follows a request. Each module imports only from those below it in this list.
+//!
+//! - `edge`: sockets, TLS, connections, routing and the JSON gateway.
+//! - `meters`: the metrics of gRPC calls, and the rate limit for log lines.
 //! - `audit`: the audit log, and the log of denied calls.
-//! - `memory`: the memory budget of requests.
-//! - `threads`: threads for short blocking calls.
-//! - `system`: the calls that differ between Linux and other systems.
+//! - `memory`: the memory budgets of requests, watches and replies.
+//! - `threads`: threads for short and for repeated blocking calls, and aligned timers.
+//! - `system`: `/proc`, cgroups and resource limits on Linux, and their fallback for macOS.
+//!
+//! This crate is internal, and promises no stable API.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

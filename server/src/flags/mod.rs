@@ -1,4 +1,12 @@
-//! The command line and the environment become one `Settings`, under etcd's names.
+//! Turns the command line, the environment and the configuration file into one `Settings`, under etcd's names.
+//!
+//! 1. `grammar.rs` splits the command line. `table.rs` lists the flags that have an effect, and `ignored.rs` lists
+//!    etcd's other flags.
+//! 2. `environment.rs` adds the `ETCD_` variables. With `--config-file`, the keys of that file (`file.rs`) replace the
+//!    flags and the variables instead.
+//! 3. `settings.rs` checks the values and builds the `Settings`, with one file per subject, such as `tls.rs`.
+//!
+//! `obstacles.rs` collects the errors on the way, so that one run reports them all.
 
 mod access;
 mod adoption;

@@ -1,4 +1,17 @@
-//! The life of the server: settings, runtime, bind, open, serve, wait, drain with a deadline.
+//! The life of the server's process, from its arguments to its exit code.
+//!
+//! `run` executes a command, if the arguments name one. Otherwise it reads the settings, starts the log and the
+//! runtime, and continues in `life.rs`:
+//!
+//! 1. Bind the client URLs. That comes first, so that a second server started by mistake touches no data.
+//! 2. Open the data directory (`opening.rs`). `rpc_members` chooses and runs the steps of that start. Meanwhile,
+//!    `startup_server.rs` answers probes.
+//! 3. Connect the services to the edge (`wiring.rs`), start the background tasks, and serve (`serving.rs`).
+//! 4. At a signal, drain the connections within a deadline, and close the keyspace.
+//!
+//! Serving can also end in other ways. After `MemberAdd`, a single node reopens its directory as a member, in the same
+//! process. A member that must resync restarts the program in place (`restart.rs`). A panic ends the process
+//! (`panics.rs`). A server whose data directory is deleted keeps running (`last_copy.rs`).
 
 use std::process::ExitCode;
 

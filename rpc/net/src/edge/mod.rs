@@ -1,4 +1,22 @@
 //! The edge: sockets, connections, and the checks before a request reaches a service.
+//!
+//! A gRPC call passes these files:
+//!
+//! 1. `listen.rs` binds the sockets. `serve.rs` accepts a connection, waits for a slot (`connection_slots.rs`), and
+//!    runs the TLS handshake (`tls/`).
+//! 2. `connection.rs` serves the connection with hyper. Before the library `h2` reads the input, `http2/` repairs an
+//!    invalid `:authority` and merges tiny frames. Its first page lists what it relies on.
+//! 3. `call_budget.rs` admits the call, and `handlers.rs` runs it within the connection's task.
+//! 4. `router.rs` refuses an unknown method, asks the gate (`Admission`), and passes the call to its service.
+//!    `message_size.rs` refuses a message that is too large before it is buffered.
+//! 5. `meter.rs` counts the reply, and reports its outcome to the audit. `reply_budget.rs` counts its memory until it
+//!    is sent, and `write_buffer.rs` sends all ready replies in one write.
+//!
+//! `gateway/` translates a JSON request into a gRPC call, which joins this path at step 4. The peer URLs use the same
+//! sockets and connections, with routes of their own and without the memory budgets. `limits.rs` lists the limits of
+//! connections.
+//!
+//! The edge decodes no gRPC message for a service: `rpc_wire` does that.
 
 mod call_budget;
 mod connection;

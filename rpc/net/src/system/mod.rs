@@ -1,4 +1,5 @@
-//! The server's calls that differ between systems: Linux's own, or a portable fallback.
+//! The system calls that differ between platforms: `/proc`, cgroups and resource limits on Linux, and a portable
+//! fallback for macOS.
 //!
 //! `linux.rs` and `portable.rs` have the same functions. The fallback's tests run on Linux too.
 

@@ -36,7 +36,7 @@ pub(crate) async fn puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
 
     let mut cold = cold?;
     let (cold_rate, warm_rate) = cold.get("rate").copied().zip(warm.get("rate")).ok_or("no rate was measured")?;
-    record(&mut cold, "share_of_warm_rate", cold_rate / warm_rate);
+    set_figure(&mut cold, "share_of_warm_rate", cold_rate / warm_rate);
     Ok(cold)
 }
 
