@@ -12,7 +12,7 @@ use sternpost::fs::{FileSystem, IoFile};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Mistake {
-    /// The file is synced, but its name is not.
+    /// The file is fsynced, but its name is not.
     NoDirectorySync,
     /// A record counts as whole if the file is long enough for it.
     NoChecksum,

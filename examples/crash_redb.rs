@@ -1,6 +1,6 @@
-//! Finds a missing sync in a program on plain redb: `cargo run --example crash_redb`.
+//! Finds a missing fsync in a program on plain redb: `cargo run --example crash_redb`.
 //!
-//! The program counts orders. With the fault, it confirms an order after a commit that redb does not sync.
+//! The program counts orders. With the fault, it confirms an order after a commit that redb does not fsync.
 
 use std::error::Error;
 use std::io;

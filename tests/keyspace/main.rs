@@ -1,4 +1,4 @@
-//! The keyspace as a library: held against the model, flushed at every moment, with time that is set by hand.
+//! The keyspace as a library: compared with the model, flushed at every moment, with time that is set by hand.
 
 mod api;
 #[cfg(feature = "failpoints")]
@@ -136,7 +136,7 @@ fn observe(keyspace: &Keyspace, driver: &mut Embedded) -> Observed {
     Observed { numbers: vec![revision.0, compacted.0], applied: applied.0, lists, leases, alarms }
 }
 
-/// A history of requests that the model takes, without those whose outcome is open.
+/// A sequence of requests that the model takes, without those whose outcome is open.
 fn scenario(seed: u64, length: usize) -> Vec<Request> {
     let (mut rng, mut model, mut serial) = (Rng::new(seed), Model::new(), 0);
     let mut requests = Vec::new();
@@ -155,7 +155,8 @@ fn scenario(seed: u64, length: usize) -> Vec<Request> {
     requests
 }
 
-/// Replays a history of so many requests without a flush, and with one at each position. Returns the number of positions.
+/// Replays a scenario of this many requests without a flush, and with one at each position. Returns the number of
+/// positions.
 fn flush_at_every_position(seed: u64, length: usize) -> usize {
     let requests = scenario(seed, length);
     let run = |flush_before: Option<usize>| {

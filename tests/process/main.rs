@@ -47,7 +47,7 @@ async fn a_server_that_is_killed_loses_nothing_and_repeats_nothing() {
         server.kill();
         slowest = slowest.max(server.start_again().await);
         if kill == kills / 2 {
-            // The whole history is still there: read it again from the first revision on.
+            // Every revision is still there: read it again from the first revision on.
             let told = AtomicI64::new(crew.load.told.load(Ordering::SeqCst));
             let again = Recorder::new(&crew.load, usize::MAX, 2).run(&told).await;
             assert!(again.len() as i64 >= told.load(Ordering::SeqCst) - 1);
@@ -150,7 +150,7 @@ async fn files_that_were_cut_to_nothing_do_not_become_a_fresh_store() {
     }
     server.terminate();
     server.wait().await;
-    // The ballast holds nothing.
+    // The ballast contains nothing.
     let files: Vec<_> = files_below(&server.data()).into_iter().filter(|file| !file.ends_with("ballast")).collect();
     let largest =
         files.iter().max_by_key(|file| std::fs::metadata(file).map_or(0, |metadata| metadata.len())).expect("a file");

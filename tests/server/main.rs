@@ -29,7 +29,7 @@ fn random_requests_over_grpc_are_answered_as_the_model_answers() {
     while done < sequences || checks_coverage && done < 1600 && !coverage.missed(false, true, true).is_empty() {
         let mut driver = Remote::start(SMALL);
         let mut model = Model::new();
-        // A store grows over some sequences, then a fresh one takes its place.
+        // A store grows over some sequences, then a fresh one replaces it.
         for _ in 0..20 {
             let seed = first.wrapping_mul(1_000_003).wrapping_add(done);
             let mut run = Run::new(&mut driver, &mut model, &mut coverage, seed);

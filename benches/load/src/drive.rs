@@ -43,8 +43,8 @@ pub(crate) async fn workers(common: &Common, work: Work) -> Result<Vec<Worker>, 
     Ok(workers)
 }
 
-/// Has the clients make `common.count` requests together. Answers the latencies, from the time when a request was due, and
-/// the items carried.
+/// Has the clients make `common.count` requests together. Answers the latencies, from the time when a request was due,
+/// and the items transferred.
 pub(crate) async fn drive(workers: Vec<Worker>, common: &Common) -> Result<(Latencies, u64), Failure> {
     let (count, first, rate, epoch) = (common.count, common.first, common.rate, Instant::now());
     let turns = Arc::new(AtomicU64::new(0));

@@ -1,4 +1,5 @@
-//! The floor: a bare tonic server that answers with the bytes of a store, without a store.
+//! The baseline that the benchmarks call `floor`: a bare tonic server that answers with the bytes of a store, without a
+//! store.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -49,7 +50,7 @@ fn header() -> Option<pb::ResponseHeader> {
 
 impl Floor {
     fn put(&self, request: pb::PutRequest) -> pb::PutResponse {
-        // A clone under a read lock is what a get pays; most puts carry as many bytes and change nothing.
+        // A clone under a read lock is what a get pays; most puts send as many bytes and change nothing.
         let stored = self.value.read().unwrap_or_else(PoisonError::into_inner).len();
         if stored != request.value.len() {
             *self.value.write().unwrap_or_else(PoisonError::into_inner) = request.value;

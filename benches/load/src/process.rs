@@ -38,7 +38,7 @@ impl Usage {
 
 /// The numbers of a `stat` file from the CPU times on, in microseconds: user and system time, then those of ended children.
 fn cpu_times(stat: &str) -> impl Iterator<Item = u64> {
-    // The name in parentheses may hold anything; the times begin with the 12th field behind it.
+    // The name in parentheses may contain anything; the times begin with the 12th field behind it.
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     fields.skip(11).map(|ticks| ticks.parse::<u64>().unwrap_or(0) * TICK_MICROS)
 }

@@ -60,7 +60,7 @@ pub(crate) struct Worker {
 
 /// What a request came to.
 pub(crate) struct Done {
-    /// The keys it carried.
+    /// The keys it transferred.
     pub(crate) items: u64,
     /// What was asked for is complete; false for a page before the last one.
     pub(crate) complete: bool,
@@ -130,7 +130,7 @@ impl Worker {
 
     async fn put_many(&mut self, turn: u64, batch: u64, order: Order) -> Result<u64, Failure> {
         let turns = turn * batch..(turn + 1) * batch;
-        // A transaction writes no key twice: what is drawn again takes the place of what was drawn first.
+        // A transaction writes no key twice: what is drawn again replaces what was drawn first.
         let puts = turns.map(|turn| self.put_of(turn, order)).map(|put| (put.key.clone(), put));
         let puts: BTreeMap<Vec<u8>, pb::PutRequest> = puts.collect();
         let items = u64::try_from(puts.len())?;

@@ -106,8 +106,8 @@ const REFUSALS: &[(&str, &str)] = &[
 
 /// Files that are right, and files that are not.
 fn write_files(dir: &Path) {
-    let authority = Authority::new("authority");
-    let pair = authority.server();
+    let ca = Authority::new("authority");
+    let pair = ca.server();
     let noise = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n\
                  -----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
     // As OpenSSL writes it with -traditional.
@@ -118,9 +118,9 @@ fn write_files(dir: &Path) {
     for (name, content) in [
         ("cert", pair.cert.as_str()),
         ("key", &pair.key),
-        ("other", &authority.server().key),
-        ("ca", &authority.pem),
-        ("list", &authority.revoke(&[1])),
+        ("other", &ca.server().key),
+        ("ca", &ca.pem),
+        ("list", &ca.revoke(&[1])),
         ("empty", ""),
         ("cut", half),
         ("noise", noise),

@@ -54,7 +54,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Adds the counts of another history.
+    /// Adds the counts of another recording.
     pub fn add(&mut self, other: &Report) {
         let Report { operations, answered, refused, unknown_happened, unknown_not_found, reads, revisions, .. } = other;
         self.operations += operations;
@@ -74,7 +74,7 @@ impl Report {
     }
 }
 
-/// Checks a history. Errors: the first rule that is broken, with what broke it.
+/// Checks a recording. Errors: the first rule that is broken, with what broke it.
 pub fn check(recording: &History, options: &Options) -> Result<Report, Violation> {
     check_with(recording, options, Renewals::Linearizable)
 }
@@ -260,7 +260,7 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Looks at everything that was answered at this revision and changed nothing.
+    /// Checks everything that was answered at this revision and changed nothing.
     fn read(&mut self, revision: i64, owners: &Owners<'_>, leases: &mut Leases) -> Result<(), Violation> {
         for index in std::mem::take(&mut self.reads[revision as usize]) {
             let operation = &self.recording.operations[index];

@@ -1,4 +1,4 @@
-//! A store as a plain map: carries out requests, and can take the last one back.
+//! A store as a plain map: executes requests, and can take the last one back.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -105,7 +105,7 @@ impl State {
         Body::Delete(gone.len() as i64, if delete.prev_kv { gone } else { Vec::new() })
     }
 
-    /// Carries out a request at `revision`: what it answers, and what it changes.
+    /// Executes a request at `revision`: what it answers, and what it changes.
     pub(crate) fn execute(&mut self, request: &Request, revision: i64) -> (Body, Vec<Event>) {
         let mut events = Vec::new();
         let body = match request {

@@ -106,7 +106,7 @@ pub struct Delete {
     pub prev_kv: bool,
 }
 
-/// What a compare looks at; a missing key has 0 everywhere.
+/// What a compare tests; a missing key has 0 everywhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The revision of its last put.
@@ -173,7 +173,7 @@ pub enum Request {
     KeepAlive(i64),
 }
 
-/// What a reply holds beside its revision.
+/// What a reply contains beside its revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     /// Of a read.

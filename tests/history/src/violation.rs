@@ -29,9 +29,9 @@ pub enum Rule {
     DeleteCount,
     /// A transaction takes the branch that its compares say.
     Branch,
-    /// A reply to a write is what the store held.
+    /// A reply to a write is what the store contained.
     Reply,
-    /// A read is what the store held at its revision.
+    /// A read is what the store contained at its revision.
     Read,
     /// Nobody is told of a revision before its write is begun.
     Early,

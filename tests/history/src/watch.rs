@@ -7,7 +7,7 @@ use crate::time::Seen;
 use crate::types::*;
 use crate::violation::{Violation, broken};
 
-/// What watches are held against.
+/// What watches are compared with.
 pub(crate) struct Context<'a> {
     pub(crate) recording: &'a History,
     pub(crate) journal: &'a Journal<'a>,

@@ -194,7 +194,7 @@ impl Client {
         }
     }
 
-    /// Takes note of an outcome.
+    /// Records an outcome.
     pub fn learn(&mut self, request: &Request, outcome: &Outcome) {
         let Outcome::Ok(revision, body) = outcome else {
             if let (Request::KeepAlive(id) | Request::Revoke(id), Outcome::Refused(_)) = (request, outcome) {

@@ -1,4 +1,4 @@
-//! Scans and pages, held against whole ranges.
+//! Scans and pages, compared with whole ranges.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
@@ -155,7 +155,7 @@ fn a_slow_reader_keeps_its_revision_within_a_page() {
 
     let slowly = scan.inspect(|_| {
         machine.pass(&keyspace, 20);
-        // The thread that flushes also ends stalled holds.
+        // The thread that flushes also ends stalled pins.
         put(&keyspace, "other", "");
         keyspace.flush().unwrap();
     });

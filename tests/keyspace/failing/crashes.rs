@@ -24,7 +24,8 @@ pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     many(&mut rng, 40, &tiny(), |rng| Fault::new(FaultKind::Freeze, 1 + rng.below(60) as u64))
 }
 
-/// Base was rewritten and has gone on since, further than the old one would reach with what the log still has.
+/// The database file was defragmented and has gone on since, further than the old one would reach with what the log
+/// still has.
 fn renamed() -> Checked {
     let disk = SimFs::new();
     let keyspace = open(&disk, tiny())?;

@@ -1,4 +1,4 @@
-//! A flipped bit is noticed: a start, a read or a look at everything says so, or everything is as it was.
+//! A flipped bit is noticed: a start, a read or `verify` says so, or everything is as it was.
 
 use std::path::Path;
 use std::sync::Arc;

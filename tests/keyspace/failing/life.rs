@@ -228,7 +228,8 @@ impl Life {
         });
     }
 
-    /// Waits until a part that found no room has been tried again, and clears the alarm that it left, as an operator would.
+    /// Waits until a part that found no space has been tried again, and clears the alarm that it left, as an operator
+    /// would.
     fn clear_alarm(&mut self) {
         self.call("alarm", |life| {
             while matches!(life.keyspace().flush(), Err(Error::NoSpace)) {
@@ -304,7 +305,7 @@ impl Life {
         self.call("rewrite", |_| shrunk.wait());
     }
 
-    /// Ends the keyspace and holds it to its word: it is dead for good, or as alive as ever.
+    /// Ends the keyspace and checks its reported state: it is dead for good, or as alive as ever.
     fn end(&mut self, killed: bool, check: &mut dyn FnMut(&mut Life, bool)) {
         self.clear_alarm();
         let before = self.puts.len();

@@ -1,4 +1,4 @@
-//! Logs that lose answers, repeat frames, or are not ours any more: history that was rewritten does not pass for ours.
+//! Logs that lose answers, repeat frames, or are not ours any more: a log that has diverged does not pass for ours.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ fn stored(keyspace: &Keyspace) -> Result<Vec<(Revision, String)>, Error> {
     }
 }
 
-/// A frame beyond base becomes another one.
+/// A frame beyond the database file becomes another one.
 fn rewritten(rng: &mut Rng) -> Checked {
     let (disk, log) = (SimFs::new(), MemoryLog::new(LogId(7)));
     let keyspace = open_with(&disk, &log, never_flushing())?;
@@ -74,7 +74,8 @@ fn rewritten(rng: &mut Rng) -> Checked {
     refused(open_with(&disk, &log, never_flushing()))
 }
 
-/// The log of the same directory, from a time that took another course, with so many frames more than base has.
+/// The log of the same directory, from a time that took another course, with so many frames more than the database file
+/// has.
 fn another_future(rng: &mut Rng, more: u64) -> Checked {
     let (ours, frames) = (SimFs::new(), 1 + rng.below(5) as u64);
     let keyspace = open(&ours, never_flushing())?;

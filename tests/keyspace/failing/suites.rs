@@ -59,8 +59,8 @@ fn life(_: &Arc<Scope>, seed: u64) -> Checked {
     Ok(())
 }
 
-/// Many clients and watches, power cuts and failing disks, held against the checker. With delays where threads hand over, so that those
-/// who come in between are met.
+/// Many clients and watches, power cuts and failing disks, verified by the checker. With delays where threads hand
+/// over, so that those who come in between are met.
 fn recordings(scope: &Arc<Scope>, seed: u64) -> Checked {
     if seed.is_multiple_of(2) {
         for (point, micros) in
@@ -76,13 +76,13 @@ fn recordings(scope: &Arc<Scope>, seed: u64) -> Checked {
     Ok(())
 }
 
-/// Images of power cuts at any moment of a history.
+/// Images of power cuts at any moment of a scenario.
 fn images(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut tally = images::Tally::default();
     Ok(images::Scenario::new(seed, None, &mut tally).run().map_err(|stop| stop.to_string())?)
 }
 
-/// The same history, flushed at every position.
+/// The same scenario, flushed at every position.
 fn flush_timing(_: &Arc<Scope>, seed: u64) -> Checked {
     crate::flush_at_every_position(seed, 24);
     Ok(())

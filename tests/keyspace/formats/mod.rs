@@ -7,8 +7,8 @@
 //! - 18: if the modification of `key3` is 4, put it and read everything that begins with `key`, or else put it otherwise;
 //! - 19: if the value of `key4` is `x`, put it, or else delete `key5` and put `new`; 20: `key6` again.
 //!
-//! Where the database file has format 4, it also holds the user `root` and the role `shop`. The log alone has the user `web` with that role, and enables
-//! authentication.
+//! Where the database file has format 4, it also contains the user `root` and the role `shop`. The log alone has the
+//! user `web` with that role, and enables authentication.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -177,7 +177,8 @@ fn a_directory_of_each_earlier_format_is_exported_whole() {
     }
 }
 
-/// `file5` has three keys with `old` from revision 2 and `new` from 5. It is compacted at 7, and keeps history for 100 years.
+/// `file5` has three keys with `old` from revision 2 and `new` from 5. It is compacted at 7, and has kept history for
+/// 100 years.
 #[test]
 fn a_directory_with_kept_history_opens_with_its_floors() {
     let scratch = TempDir::new().unwrap();
@@ -191,7 +192,8 @@ fn a_directory_with_kept_history_opens_with_its_floors() {
     keyspace.verify().unwrap();
 }
 
-/// `file6` has the keys `k10` to `k21`, each with its number 4000 times, in a retired segment and in the active one. It keeps history.
+/// `file6` has the keys `k10` to `k21`, each with its number 4000 times, in a retired segment and in the active one. It
+/// has kept history.
 #[test]
 fn a_directory_with_values_in_the_log_opens_whole() {
     let scratch = TempDir::new().unwrap();
@@ -255,8 +257,9 @@ fn a_directory_with_users_leases_history_and_values_in_the_log_opens_whole() {
     }
 }
 
-/// `file7_compressed` has the versions 1 to 3 of `quiet` from revision 2 on, then 1 to 30 of `busy`, and is compacted at 34.
-/// The newest values are compressed, and the others are differences. `busy` has lost its oldest versions for lack of room.
+/// `file7_compressed` has the versions 1 to 3 of `quiet` from revision 2 on, then 1 to 30 of `busy`, and is compacted
+/// at 34. The newest values are compressed, and the others are deltas. `busy` has lost its oldest versions for lack of
+/// space.
 #[test]
 fn a_directory_with_compressed_values_and_differences_opens_whole() {
     let scratch = TempDir::new().unwrap();
@@ -367,7 +370,7 @@ fn a_directory_whose_clock_was_set_back_opens_with_its_undated_revisions() {
         (6, "in the log", Some(18)),
     ];
 
-    // As stored, then rewritten. Both starts are later than the time of revision 5, so they set nothing back.
+    // As stored, then defragmented. Both starts are later than the time of revision 5, so they set nothing back.
     for start in [600, 1200] {
         let keyspace = open_at(start);
         let view = keyspace.history();

@@ -1,4 +1,4 @@
-//! Requests of the history checker, put to a keyspace in this process.
+//! Requests of the checker in `tests/history`, put to a keyspace in this process.
 
 use bytes::Bytes;
 use history::{Body, Outcome, Refusal, Request};

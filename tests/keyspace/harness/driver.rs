@@ -27,7 +27,7 @@ pub struct Embedded {
     options: Options,
     streams: BTreeMap<usize, Opened>,
     opened: usize,
-    /// Rewrites of base that were not waited for.
+    /// Defragmentations that were not waited for.
     defrags: Vec<Pending<Shrunk>>,
 }
 
@@ -133,7 +133,7 @@ fn time_to_live(keyspace: &Keyspace, request: &LeaseTimeToLiveRequest) -> Result
     }))
 }
 
-/// Why a request was not carried out.
+/// Why a request was not executed.
 #[derive(Debug)]
 pub enum Failure {
     /// It was refused before it reached the keyspace.

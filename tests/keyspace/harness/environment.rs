@@ -79,7 +79,7 @@ pub fn never_flushing() -> Options {
     }
 }
 
-/// Limits under which flushes run all the time, and a rewrite of base takes many steps.
+/// Limits under which flushes run all the time, and a defragmentation takes many steps.
 pub fn always_flushing() -> Options {
     Options { recent_bytes: 64 << 10, recent_changes: 24, cache_bytes: 64 << 10, ..never_flushing() }
 }

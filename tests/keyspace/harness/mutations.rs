@@ -1,4 +1,4 @@
-//! Faults planted in recorded histories: what a broken store would have shown.
+//! Faults planted in recordings: what a broken store would have shown.
 
 use history::{Body, History, Operation, Outcome, Refusal, Request, Rule};
 use kit::Rng;
@@ -6,7 +6,7 @@ use kit::Rng;
 use super::planting::*;
 use super::planting_in_watches as watches;
 
-/// Plants a fault at a random place; false if the history has no place for it.
+/// Plants a fault at a random location; false if the recording has none that fits.
 pub type Plant = fn(&mut History, &mut Rng) -> bool;
 
 /// What is planted, the rule that it breaks, and how.

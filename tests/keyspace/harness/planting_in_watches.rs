@@ -15,7 +15,7 @@ fn events_mut(message: &mut Message) -> Option<&mut Vec<Event>> {
     if let Told::Events(_, events) = &mut message.1 { Some(events) } else { None }
 }
 
-/// Places (watch, message) at which a message of events fits.
+/// The index pairs (watch, message) at which a message of events fits.
 fn candidates(recording: &History, fits: impl Fn(&Watch, usize, &Vec<Event>) -> bool) -> Vec<(usize, usize)> {
     let mut candidates = Vec::new();
     for number in busy(recording, 3) {
@@ -26,7 +26,7 @@ fn candidates(recording: &History, fits: impl Fn(&Watch, usize, &Vec<Event>) -> 
     candidates
 }
 
-/// Alters the record at a random place of these.
+/// Alters the recording at one of these, chosen at random.
 fn at(
     recording: &mut History,
     rng: &mut Rng,
@@ -40,7 +40,7 @@ fn at(
     })
 }
 
-/// True if the messages before and after hold events too.
+/// True if the messages before and after contain events too.
 fn between(watch: &Watch, index: usize) -> bool {
     index > 0
         && events(&watch.told[index - 1]).is_some()

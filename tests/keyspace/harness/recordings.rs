@@ -1,4 +1,4 @@
-//! Many clients of a keyspace on a simulated disk, through power cuts and restarts, written down for the history checker.
+//! Many clients of a keyspace on a simulated disk, through power cuts and restarts, recorded for the history checker.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -251,7 +251,7 @@ impl Run {
         while let Some(fault) = &fault
             && !self.dead
         {
-            // Again and again: a copy of base in the making survives one.
+            // Again and again: an unfinished copy of the database file survives one.
             if steps % 200 == 0 {
                 self.disk.inject(fault.clone());
             }

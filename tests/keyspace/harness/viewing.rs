@@ -1,4 +1,4 @@
-//! Watch streams of a keyspace in this process, written down for the history checker.
+//! Watch streams of a keyspace in this process, recorded for the history checker.
 
 use std::collections::{BTreeMap, VecDeque};
 

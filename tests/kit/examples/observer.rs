@@ -1,7 +1,7 @@
 //! Records clients of the servers at the URLs in its arguments, for a test in another language.
 //!
 //! For each line of its input it waits for further answers, and prints `answered`. At the end of its input it checks
-//! that all answers are one history; it fails if they are not.
+//! that all answers are consistent; it fails if they are not.
 
 use std::time::Duration;
 

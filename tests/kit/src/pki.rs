@@ -1,4 +1,4 @@
-//! Certificates for tests, made on the spot: an authority, whom it vouches for, and whom it takes that back from.
+//! Certificates for tests, made on the spot: a CA, the certificates that it issues, and its revocation lists.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -99,7 +99,7 @@ impl Authority {
         list.signed_by(&self.issuer).expect("a list").pem().expect("PEM")
     }
 
-    /// What a client needs that trusts this authority, and has a certificate or none.
+    /// What a client needs that trusts this CA, and has a certificate or none.
     pub fn client_config(&self, own: Option<&Pair>) -> ClientConfig {
         self.client_config_of(own, ALL_VERSIONS)
     }

@@ -38,7 +38,7 @@ enum Harm {
     },
     CutAt(usize),
     Missing,
-    /// A write was lost, so the place has its earlier bytes.
+    /// A write was lost, so the location has its earlier bytes.
     Stale {
         at: usize,
         bytes: Vec<u8>,
@@ -109,7 +109,7 @@ impl Images {
         Fault { path, harm }
     }
 
-    /// An earlier content of the place; zeros if it had no other.
+    /// An earlier content of the location; zeros if it had no other.
     fn stale(&self, file: &StoredFile, at: usize, len: usize, rng: &mut Rng) -> Harm {
         let read = |disk: &SimFs| {
             let mut bytes = vec![0; len];

@@ -32,7 +32,7 @@ fn key(number: usize) -> Bytes {
     format!("/registry/things/{number:03}").into()
 }
 
-/// Values lie beside their key, in a row of their own, in pieces, or in the WAL.
+/// Values lie beside their key, in a row of their own, in chunks, or in the WAL.
 fn value(rng: &mut Rng) -> Vec<u8> {
     match rng.below(40) {
         0 => rng.bytes(9000),
@@ -70,7 +70,7 @@ impl Ledger {
         self.changed.clear();
     }
 
-    /// The answer; `None` if the store refuses as a damaged store may.
+    /// The answer; `None` if the store refuses as a corrupt store may.
     pub(super) fn accept<T>(&mut self, answer: Result<T, Error>) -> Result<Option<T>, String> {
         match answer {
             Ok(answer) => Ok(Some(answer)),

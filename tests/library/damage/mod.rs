@@ -29,7 +29,7 @@ fn after_any_fault_a_member_answers_rightly_or_refuses() {
     try_faults(Role::Member);
 }
 
-/// A small draw can miss an outcome, and then goes on for so many histories at most.
+/// A small draw can miss an outcome, and then goes on for this many scenarios at most.
 const SCENARIOS_MORE: u64 = 10;
 
 /// What became of a fault.
@@ -137,7 +137,7 @@ impl Trial {
         Ok(outcome.max(self.verify_and_start().map_err(|wrong| format!("after a restart: {wrong}"))?))
     }
 
-    /// `verify` finds damage if the store does, and only then.
+    /// `verify` finds corruption if the store does, and only then.
     fn verify_and_start(&mut self) -> Result<Outcome, String> {
         let environment = storage::Environment { fs: Arc::new(self.disk.clone()), ..storage::Environment::system() };
         let damage =
@@ -162,7 +162,7 @@ impl Trial {
         let keyspace = &store.keyspace;
         self.ledger.refusals = 0;
         self.ledger.read(store)?;
-        // A flush may write the damaged row anew, and the scrub then ends the alarm.
+        // A flush may write the corrupt row anew, and the scrub then ends the alarm.
         let had_alarm = has_alarm(store);
         self.ledger.write(store, &mut self.rng, 6)?;
         if self.rng.chance(70) {
@@ -187,7 +187,7 @@ fn has_alarm(store: &Store) -> bool {
     store.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt)
 }
 
-/// Errors: the first damage.
+/// Errors: the first corruption.
 fn scrub(store: &Store) -> Result<(), Error> {
     loop {
         let step = store.wait(store.keyspace.scrub_step(1 << 20))?;

@@ -98,7 +98,7 @@ async fn a_disk_that_fails_writes_ends_the_server_and_loses_nothing_acknowledged
     for _ in 0..ROUNDS_MAX {
         let Some(volume) = super::volume_unless_small(create) else { return };
         let filler = volume.disk().join("filler");
-        // The file system has room; what it writes back to fresh blocks of its disk fails.
+        // The file system has space; what it writes back to fresh blocks of its disk fails.
         let fail = || {
             let mut file = std::fs::File::create(&filler).expect("there is room");
             let full = std::io::copy(&mut std::io::repeat(1), &mut file).expect_err("the disk is small");

@@ -19,7 +19,7 @@ async fn a_server_that_is_killed_at_any_system_call_loses_nothing_and_starts_by_
     let begun = Instant::now();
     let mut scene = Scene::new(seed, None).await;
     let mut rounds = 0;
-    // Chance decides where a kill lands, so the rounds go on until the rare places have had theirs.
+    // Chance decides where a kill lands, so the rounds go on until the rare phases have had theirs.
     while let Some(lack) = lacking(&scene.tally, kills) {
         assert!(rounds < 4 + kills / 4, "seed {seed}: {lack}: {}", scene.tally);
         for phase in Phase::ALL {

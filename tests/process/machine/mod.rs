@@ -27,7 +27,7 @@ use kit::{Size, skip};
 
 use volume::Volume;
 
-/// Looks at the data directory of a server that does not run; panics if anything is wrong with it.
+/// Verifies the data directory of a server that does not run; panics if anything is wrong with it.
 fn verify(server: &Server, context: &dyn std::fmt::Display) {
     let ended = sternpost("verify").arg(server.data()).run();
     assert!(ended.status.success(), "{context}: {}\n{}", ended.stderr, server.log());

@@ -1,4 +1,4 @@
-//! The power goes: a real kernel forgets what was not synced, while clients write and at exactly one system call.
+//! The power goes: a real kernel forgets what was not fsynced, while clients write and at exactly one system call.
 
 use std::time::Instant;
 

@@ -15,7 +15,7 @@ use super::phases::{Phase, Tally};
 use super::verify;
 use super::volume::{Cut, Volume};
 
-/// Bounds so small that parts are flushed and segments removed all the time; nothing is rewritten that was not asked for.
+/// Bounds so small that parts are flushed and segments removed all the time; the file is defragmented only on request.
 const SMALL: &[&str] =
     &["--recent-changes", "200", "--recent-bytes", "262144", "--segment-bytes", "65536", "--shrink-interval", "0"];
 /// How long the system call may take to come.
@@ -45,7 +45,7 @@ impl Scene {
         Scene { seed, rng: Rng::new(seed), server, crew, tally: Tally::default(), volume, cuts: 0 }
     }
 
-    /// Ends the work, and judges all of it.
+    /// Ends the work, and verifies all of it.
     pub async fn finish(self) -> Account {
         self.crew.finish(&self.server).await
     }

@@ -16,9 +16,9 @@ const SHUTDOWN: &str = "open my $f, '<', $ARGV[0] or die; ioctl $f, 0x8004587d, 
 pub enum Cut {
     /// Everything, as if there had been time.
     Everything = 0,
-    /// The journal of the file system, without what it did not hold yet.
+    /// The journal of the file system, without what it did not contain yet.
     Journal = 1,
-    /// Nothing: what was not synced is gone.
+    /// Nothing: what was not fsynced is gone.
     Nothing = 2,
 }
 

@@ -57,7 +57,7 @@ async fn the_alarm_of_a_dead_or_removed_member_ends_and_that_of_a_live_one_or_an
     })
     .await;
 
-    // Each round takes one look of the leader, and six looks make a member silent.
+    // Each round takes one check by the leader, and six checks make a member silent.
     for _ in 0..8 {
         fleet.raise_as_operator(removed).await;
         assert_eq!(fleet.await_cleared(removed).await, [full]);

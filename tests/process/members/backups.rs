@@ -136,7 +136,7 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
         server.kill();
     }
 
-    // On a busy machine the last piece may miss its time, but not at every stop.
+    // On a busy machine the last incremental may miss its time, but not at every stop.
     for attempt in 0..3 {
         bucket.take_requests();
         fleet.start(&[0, 1, 2]).await;
@@ -175,7 +175,7 @@ async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_cha
     fleet.servers[leader].signal(Signal::STOP);
     bucket.heal();
 
-    // The successor's piece has the revision that the old leader knows.
+    // The successor's incremental has the revision that the old leader knows.
     eventually(async || fleet.client(follower).await.lease_grant(600, None).await).await;
     upload(&fleet, follower).await;
     fleet.servers[follower].kill();

@@ -5,7 +5,7 @@ use kit::support::server::{Server, free_port};
 
 use super::fleet::eventually;
 
-/// The id that etcd gives a founder with the default peer URL and token.
+/// The id that etcd gives an initial member with the default peer URL and token.
 const INITIAL_MEMBER: &str = "8e9e05c52164694d";
 
 /// The server, not started, and the URL at which it listens for peers.

@@ -1,4 +1,4 @@
-//! Members that lost their disk, their majority, or touch with the log.
+//! Members that lost their disk, their quorum, or touch with the log.
 
 use std::process::Command;
 

@@ -43,7 +43,7 @@ pub(super) fn check_refusal<T: Debug>(outcome: Result<T, etcd_client::Error>, te
 }
 
 impl Fleet {
-    /// Founds a cluster of three.
+    /// Bootstraps a cluster of three.
     pub(super) async fn bootstrap(scheme: &str, arguments: &[&str]) -> Fleet {
         let mut fleet = Fleet::default();
         for _ in 0..3 {
@@ -193,7 +193,7 @@ impl Fleet {
         .await;
     }
 
-    /// Expects these members to have the same history.
+    /// Expects these members to have the same revisions.
     pub(super) async fn check_equal(&self, members: &[usize]) {
         let (mut revision, mut hashes) = (0, Vec::new());
         for nth in members {

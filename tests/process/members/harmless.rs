@@ -1,4 +1,5 @@
-//! An operator's mistakes and a second cluster: no remedy lets a stranger in, loses the last copy or costs the quorum.
+//! An operator's mistakes and a second cluster: no remedy lets a foreign member in, loses the last copy or costs the
+//! quorum.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -8,7 +8,7 @@ use kit::support::server::Server;
 
 use super::fleet::Fleet;
 
-/// Three stopped members with etcd's files, which hold the key `a`.
+/// Three stopped members with etcd's files, which contain the key `a`.
 async fn handed_back() -> Fleet {
     let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.put(2, "a", "1").await;

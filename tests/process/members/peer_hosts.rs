@@ -43,7 +43,8 @@ impl Cluster {
         }
     }
 
-    /// Founds the cluster on the older release, and upgrades it. Outside the script `upgrade`, this program plays that release.
+    /// Bootstraps the cluster on the older release, and upgrades it. Outside the script `upgrade`, this program plays
+    /// that release.
     async fn upgraded(host: &str) -> Cluster {
         let mut cluster = Cluster::prepare(host).await;
         let older = std::env::var_os("STERNPOST_TEST_OLDER_BINARY");

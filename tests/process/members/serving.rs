@@ -168,7 +168,7 @@ async fn a_command_passes_over_an_endpoint_without_a_leader() {
     fleet.servers[2].kill();
     let leaderless = fleet.servers[0].url();
     Metrics::reach(&leaderless, "etcd_server_has_leader", 0.0).await;
-    // A single node stands in for the members that have a majority.
+    // A single node stands in for the members that have a quorum.
     let sound = kit::support::server::Server::start(&[]).await;
     Client::connect([sound.url()], None).await.unwrap().put("/a", "of the node", None).await.unwrap();
     let shown = tokio::task::block_in_place(|| sound.run(&format!("show /a -o raw --endpoints {leaderless}")));

@@ -37,7 +37,7 @@ enum UpgradeStep {
     Lead(usize),
 }
 
-/// Each release leads the other as a minority and as a majority, and sends it a state. One member goes back.
+/// Each release leads the other as a minority and as a majority, and sends it a snapshot. One member goes back.
 const STEPS: [UpgradeStep; 13] = {
     use Release::*;
     use UpgradeStep::*;

@@ -118,7 +118,7 @@ async fn a_member_that_becomes_a_single_node_keeps_the_values_of_its_log() {
 }
 
 /// Release 0.3.0 wrote `format1_value_files` as a cluster of one, and was killed. The value of `kN` is the first 7500
-/// bytes of SHAKE-128 of N, so the test knows only the hash of the whole history.
+/// bytes of SHAKE-128 of N, so the test knows only the hash of all revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stored_member_with_values_in_its_log_opens_whole() {
     let mut fleet = Fleet::default();

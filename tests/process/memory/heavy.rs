@@ -166,7 +166,7 @@ async fn keys_that_do_not_fit_into_memory_are_listed_but_not_sorted() {
     server.limit(Some("ulimit -S -d 262144".to_owned()));
     server.start_again().await;
     // The server has taken its budget from the limit. Stacks and the allocator's untouched pages count against that
-    // limit too, and take half of it. So the resident memory is judged, as a control group would.
+    // limit too, and take half of it. So the resident memory is checked, as a control group would.
     let lifted = getrlimit(Resource::Data);
     prlimit(Some(server.pid()), Resource::Data, lifted).expect("the process is ours");
     load_keys(&server, 0, KEYS).await;

@@ -1,4 +1,4 @@
-//! Values that take little room on the disk are deleted under watches that ask for them.
+//! Values that take little space on the disk are deleted under watches that ask for them.
 
 use etcd_client::{Client, DeleteOptions, WatchOptions};
 use kit::support::bulk::MIB;
@@ -23,7 +23,7 @@ async fn a_watch_of_deleted_values_holds_only_a_few_of_them() {
     let options = || WatchOptions::new().with_all_keys().with_prev_key().with_start_revision(revision + 1);
     let mut streams = Vec::new();
     for options in [options(), options().with_fragment()] {
-        // A stream that is not read would hold up the other one on the same connection.
+        // A stream that is not read would block the other one on the same connection.
         let own = Client::connect([server.url()], None).await.unwrap();
         let mut watches = own.watch_client().max_decoding_message_size(usize::MAX);
         streams.push(watches.watch("", Some(options)).await.unwrap());

@@ -1,4 +1,4 @@
-//! Compression and the reach of the history, as an operator meets them: flags, metrics and commands.
+//! Compression and the reach of the kept history, as an operator meets them: flags, metrics and commands.
 
 use etcd_client::{Client, CompactionOptions};
 use kit::Rng;

@@ -1,4 +1,5 @@
-//! The database file of a real server is rewritten while clients go on, and the server is killed in the middle of it.
+//! The database file of a real server is defragmented while clients go on, and the server is killed in the middle of
+//! it.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use tonic::transport::Channel;
 /// About what a key of the bulk load takes in the database file, with a value of 256 bytes.
 const KEY_BYTES: u64 = 420;
 
-/// The tests that ask for a rewrite want the server not to be quicker.
+/// The tests that ask for a defragmentation want the server not to be quicker.
 const BY_REQUEST: &[&str] = &["--shrink-interval", "0"];
 /// Kept history is no garbage.
 const NO_HISTORY: &str = "--history-retention=0";
@@ -182,7 +183,7 @@ async fn a_server_that_is_killed_while_it_rewrites_loses_nothing() {
             [tokio::spawn(tally.clone().write(server.channel())), tokio::spawn(tally.clone().read(server.channel()))];
         let begun = disk_bytes(&server, "base.redb");
         let defragmented = tokio::spawn(defragment(server.endpoint().connect().await.expect("a connection")));
-        // Killed when so much of the new file is there, or when it has taken its place.
+        // Killed when so much of the new file is there, or when it has replaced the old one.
         let far = rng.below(size as usize) as u64;
         while disk_bytes(&server, "base.new") <= far && !defragmented.is_finished() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -220,7 +221,7 @@ fn log_bytes(server: &Server) -> u64 {
     files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |metadata| metadata.blocks() * 512)).sum()
 }
 
-/// The seconds that rewrites took since the last start, as the server says.
+/// The seconds that defragmentations took since the last start, as the server says.
 fn defrag_seconds(server: &Server) -> f64 {
     let log = server.log();
     let defragmented = log.lines().filter(|line| line.contains("rewrote the database file"));
@@ -259,7 +260,7 @@ async fn what_settles_takes_half_as_much_again_as_its_data_and_gives_back_what_i
     compact(&channel, revision(&channel).await).await;
     let begun = Instant::now();
     while disk_bytes(&server, "base.redb") > least.0 / 4 {
-        // The next rewrite is not before ten times as long as the last one took.
+        // The next defragmentation is not before ten times as long as the last one took.
         let limit = 180.0 + 10.0 * defrag_seconds(&server);
         assert!(begun.elapsed().as_secs_f64() < limit, "it does not shrink in {limit} s:\n{}", server.log());
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -59,7 +59,7 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     let json = run("snapshot status -w json", &[&file]).printed();
     assert!(json.contains(&format!("\"revision\":{at},")), "{json}");
 
-    // As it was, at every revision: the hash covers keys and history.
+    // As it was, at every revision: the hash covers keys and their old versions.
     let kept = server.scratch().join("kept");
     run("snapshot restore --no-bump --data-dir", &[&kept, &file]).printed();
     let copy = start_on(kept).await;

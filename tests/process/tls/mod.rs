@@ -113,7 +113,7 @@ async fn only_clients_with_a_good_certificate_get_through() {
     ] {
         assert!(!secured.serves(bad.as_ref()).await, "{what}");
     }
-    // A list that grows counts from the next handshake on; so does an authority that is replaced.
+    // A list that grows counts from the next handshake on; so does a CA that is replaced.
     let later = secured.ca.numbered("alice", 8);
     assert!(secured.serves(Some(&later)).await);
     write(&secured.file("list"), &secured.ca.revoke(&[7, 8]));
@@ -152,7 +152,7 @@ async fn certificates_change_under_traffic_and_bad_ones_are_not_taken() {
         more(20).await;
     }
     let last = secured.shown().await;
-    // A look at the files may fall between a certificate and its key, so the count begins with the damaged file.
+    // A check of the files may fall between a certificate and its key, so the count begins with the damaged file.
     let complaints = || {
         let log = secured.server.log();
         log.lines()
@@ -284,7 +284,7 @@ async fn silent_connections_to_an_open_port_keep_no_client_out() {
     let metrics = free_port();
     let urls = format!("--listen-metrics-urls=http://127.0.0.1:{metrics}");
     let mut secured = Secured::prepare(&["--trusted-ca-file=PKI/ca", "--client-cert-auth", &urls]);
-    // Room for 50 connections.
+    // Slots for 50 connections.
     secured.server.limit(Some("ulimit -n 200".to_owned()));
     secured.server.start_again().await;
     let own = secured.ca.client("apiserver");
@@ -324,7 +324,7 @@ async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
         watch.send(create());
         assert!(watch.next().await.expect("a stream").expect("a reply").created);
     }
-    // A damaged key does not hold the list back, and no handshake is needed to notice it.
+    // A damaged key does not delay the list, and no handshake is needed to notice it.
     write(&secured.file("key"), "damaged");
     write(&secured.file("list"), &secured.ca.revoke(&[8]));
     assert!(secured.server.await_line("an open connection is closed").await.contains("it is revoked"));

@@ -78,7 +78,7 @@ impl Volume {
         server
     }
 
-    /// The place for a data directory.
+    /// The path for a data directory.
     pub fn data(&self) -> PathBuf {
         self.path.join("data")
     }

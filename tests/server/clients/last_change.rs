@@ -230,7 +230,7 @@ async fn an_interrupted_undo_still_adds_the_owners_and_keeps_a_new_status() {
 async fn the_advice_after_a_failed_check_works() {
     let (server, mut client) = connected().await;
     let conf = |data: &str| object("configmaps/a/conf", "", &format!(r#","data":"{data}""#));
-    // The advice names the value's last revision: its first may lie before the history.
+    // The advice names the value's last revision: its first may lie before the kept history.
     let marked = object("configmaps/a/conf", TERMINATING, r#","data":"mine""#);
     write_all(&mut client, &[conf("mine"), "other=1".to_owned(), marked, deleted("configmaps")]).await;
     delete_family(&mut client).await;

@@ -104,7 +104,7 @@ async fn defragmenting_changes_nothing_but_the_file_and_is_answered_without_a_he
     }
     client.compact(20, None).await.unwrap();
     let before = client.hash_kv(20).await.unwrap().hash();
-    // Also while puts are refused: it is what makes room.
+    // Also while puts are refused: it is what frees space.
     client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
     client.defragment().await.unwrap();
     let path = "/etcdserverpb.Maintenance/Defragment";

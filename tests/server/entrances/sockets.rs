@@ -105,7 +105,7 @@ pub(super) async fn farewell(stream: &mut TcpStream) -> (u16, String) {
     }
 }
 
-/// Sends pieces until the server takes nothing for a second, or closes. Fails if it takes `bytes_max` bytes.
+/// Sends chunks until the server takes nothing for a second, or closes. Fails if it takes `bytes_max` bytes.
 pub(super) async fn send_until_blocked(stream: &mut TcpStream, bytes_max: usize, mut chunk: impl FnMut() -> Vec<u8>) {
     let mut sent = 0;
     while sent < bytes_max {

@@ -1,4 +1,4 @@
-//! Connections without a login take neither the places nor the memory of clients.
+//! Connections without a login take neither the slots nor the memory of clients.
 
 use etcd_client::{Client, ConnectOptions};
 use kit::support::server::Server;
@@ -17,7 +17,8 @@ async fn with_few_slots() -> Server {
     server
 }
 
-/// Fills all places with each opening in turn. A new client must be served, and its watch must outlast the later openings.
+/// Fills all slots with each opening in turn. A new client must be served, and its watch must outlast the later
+/// openings.
 async fn check_served_behind(server: &Server, login: Option<ConnectOptions>, openings: &[Vec<u8>]) {
     let mut watches = Vec::new();
     for (number, opening) in openings.iter().enumerate() {

@@ -10,7 +10,7 @@ const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 
-/// Far more frames than the HTTP/2 library holds, and fewer bytes than a stream's window.
+/// Far more frames than the HTTP/2 library buffers, and fewer bytes than a stream's window.
 const REQUESTS: usize = 50_000;
 
 /// Sends `request` many times, each in its own frame, while no reply can leave. Then sends `last`, and expects so many `answers`.

@@ -1,4 +1,4 @@
-//! Streams that are half closed, reset, or carry thousands of watches.
+//! Streams that are half closed, reset, or have thousands of watches.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Values that are costly to show, through the page and the commands.
+//! Values that are costly to show, through the web UI and the commands.
 
 use kit::support::page::{Metrics, ask_with};
 use kit::support::server::{Server, free_port};

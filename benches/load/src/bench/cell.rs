@@ -16,12 +16,12 @@ use crate::{Common, Failure};
 const FILL_ALONE_BYTES: usize = 4096;
 /// The puts of smaller values in one transaction: etcd takes 128.
 const FILL_PUTS: u64 = 100;
-/// Turns of one seed: runs with different seeds ask for different keys.
+/// The request numbers (turns) that each seed gets: runs with different seeds ask for different keys.
 const TURNS_OF_SEED: u64 = 1_000_000_007;
 
 /// How long the first answer may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks whether it is there.
+/// The pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running server over data of its own.
@@ -94,7 +94,7 @@ impl Cell<'_> {
             return Ok(());
         }
         if self.server.kind == Kind::Floor {
-            // The floor answers with the last value, and forgets it at a restart.
+            // The server `floor` answers with the last value, and forgets it at a restart.
             return self.put_all(0, 1, 1, value_bytes).await;
         }
         self.put_all(0, keys, keys, value_bytes).await?;

@@ -1,4 +1,4 @@
-//! Certificates for mutual TLS: an authority, and one P-256 certificate that serves server and client.
+//! Certificates for mutual TLS: a CA, and one P-256 certificate that serves server and client.
 
 use std::fs;
 use std::path::Path;

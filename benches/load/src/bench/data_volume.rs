@@ -12,7 +12,7 @@ use std::process::Command;
 use crate::{Failure, process};
 
 const MIB: u64 = 1024 * 1024;
-/// Room for the journal and inodes of a file system.
+/// Space for the journal and inodes of a file system.
 const OVERHEAD_MIB: u64 = 256;
 /// While this file exists, `data`, `used` and `image` beside it are ours to delete.
 const CLAIM: &str = "claimed-by-load";
@@ -23,7 +23,7 @@ pub(crate) struct DataVolume {
     loops: bool,
     keep: bool,
     device: Option<String>,
-    /// The disk that holds `root`, as /proc/diskstats names it.
+    /// The disk that contains `root`, as /proc/diskstats names it.
     shared_disk: Option<String>,
 }
 
@@ -84,7 +84,7 @@ impl DataVolume {
         Ok(directory)
     }
 
-    /// An empty directory with room for `mib`.
+    /// An empty directory with space for `mib`.
     pub(crate) fn make_fresh(&mut self, mib: u64, sparse: bool) -> Result<(), Failure> {
         self.unmount();
         if self.path().exists() {
@@ -107,7 +107,7 @@ impl DataVolume {
         } else {
             fill_image(&image, bytes)?;
         }
-        // Past the page cache of the system, or everything would be held in memory twice.
+        // Past the page cache of the system, or everything would be cached in memory twice.
         let device = output("losetup", &["--find", "--show", "--direct-io=on", "--sector-size=4096", text(&image)?])?;
         self.device = Some(device.clone());
         // Nothing that the file system would do later by itself, and no holes in the image: a first write into one costs more than

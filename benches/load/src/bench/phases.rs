@@ -17,7 +17,7 @@ const AFTER_ERROR: Duration = Duration::from_millis(10);
 pub(crate) struct Phase {
     /// From when a request was begun, or from when it was due, if requests are made at a rate.
     pub(crate) latencies: Latencies,
-    /// What the requests carried.
+    /// The items that the requests transferred.
     pub(crate) items: u64,
 }
 

@@ -1,4 +1,5 @@
-//! The seccomp notifier, which holds a thread's fsyncs until a listener releases them. This is the crate's only `unsafe` code.
+//! The seccomp notifier, which blocks a thread's fsyncs until a listener releases them. This is the crate's only
+//! `unsafe` code.
 #![expect(unsafe_code, reason = "neither std nor rustix has seccomp")]
 
 use std::io::{self, ErrorKind};
@@ -9,15 +10,15 @@ use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET, BPF_W, c_ulong, so
 
 use crate::Failure;
 
-/// Receives the held calls. Once it is dropped, they fail with `ENOSYS`.
+/// Receives the blocked calls. Once it is dropped, they fail with `ENOSYS`.
 pub(super) struct SyncListener(OwnedFd);
 
 /// An fsync or fdatasync that has not begun.
 pub(super) struct HeldSync(u64);
 
 impl SyncListener {
-    /// Holds the fsyncs of the calling thread for the rest of its life, and those of the threads and processes that it starts.
-    /// Errors: the kernel is older than 5.19, or forbids the filter.
+    /// Blocks the fsyncs of the calling thread for the rest of its life, and those of the threads and processes that it
+    /// starts. Errors: the kernel is older than 5.19, or forbids the filter.
     pub(super) fn install() -> Result<SyncListener, Failure> {
         let mut rules = [
             rule(BPF_LD | BPF_W | BPF_ABS, offset_of!(libc::seccomp_data, nr).try_into()?, 0)?,

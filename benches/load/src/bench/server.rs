@@ -20,14 +20,14 @@ use crate::worker::RANGE;
 
 /// How long a start or a stop may take.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// Between two looks whether it is done.
+/// The pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// etcd keeps this many WAL files, and deletes older ones every 30 seconds.
 const ETCD_WAL_FILES: usize = 5;
 const ETCD_PURGE: Duration = Duration::from_secs(31);
 
-/// kine's defaults, except that a start does not rewrite the database.
+/// kine's defaults, except that a start does not defragment the database.
 const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20\
                       &cache=shared&_kine_disable_startup_vacuum";
 

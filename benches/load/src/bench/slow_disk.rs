@@ -8,7 +8,7 @@ use rustix::fs::{Advice, fadvise};
 use crate::Failure;
 use crate::bench::data_volume::text;
 
-/// Drops the files below a directory from the page cache. They must be synced.
+/// Drops the files below a directory from the page cache. They must be fsynced.
 pub(crate) fn evict(directory: &Path) -> Result<(), Failure> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

@@ -21,7 +21,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Notes a write. Answers the latency of its event, if that has arrived.
+    /// Records a write. Answers the latency of its event, if that has arrived.
     pub(super) fn acknowledge(&mut self, revision: i64, planned: Instant) -> Option<Duration> {
         let arrived = self.early.remove(&revision);
         if arrived.is_none() && !self.listed.contains(&revision) {
@@ -30,7 +30,7 @@ impl Ledger {
         self.latency(planned, arrived?)
     }
 
-    /// Notes an event. Answers its latency, if its write is acknowledged. Errors: it is repeated or out of order.
+    /// Records an event. Answers its latency, if its write is acknowledged. Errors: it is repeated or out of order.
     pub(super) fn receive(&mut self, revision: i64, arrived: Instant) -> Result<Option<Duration>, Failure> {
         if revision <= self.delivered {
             return Err(format!("an event of revision {revision} follows revision {}", self.delivered).into());

@@ -25,7 +25,7 @@ impl Member {
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, Failure> {
-        // Boxed, or the task of every request would have room for a TLS handshake.
+        // Boxed, or the task of every request would reserve memory for a TLS handshake.
         Box::pin(Connection::open(&self.endpoint, self.tls.clone())).await
     }
 }

@@ -220,7 +220,7 @@ async fn run_and_check(
     Ok((!passed).then(|| store.name.clone()))
 }
 
-/// Carries out the upkeep of the 30 minutes and any overload, and ends the run.
+/// Runs the upkeep of the 30 minutes and any overload, and ends the run.
 async fn follow_timetable(
     run: &Rc<Run>,
     store: &mut Store<'_>,

@@ -1,4 +1,4 @@
-//! The objects that the store must hold. A few numbers for each give its key and its value.
+//! The objects that the store must contain. A few numbers for each give its key and its value.
 
 use tokio::sync::Mutex;
 

@@ -22,7 +22,7 @@ const HEAP_GROWTH_MAX: f64 = 1.1;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct OverloadOptions {
-    /// After minute 30, raises the rate for so many seconds, and judges throughput, memory, leases and the recovery.
+    /// After minute 30, raises the rate for so many seconds, and checks throughput, memory, leases and the recovery.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
     overload: Option<u64>,
     /// Multiplies the rate during the overload.

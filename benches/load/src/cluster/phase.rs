@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// For this long after the leader is killed, calls may fail and writes may pause. etcd holds a call that it has passed
+/// For this long after the leader is killed, calls may fail and writes may pause. etcd blocks a call that it has passed
 /// to the dead leader for 7 seconds.
 pub(super) const ELECTION: Duration = Duration::from_secs(15);
 

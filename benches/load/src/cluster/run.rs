@@ -164,7 +164,7 @@ impl Run {
         self.insist_for(TIMEOUT, link, what, work).await
     }
 
-    /// The same with another patience.
+    /// The same with another time limit.
     pub(super) async fn insist_for<T>(
         &self,
         time_limit: Duration,

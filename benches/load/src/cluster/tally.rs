@@ -139,7 +139,7 @@ impl Tally {
         let phase = self.phases.of_request(since, acknowledged);
         let longest = if phase == Phase::Election { &mut self.election_silence } else { &mut self.silence };
         *longest = lasted.max(*longest);
-        // An act also holds up the writes that were planned just before it.
+        // An act also delays the writes that were planned just before it.
         (lasted > PAUSE_LOGGED).then(|| Pause { since, lasted, phase: phase.max(self.phases.at(acknowledged)) })
     }
 

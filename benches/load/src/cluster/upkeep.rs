@@ -26,7 +26,7 @@ const FOLLOWER_STOPS_AT: u32 = 22;
 const LEADER_DIES_AT: u32 = 26;
 const END_AT: u32 = 30;
 
-/// Carries out the single acts, until minute 30. An act that takes too long delays the next, and the end.
+/// Runs the single acts, until minute 30. An act that takes too long delays the next, and the end.
 pub(super) async fn acts(run: &Rc<Run>, store: &mut Store<'_>, watchers: &mut Watchers) -> Result<(), Failure> {
     let minute = run.plan.minute;
     run.reaches(minute * RESTART_AT).await;

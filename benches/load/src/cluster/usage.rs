@@ -81,7 +81,7 @@ impl UsageLog {
         }
     }
 
-    /// Looks at the store until the run is over. Errors: a data directory cannot be read.
+    /// Samples the store until the run is over. Errors: a data directory cannot be read.
     pub(super) async fn record(&mut self, run: &Run) -> Result<(), Failure> {
         let pause = (run.plan.minute / SAMPLES_PER_MINUTE).min(SAMPLE_INTERVAL_MAX);
         while run.reaches(run.elapsed() + pause).await {
@@ -90,7 +90,7 @@ impl UsageLog {
         Ok(())
     }
 
-    /// Looks at the store during `work`, and at its end. Errors: a data directory cannot be read.
+    /// Samples the store during `work`, and at its end. Errors: a data directory cannot be read.
     pub(super) async fn record_during(&mut self, run: &Run, work: impl Future) -> Result<(), Failure> {
         tokio::select! {
             recorded = self.record(run) => recorded?,
@@ -99,7 +99,7 @@ impl UsageLog {
         self.sample(run).await
     }
 
-    /// Looks at the store once. Errors: a data directory cannot be read.
+    /// Samples the store once. Errors: a data directory cannot be read.
     pub(super) async fn sample(&mut self, run: &Run) -> Result<(), Failure> {
         let pids = known(&self.pids);
         let directories = self.directories.clone();

@@ -22,7 +22,7 @@ use crate::worker::WATCH;
 
 /// An apiserver 1.34 has 56 watches. Those of the other resources get no events here, but the store must pass them by.
 const QUIET_WATCHES: usize = 53;
-/// Between two looks whether all events have arrived.
+/// The pause between two checks whether all events have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A `WatchResponse` without keys and values: to copy them would take as much CPU time as the server needs.

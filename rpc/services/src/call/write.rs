@@ -163,7 +163,9 @@ pub(crate) trait KeyWrite: Sized {
         &self,
         notes: &'a AuditNotes,
     ) -> impl FnOnce(&Committed<Self::Reply>) + Send + use<'a, Self> {
-        |committed| drop(notes.add(|facts| facts.revision = committed.revision()))
+        |committed| {
+            notes.add(|facts| facts.revision = committed.revision());
+        }
     }
 }
 

@@ -58,7 +58,7 @@ impl Files {
         files
     }
 
-    /// A damage somewhere, of what holds data most of the time.
+    /// A damage somewhere, of what contains data most of the time.
     pub fn damage(&self, rng: &mut Rng) -> (PathBuf, Damage) {
         let wanted =
             *rng.pick(&["base", "base", "base", "base", "base", "log", "log", "last", "last", "identity", "end"]);

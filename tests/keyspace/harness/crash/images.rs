@@ -16,7 +16,7 @@ use super::restoring::Restore;
 use super::run::Stop;
 use super::world::{World, Wrong};
 
-/// Lives of a history, each beginning in an image of the one before.
+/// Lives of a scenario, each beginning in an image of the one before.
 const LIVES: u64 = 10;
 /// Steps of a life.
 const STEPS: usize = 30;
@@ -69,7 +69,7 @@ impl Tally {
     }
 }
 
-/// A history and its images; only one of them if it is asked for.
+/// A scenario and its images; only one of them if it is asked for.
 pub struct Scenario<'a> {
     pub seed: u64,
     pub only: Option<u64>,
@@ -139,7 +139,7 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    /// Examines the images of a life. Returns one of them, and what it may hold.
+    /// Examines the images of a life. Returns one of them, and what it may contain.
     fn images(
         &mut self,
         over: &Over,
@@ -176,7 +176,7 @@ impl<'a> Scenario<'a> {
     }
 }
 
-/// A style; where a frame was written and not synced, more often one that tears it.
+/// A style; where a frame was written and not fsynced, more often one that tears it.
 fn style(unsynced: bool, rng: &mut Rng) -> CrashStyle {
     if unsynced && rng.chance(50) { CrashStyle::Sectors } else { *rng.pick(&STYLES) }
 }
@@ -222,7 +222,7 @@ impl Cut<'_> {
         Ok(())
     }
 
-    /// Opens an image, compares it with what it may hold, and cuts its recovery now and then.
+    /// Opens an image, compares it with what it may contain, and cuts its recovery now and then.
     fn examine(&mut self, image: &SimFs, allowed: &[Arc<World>], torn: bool, depth: usize) -> Result<(), Wrong> {
         let again = depth < DEPTH && self.rng.chance(30);
         let on = self.rng.chance(if torn { 60 } else { 15 });
@@ -244,7 +244,7 @@ impl Cut<'_> {
         for step_index in step_indexes {
             player.advance_to(step_index);
             let (style, seed) = (*self.rng.pick(&STYLES), self.rng.number());
-            // What the disk holds is decided: whatever is done to recovery, the same comes of it.
+            // What the disk contains is decided: whatever is done to recovery, the same comes of it.
             self.examine(&player.crash(style, seed), std::slice::from_ref(&world), false, depth + 1)
                 .map_err(|wrong| wrong.within(&format!("recovery {}, {style:?} at step {step_index}", depth + 1)))?;
             self.tally.recoveries[depth] += 1;

@@ -51,7 +51,7 @@ pub fn open(disk: &SimFs, clock: &Arc<HandClock>, seed: u64, options: Options) -
     Keyspace::open(Path::new(DIR), options, environment)
 }
 
-/// A keyspace in the middle of its history.
+/// A keyspace in the middle of its scenario.
 pub struct Life {
     pub disk: SimFs,
     pub clock: Arc<HandClock>,
@@ -67,7 +67,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// Opens a keyspace that must hold one of these.
+    /// Opens a keyspace that must contain one of these.
     pub fn begin(disk: &SimFs, clock: &Arc<HandClock>, allowed: &[Arc<World>], seed: u64) -> Result<Life, Wrong> {
         let keyspace = open(disk, clock, seed, options())?;
         keyspace.rest();
@@ -146,7 +146,7 @@ impl Life {
         Ok(task)
     }
 
-    /// Has base rewritten, with requests and flushes on the way; not always to the end.
+    /// Defragments the database file, with requests and flushes on the way; not always to the end.
     pub fn defragment(&mut self) -> Result<(), Wrong> {
         self.settle()?;
         self.defrags.push(self.keyspace.defragment());
@@ -205,7 +205,8 @@ impl Life {
         self.ask(&[Request::Put(PutRequest { key, value, ..PutRequest::default() })])
     }
 
-    /// Fills segments with values, and has them flushed at once. A sweep or a rewrite will have to carry them.
+    /// Fills segments with values, and has them flushed at once. A sweep or a defragmentation will have to relocate
+    /// them.
     fn values_in_the_log(&mut self) -> Result<(), Wrong> {
         (0..4).try_for_each(|_| self.large_put())?;
         self.settle()
@@ -234,7 +235,8 @@ impl Life {
         let failed = answers.iter().filter(|answer| matches!(answer, Err(Failure::By(error)) if error.is_final()));
         let failed = failed.count();
         let in_frame = answers.iter().filter(|answer| !matches!(answer, Err(Failure::Before(_)))).count();
-        // Where a frame fails its outcome is unknown. Another error is that of an answer for which the disk had to be read: the frame holds.
+        // Where a frame fails its outcome is unknown. Another error is that of an answer for which the disk had to be
+        // read: the frame is durable.
         let unread = answers.iter().find_map(|answer| match answer {
             Err(Failure::By(error @ (Error::Io { .. } | Error::Corrupt { .. }))) => Some(error.clone()),
             _ => None,
@@ -295,7 +297,7 @@ impl Life {
         if self.keyspace.leases().contains(&LeaseId(SHORT)) {
             self.keyspace.barrier().map_err(|_| Error::OutcomeUnknown)?;
             if self.disk.has_failed() {
-                // The log had no room for it: it is tried again later, and nobody waits for an answer.
+                // The log had no space for it: it is tried again later, and nobody waits for an answer.
                 return Err(Wrong::Error(Error::NoSpace));
             }
             // An expiry that corruption stops has nobody to tell. A revocation meets the same obstacle, and names it.
@@ -324,7 +326,7 @@ impl Life {
         if self.world().alarms.is_empty() { Ok(()) } else { self.set_alarm(false) }
     }
 
-    /// Ends it where it is, as a kill would. Errors: a rewrite failed although the disk did not.
+    /// Ends it where it is, as a kill would. Errors: a defragmentation failed although the disk did not.
     pub fn end(self) -> Result<Over, Wrong> {
         let tape = self.disk.take_tape().expect("it was recorded");
         drop(self.keyspace);

@@ -1,8 +1,10 @@
-//! Power cuts, failing disks and rotten bits under the whole keyspace: histories that follow from a seed, and what every image of them holds.
+//! Power cuts, failing disks and rotten bits under the whole keyspace: scenarios that follow from a seed, and what
+//! every image of them contains.
 //!
-//! A history is a chain of lives (`life`). Each is recorded by the simulated disk; then images of power cuts at random moments are built
-//! and examined (`images`): each opens by itself and holds exactly one of the states (`world`) between the last step that was
-//! acknowledged and the last that was begun. One of the images is where the next life begins.
+//! A scenario is a chain of lives (`life`). Each is recorded by the simulated disk; then images of power cuts at random
+//! moments are built and examined (`images`): each opens by itself and contains exactly one of the states (`world`)
+//! between the last step that was acknowledged and the last that was begun. One of the images is where the next life
+//! begins.
 //!
 //! Half of the disks write 512 bytes as one, the others 4096, and lose all of them if the power goes while a part is written.
 //!

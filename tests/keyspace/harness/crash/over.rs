@@ -46,12 +46,12 @@ fn begins_segment(step: &Step) -> bool {
     matches!(step.deed, Deed::Create) || (concerns_spare(step) && matches!(step.deed, Deed::Write(..)))
 }
 
-/// True if the last step before `step_index` wrote to the log, and nothing has synced it.
+/// True if the last step before `step_index` wrote to the log, and nothing has fsynced it.
 pub fn is_unsynced(tape: &Tape, step_index: usize) -> bool {
     step_index.checked_sub(1).and_then(|last| tape.steps().get(last)).is_some_and(writes_log)
 }
 
-/// A moment for a cut: anywhere on the tape, or where a frame was written and not yet synced.
+/// A moment for a cut: anywhere on the tape, or where a frame was written and not yet fsynced.
 pub fn moment(tape: &Tape, rng: &mut Rng) -> usize {
     let steps = tape.steps();
     let step_index = rng.below(steps.len());
@@ -93,8 +93,8 @@ impl Over {
         marks.take(1).find_map(|mark| if let Mark::Turned(what) = mark { Some(what) } else { None }).unwrap_or("rest")
     }
 
-    /// Another order in which the same could have happened: what the maintenance thread did in a turn, and the trimming after it, while the next
-    /// requests came in. Returns the places of the steps.
+    /// Another order in which the same could have happened: what the maintenance thread did in a turn, and the trimming
+    /// after it, while the next requests came in. Returns the indexes of the steps.
     pub fn interleaved(&self, rng: &mut Rng) -> Vec<usize> {
         let steps = self.tape.steps();
         let (mut order, mut late, mut trims) = (Vec::new(), VecDeque::new(), VecDeque::new());
@@ -138,7 +138,8 @@ impl Over {
         steps.iter().skip(opened).position(writes_log).map(|write| opened + write + 1)
     }
 
-    /// Which states a cut before the step at `step_index` may leave: from the last one acknowledged to the last one begun.
+    /// Which states a cut before the step at `step_index` may leave: from the last one acknowledged to the last one
+    /// begun.
     pub fn allowed(&self, step_index: usize) -> &[Arc<World>] {
         let (mut acknowledged, mut begun) = (0, 0);
         for step in self.tape.steps().iter().take(step_index) {

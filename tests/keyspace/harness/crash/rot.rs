@@ -17,9 +17,9 @@ use super::life::{Life, new_disk, open, options};
 use super::run::Stop;
 use super::world::{World, Wrong, stored_changes};
 
-/// Steps of the history whose files are damaged.
+/// Steps of the scenario whose files are damaged.
 const STEPS: usize = 80;
-/// Damages of one history.
+/// Damages of one scenario.
 const DAMAGES: u64 = 150;
 /// Steps that go on where damage was not noticed.
 const STEPS_AFTER: usize = 8;
@@ -64,22 +64,23 @@ enum End {
     Read,
     /// Reads see nothing of it, verify does.
     Verify,
-    /// Nothing that holds data was damaged.
+    /// Nothing that contains data was damaged.
     Harmless,
     /// As before, and then a write met it, which ended the keyspace.
     Later,
-    /// The last frame lacks a sector, as after a power cut that came before its sync returned. Nothing tells the one from the other.
+    /// The last frame lacks a sector, as after a power cut that came before its fsync returned. Nothing tells the one
+    /// from the other.
     Torn,
 }
 
-/// Damages of one history, or the one that is asked for.
+/// Damages of one scenario, or the one that is asked for.
 pub fn scenario(seed: u64, only: Option<u64>, tally: &mut Tally) -> Result<(), Stop> {
     damages(seed, only.map_or(0..DAMAGES, |only| only..only + 1), tally)?;
     tally.scenarios += 1;
     Ok(())
 }
 
-/// Tries damages of one history.
+/// Tries damages of one scenario.
 fn damages(seed: u64, numbers: Range<u64>, tally: &mut Tally) -> Result<(), Stop> {
     let (disk, clock, mut rng) = (new_disk(seed), Arc::new(HandClock::default()), Rng::new(seed));
     let flushed = rng.chance(50);

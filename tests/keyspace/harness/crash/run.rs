@@ -1,4 +1,4 @@
-//! Runs histories on two threads until enough was examined, and says how a failure is seen again.
+//! Runs scenarios on two threads until enough was examined, and says how a failure is seen again.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use kit::{replay_command, skip};
 
 use super::world::Wrong;
 
-/// Threads that work on histories.
+/// Threads that work on scenarios.
 const THREADS: u64 = 2;
 
 /// What is wrong, and where.

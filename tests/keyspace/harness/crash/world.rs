@@ -1,4 +1,4 @@
-//! What a keyspace must hold after a step of a history, and the comparison with one that was opened from an image.
+//! What a keyspace must contain after a step of a scenario, and the comparison with one that was opened from an image.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -92,7 +92,7 @@ impl World {
         }
     }
 
-    /// The one that a keyspace holds, as its position says.
+    /// The one that a keyspace contains, as its position says.
     pub fn find(allowed: &[Arc<World>], keyspace: &Keyspace) -> Result<Arc<World>, Wrong> {
         let applied = keyspace.status().applied.0;
         let found = allowed.iter().rev().find(|world| world.applied == applied);
@@ -170,7 +170,7 @@ impl World {
         self.check_changes(keyspace, compacted)
     }
 
-    /// What is stored above the compacted is all that happened; below it, nothing that did not happen.
+    /// What is stored above the compacted revision is all that happened; below it, nothing that did not happen.
     fn check_changes(&self, keyspace: &Keyspace, compacted: i64) -> Result<(), Wrong> {
         let stored = stored_changes(keyspace, Revision(self.model.revision))?;
         let all = self.model.revisions.iter().flat_map(|(revision, changes)| {
@@ -203,8 +203,8 @@ impl World {
         }
     }
 
-    /// After everything was flushed and swept: below the floor of the history each key has one version at most, a put, and none if it was changed
-    /// at that revision.
+    /// After everything was flushed and swept: below the oldest retained revision each key has one version at most, a
+    /// put, and none if it was changed at that revision.
     pub fn check_swept(&self, keyspace: &Keyspace) -> Result<(), Wrong> {
         let compacted = keyspace.history().floor().min(Revision(self.model.compacted));
         let stored = stored_changes(keyspace, compacted)?;
@@ -240,7 +240,7 @@ impl World {
         Ok(())
     }
 
-    /// Carries a request out, if the model says what must come of it.
+    /// Executes a request, if the model says what must come of it.
     pub fn after(&self, request: &Request) -> Option<(World, Result<Expected, Refusal>)> {
         let mut after = self.clone();
         let expected = after.model.apply(request);

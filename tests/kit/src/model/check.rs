@@ -1,4 +1,4 @@
-//! The test body: random steps, every answer held against the model's.
+//! The test body: random steps, every answer compared with the model's.
 
 use super::coverage::Coverage;
 use super::driver::Driver;
@@ -42,7 +42,7 @@ impl<'a, D: Driver> Run<'a, D> {
         }
     }
 
-    /// Makes so many steps, then looks at everything. Panics with the seed and the last steps if something is wrong.
+    /// Makes so many steps, then checks everything. Panics with the seed and the last steps if something is wrong.
     pub fn sequence(&mut self, seed: u64, steps: usize) {
         let outcome = (0..steps).try_for_each(|_| self.step()).and_then(|()| self.finish());
         if let Err(wrong) = outcome {
@@ -244,7 +244,7 @@ impl<'a, D: Driver> Run<'a, D> {
     }
 }
 
-/// True if the revision after `before` holds two changes of one key.
+/// True if the revision after `before` contains two changes of one key.
 fn changes_a_key_twice(model: &Model, before: i64) -> bool {
     let changes = model.revisions.get(&(before + 1)).map_or(&[][..], Vec::as_slice);
     let again = |index: usize| changes[..index].iter().any(|other| other.key == changes[index].key);

@@ -110,7 +110,7 @@ const ALWAYS: &[&str] = &[
     "pages: several",
 ];
 
-/// What a run meets if it can flush and reopen, and what it meets while base is rewritten.
+/// What a run meets if it can flush and reopen, and what it meets while the database file is defragmented.
 const REOPENING: &[&str] = &["reopen", "reopen: killed", "reopen: open watch", "reopen: between pages"];
 const DEFRAGMENTING: &[&str] = &["rewrite: waited for", "rewrite: in the background", "rewrite: open watch"];
 const FLUSHING: &[&str] = &[

@@ -1,4 +1,4 @@
-//! What the model expects as an answer, and how a real one is held against it.
+//! What the model expects as an answer, and how a real one is compared with it.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ impl ExpectedRange {
 }
 
 impl Expected {
-    /// Holds a real outcome against an expected one.
+    /// Compares a real outcome with an expected one.
     pub fn check(expected: &Result<Expected, Refusal>, got: &Result<Reply, Refusal>) -> Result<(), String> {
         match (expected, got) {
             (Ok(expected), Ok(got)) => expected.check_reply(got),

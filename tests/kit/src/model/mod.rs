@@ -1,4 +1,4 @@
-//! A model of the etcd API, and the one test body that holds a keyspace against it.
+//! A model of the etcd API, and the one test body that compares a keyspace with it.
 
 #![allow(missing_docs, reason = "fields and variants of test code, whose names say what they are")]
 

@@ -18,7 +18,7 @@ pub enum Request {
     Leases,
 }
 
-/// An answer; headers hold nothing but the revision, the driver has looked at the rest.
+/// An answer; headers contain nothing but the revision, the driver has checked the rest.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     Range(RangeResponse),
@@ -91,7 +91,7 @@ impl Refusal {
     }
 }
 
-/// A header that holds a revision.
+/// A header that contains a revision.
 pub fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }

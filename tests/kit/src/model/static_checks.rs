@@ -6,14 +6,14 @@ use super::op::{Refusal, in_range};
 use super::state::Model;
 use crate::wire::*;
 
-/// Looks at a range.
+/// Checks a range.
 pub fn range(request: &RangeRequest) -> Result<(), Refusal> {
     provided(&request.key)?;
     let known = (0..=2).contains(&request.sort_order) && (0..=4).contains(&request.sort_target);
     if known { Ok(()) } else { Err(Refusal::InvalidSort) }
 }
 
-/// Looks at a put.
+/// Checks a put.
 pub fn put(request: &PutRequest) -> Result<(), Refusal> {
     provided(&request.key)?;
     if request.ignore_value && !request.value.is_empty() {
@@ -25,12 +25,12 @@ pub fn put(request: &PutRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Looks at a key.
+/// Checks a key.
 pub fn provided(key: &[u8]) -> Result<(), Refusal> {
     if key.is_empty() { Err(Refusal::KeyNotProvided) } else { Ok(()) }
 }
 
-/// Looks at a transaction and at all within it.
+/// Checks a transaction and all within it.
 pub fn txn(request: &TxnRequest) -> Result<(), Refusal> {
     operations(request, Model::MAX_TXN_OPS)?;
     overlaps(&request.success)?;

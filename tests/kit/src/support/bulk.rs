@@ -32,7 +32,7 @@ pub async fn load_keys(server: &Server, from: u64, upto: u64) {
     }
 }
 
-/// A key's place is mixed, so that a load touches the whole tree all the time.
+/// The order of the keys is shuffled, so that a load touches the whole tree all the time.
 fn key(number: u64) -> Vec<u8> {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     format!("/registry/things/{mixed:016x}").into_bytes()

@@ -1,4 +1,4 @@
-//! What clients asked, what they were told, and whether the history that a watch recorded accounts for all of it.
+//! What clients asked, what they were told, and whether the events that a watch recorded account for all of it.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -55,8 +55,8 @@ impl Ledger {
         (answered, self.asked.len() - answered)
     }
 
-    /// Runs the recorded history through the model: each revision is one request's, in full, with the answer that was given; every
-    /// answered write is in it; every read saw its revision. Returns the model at the end.
+    /// Runs the recorded events through the model: each revision is one request's, in full, with the answer that was
+    /// given; every answered write is in it; every read saw its revision. Returns the model at the end.
     pub fn verify(&self, record: &[(i64, Vec<Event>)]) -> Result<Model, String> {
         let mut model = Model::new();
         model.leases = self.leases.keys().map(|id| (*id, 10_000)).collect();

@@ -142,7 +142,7 @@ impl Writer {
         format!("shared/{}", self.rng.below(24)).into_bytes()
     }
 
-    /// Calls, and looks at what the answer says about time: it is above all that anybody was told before the request.
+    /// Calls, and checks what the answer says about time: it is above all that anybody was told before the request.
     async fn call<Q, R>(
         &self,
         path: &'static str,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Asks a server for a page; the status and the body. HTTP/1.0, so that the body comes in one piece.
+/// Asks a server for a page; the status and the body. HTTP/1.0, so that the body comes without chunked encoding.
 pub async fn ask(url: &str, method: &str, path: &str) -> (u16, String) {
     ask_with(url, &format!("{method} {path} HTTP/1.0\r\nhost: a"), "").await
 }
@@ -91,7 +91,7 @@ impl Metrics {
     }
 }
 
-/// The labels of a sample; values here hold no quote.
+/// The labels of a sample; values here contain no quote.
 fn labels(sample: &str) -> Vec<(String, String)> {
     let Some((_, inside)) = sample.split_once('{') else { return Vec::new() };
     let pairs = inside.trim_end_matches('}').split("\",").filter(|pair| !pair.is_empty());

@@ -1,4 +1,4 @@
-//! Many clients and watches of a server that is killed and stopped under them, written down for the history checker.
+//! Many clients and watches of a server that is killed and stopped under them, recorded for the history checker.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

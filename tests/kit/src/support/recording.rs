@@ -12,8 +12,8 @@ use super::server::Server;
 /// Clients that write and read.
 const CLIENTS: u32 = 12;
 
-/// Records so many answered operations while the server ends and starts again so many times, every fourth time in order; panics
-/// if they are not one history.
+/// Records so many answered operations while the server ends and starts again so many times, every fourth time in
+/// order; panics if they are not consistent.
 pub async fn run(seed: u64, operations: u64, ends: u64, arguments: &[&str]) -> history::Report {
     let mut server = Server::start(arguments).await;
     let (recording, share) = (Recording::begin(std::slice::from_ref(&server), seed), operations.div_ceil(ends + 1));
@@ -82,7 +82,7 @@ impl Recording {
         tokio::spawn(async move { tape.read_all(CLIENTS + nth as u32).await })
     }
 
-    /// Stops the clients; panics if their answers are not one history.
+    /// Stops the clients; panics if their answers are not consistent.
     pub async fn check(self) -> history::Report {
         let Recording { seed, servers, tape, journal, others } = self;
         tape.stop.store(true, Ordering::SeqCst);

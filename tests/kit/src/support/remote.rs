@@ -51,7 +51,7 @@ impl Remote {
         Refusal::from_status(status).unwrap_or_else(|| panic!("unexpected status {status:?}:\n{}", self.server.log()))
     }
 
-    /// Looks at the parts of a header that are the same for every reply, and leaves the revision.
+    /// Checks the parts of a header that are the same for every reply, and leaves the revision.
     fn identified(&mut self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         let header = header?;
         let identity = (header.cluster_id, header.member_id);

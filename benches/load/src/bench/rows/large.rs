@@ -18,7 +18,7 @@ use crate::samples::POD_BYTES;
 use crate::worker::{PUT, Work};
 use crate::{Common, Failure};
 
-/// Room for old versions, for the copy of a defrag, and for the free space that Sternpost insists on.
+/// Space for old versions, for the copy of a defrag, and for the free space that Sternpost insists on.
 pub(super) const DISK_MIB_PER_GB: u64 = 3 * 1024;
 pub(super) const TIME_PER_GB: Duration = Duration::from_secs(300);
 

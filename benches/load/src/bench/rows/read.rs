@@ -39,7 +39,7 @@ pub(super) async fn read_all(cell: &Cell<'_>, keys: u64, work: Work) -> Result<(
     Ok(())
 }
 
-/// A few scans by one client. A request is a page or a piece, what is asked for is a scan.
+/// A few scans by one client. A request is a page or a chunk, what is asked for is a scan.
 async fn scan(cell: &mut Cell<'_>, work: Work) -> Result<Figures, Failure> {
     let keys = cell.scaled(BIG_KEYS);
     let size = Size { clients: 1, connections: 1, keys, value_bytes: BIG_BYTES };

@@ -65,7 +65,8 @@ impl Tls {
         check.admit(hosts, from).await.map_err(refused)
     }
 
-    /// Checks the files. A slow file system must not lock anybody out: after `time_limit`, the loaded configuration serves.
+    /// Checks the files. A slow file system must not lock anybody out: after `time_limit`, the loaded configuration
+    /// serves.
     pub(super) async fn refreshed(self: &Arc<Self>, time_limit: Duration) -> Arc<ServerConfig> {
         let tls = Arc::clone(self);
         match timeout(time_limit, on_own_thread(&RELOAD_PERMITS, move || tls.current())).await {
