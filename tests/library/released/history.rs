@@ -131,3 +131,4 @@ const _: () = { fn traits(value: history::Violation) -> impl Clone + Send + Sync
 const _: () = { fn build((f0, f1, f2, f3, f4, f5, f6, f7, ): (history::Span, i64, bool, bool, bool, history::Moment, bool, Vec<(history::Moment, history::Told)>, )) -> history::Watch { history::Watch { span: f0, start: f1, no_put: f2, no_delete: f3, prev_kv: f4, call: f5, cancel_asked: f6, told: f7, } } };
 const _: () = { fn traits(value: history::Watch) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
 const _: () = { fn call(history: &history::History, options: &history::Options) -> Result<history::Report, history::Violation> { history::check(history, options) } };
+const _: () = { fn call(history: &history::History, options: &history::Options) -> Result<history::Report, history::Violation> { history::check_members(history, options) } };

@@ -1,7 +1,7 @@
 //! Code that was written against earlier releases must still compile.
 //!
-//! The files here use every public item of the commits ddf7f79, 4d65fba, 1f02078, 2633c80f, 64715c8b and a3db6e1a. If one
-//! stops compiling, a change has broken that item. Run `generate` only to add a release.
+//! The files here use every public item of the commits ddf7f79, 4d65fba, 1f02078, 2633c80f, 64715c8b, a3db6e1a and
+//! 529d956f. If one stops compiling, a change has broken that item. Run `generate` only to add a release.
 
 #![allow(warnings, clippy::all, reason = "generated code that never runs")]
 

@@ -183,3 +183,4 @@ const _: () = { fn read(value: sternpost::fs::sim::FailedCut) { if let sternpost
 const _: () = { fn traits(value: sternpost::fs::sim::FailedCut) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
 const _: () = { fn call<'s>(self_: &'s (dyn sternpost::fs::File + 'static), path: &std::path::Path) -> std::io::Result<Option<u64>> { sternpost::fs::File::len_at(self_, path) } };
 const _: () = { fn call<'s>(self_: &'s (dyn sternpost::fs::FileSystem + 'static)) -> u32 { sternpost::fs::FileSystem::process_id(self_) } };
+const _: () = { fn call<'s>(self_: &'s (dyn sternpost::fs::File + 'static)) -> bool { sternpost::fs::File::has_name(self_) } };

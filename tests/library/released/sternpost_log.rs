@@ -146,3 +146,12 @@ const _: () = { fn call<'s>(self_: &'s sternpost::log::LocalLog) -> Option<stern
 const _: () = { fn call<'s>(self_: &'s sternpost::log::LocalLog) -> bool { sternpost::log::LocalLog::is_suspect(self_) } };
 const _: () = { fn call<'s>(self_: &'s sternpost::log::LocalLog) -> bool { sternpost::log::LocalLog::is_cut(self_) } };
 const _: () = { fn call<'s>(self_: &'s mut sternpost::log::LocalLog, len: usize, digest: sternpost::Digest) -> Result<bool, sternpost::Error> { sternpost::log::LocalLog::begin_anew(self_, len, digest) } };
+const _: () = { fn call<'s>(self_: &'s (dyn sternpost::log::Colleagues + 'static)) -> std::time::Duration { sternpost::log::Colleagues::lease_grace(self_) } };
+const _: () = { const UNIT: sternpost::log::DirectoryLoss = sternpost::log::DirectoryLoss::Deleted; };
+const _: () = { const UNIT: sternpost::log::DirectoryLoss = sternpost::log::DirectoryLoss::Moved; };
+const _: () = { const UNIT: sternpost::log::DirectoryLoss = sternpost::log::DirectoryLoss::Taken; };
+const _: () = { const UNIT: sternpost::log::DirectoryLoss = sternpost::log::DirectoryLoss::Back; };
+const _: () = { fn traits(value: sternpost::log::DirectoryLoss) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { use sternpost::log::DirectoryLoss as Named; };
+const _: () = { use sternpost::server::log::DirectoryLoss as Named; };
+const _: () = { fn call<'s>(self_: &'s mut (dyn sternpost::log::Log + 'static), digest: sternpost::Digest) -> Result<(), sternpost::Error> { sternpost::log::Log::retry_refused(self_, digest) } };

@@ -1,5 +1,6 @@
 //! The peer URLs compare a caller's certificate with its address, and a cluster of 0.6.0 survives the arrival of that check.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kit::pki::Authority;
@@ -10,6 +11,7 @@ use tokio_rustls::TlsConnector;
 
 use super::fleet::{Fleet, eventually};
 use super::rights::{file_flag, give_pair};
+use super::upgrade::is_release;
 
 const HERE: &str = "127.0.0.1";
 const ELSEWHERE: &str = "192.0.2.7";
@@ -43,11 +45,13 @@ impl Cluster {
         }
     }
 
-    /// Bootstraps the cluster on the older release, and upgrades it. Outside the script `upgrade`, this program plays
-    /// that release.
+    /// Bootstraps the cluster on the older release, and upgrades it. Unless the script `upgrade` names a release
+    /// that lacks the check, this program plays one.
     async fn upgraded(host: &str) -> Cluster {
         let mut cluster = Cluster::prepare(host).await;
-        let older = std::env::var_os("STERNPOST_TEST_OLDER_BINARY");
+        let lacks_check =
+            |older: &PathBuf| ["0.2", "0.3", "0.4", "0.5", "0.6"].iter().any(|minor| is_release(older, minor));
+        let older = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").map(PathBuf::from).filter(lacks_check);
         for server in &mut cluster.fleet.servers {
             match &older {
                 Some(older) => server.program = older.into(),

@@ -59,7 +59,7 @@ const STEPS: [UpgradeStep; 13] = {
 };
 
 /// True if the program's version is `minor`, such as `0.2`, with any patch number.
-fn is_release(program: &Path, minor: &str) -> bool {
+pub(super) fn is_release(program: &Path, minor: &str) -> bool {
     let version = Command::new(program).arg("--version").run().printed();
     version.lines().next().unwrap().contains(&format!(" {minor}."))
 }
