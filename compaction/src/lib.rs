@@ -1,10 +1,22 @@
-//! Decides when and how much a keyspace is compacted, when its file is rewritten, and when it is read again to find
-//! damage.
+//! The rules that decide when an MVCC keyspace is compacted, defragmented and scrubbed, and how far.
 //!
-//! It only proposes. [`Retention`] names a revision for `Keyspace::compact`, and [`Progress`] records the results.
-//! [`Fullness`] and [`SparedRevisions`] tell whether a store is nearly full, and which revisions are too young to go.
-//! [`Shrinking`] tells when to call `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call
-//! `Keyspace::scrub_step`. The caller passes the time.
+//! Under multi-version concurrency control (MVCC), each write adds a version of a key, so old versions accumulate. A
+//! compaction at revision C ends reads below C. A version below C can then be deleted if it is a tombstone, or if its
+//! key has a newer version at or below C. Kept history delays that deletion.
+//!
+//! **This crate contains only rules, and deletes nothing.** `storage/src/base/write/sweep.rs` deletes the rows, and
+//! `docs/design/storage.md` shows which. The crate has no store and no clock: the caller passes sizes and the time, and
+//! executes the answer.
+//!
+//! | rule | decides |
+//! |---|---|
+//! | [`Retention`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
+//! | [`Fullness`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
+//! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
+//! | [`Scrubbing`] | when and how fast to call `Keyspace::scrub_step`, which looks for corruption |
+//!
+//! `storage` also uses two hidden modules: `history` decides which kept history to drop, and `space` how to free space
+//! for a waiting put.
 
 mod ages;
 mod early;

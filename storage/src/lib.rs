@@ -1,4 +1,4 @@
-//! A durable, versioned keyspace with transactions, watches and leases.
+//! A durable MVCC keyspace on redb, with transactions, watches and leases.
 #![doc = include_str!("front_page.md")]
 
 #[macro_use]

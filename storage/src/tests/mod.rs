@@ -29,6 +29,7 @@ mod reads;
 mod replication;
 mod requests;
 mod space;
+mod storage_page;
 mod watches;
 
 /// `count` seeds that follow from the seed of this run. A run with another seed gets none of them.
