@@ -6,9 +6,9 @@ use std::fmt;
 use storage::Revision;
 
 use crate::bucket::{ClaimLog, LinePart};
-use crate::format::line::LineId;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
+use crate::format::timeline::LineId;
 use crate::ownership::Ownership;
 
 /// An object in a listing.

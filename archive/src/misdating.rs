@@ -6,8 +6,8 @@ use storage::Revision;
 
 use crate::bucket::Bucket;
 use crate::catalog::{Catalog, LineObjects};
-use crate::format::line::LineId;
 use crate::format::point::Point;
+use crate::format::timeline::LineId;
 use crate::reading::choice::Moment;
 
 /// Two clocks may differ by so much.

@@ -15,7 +15,7 @@ use storage::Revision;
 
 use crate::catalog::{Catalog, LineObjects};
 use crate::format::claim::Claim;
-use crate::format::line::{LineId, LineParent};
+use crate::format::timeline::{LineId, LineParent};
 
 /// Who owns a prefix, and who did before.
 #[derive(Clone, Debug, Default)]

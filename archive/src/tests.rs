@@ -9,8 +9,8 @@ use storage::access::{Access, PasswordHash, Permission, Role, User};
 use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
 use crate::format::claim::ClaimName;
-use crate::format::line::{LineDescription, LineSecret, RevisionTag};
-use crate::format::piece::TableChanges;
+use crate::format::incremental::TableChanges;
+use crate::format::timeline::{LineDescription, LineSecret, RevisionTag};
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
     Admission, Bucket, BucketSettings, Catalog, Claim, Hole, LineId, LineKey, LineParent, Loss, LossWatch, Moment,

@@ -18,7 +18,7 @@ use tracing::warn;
 use super::clouds::CloudClient;
 use super::guards::Outages;
 use super::retention::Retention;
-use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
+use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, retry};
 use crate::error::ArchiveError;
 
 /// The time for an answer or for the next part of one, and the slowest upload that is waited for.
@@ -91,7 +91,7 @@ impl BlockingClient {
     where
         F: Future<Output = object_store::Result<T>>,
     {
-        let mut pauses = patience::pauses().enumerate();
+        let mut pauses = retry::pauses().enumerate();
         let attempts = async {
             loop {
                 match (self.within(limit, call()).await, pauses.next()) {
@@ -103,7 +103,7 @@ impl BlockingClient {
                 }
             }
         };
-        let limit = limit + patience::PAUSES_MAX;
+        let limit = limit + retry::PAUSES_MAX;
         let too_slow = || ArchiveError::Bucket(format!("{}: no part taken within {} s", self.url, limit.as_secs()));
         tokio::time::timeout(limit, attempts).await.unwrap_or_else(|_| Err(too_slow()))
     }
@@ -111,7 +111,7 @@ impl BlockingClient {
 
 fn report_first_failure(attempt: usize, error: &CallError) {
     if attempt == 0 {
-        warn!(%error, retry_seconds = patience::PAUSES_MAX.as_secs(), "the upload of a full snapshot is interrupted");
+        warn!(%error, retry_seconds = retry::PAUSES_MAX.as_secs(), "the upload of a full snapshot is interrupted");
     }
 }
 
@@ -275,7 +275,7 @@ impl PartUpload for CloudUpload {
         self.await_part()?;
 
         let UploadTarget { client, store, path, id } = self.target.as_ref();
-        let mut pauses = patience::pauses().enumerate();
+        let mut pauses = retry::pauses().enumerate();
         loop {
             let joined = client.wait(COMPLETION_TIMEOUT, store.complete_multipart(path, id, self.sent.clone()));
             match (joined, pauses.next()) {

@@ -9,8 +9,8 @@ use super::{Bucket, ObjectSize};
 use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::FORMAT;
-use crate::format::line::{LineDescription, LineId, LineParent};
 use crate::format::name::{self, ObjectName};
+use crate::format::timeline::{LineDescription, LineId, LineParent};
 use crate::ownership::Ownership;
 
 /// The most objects that one listing keeps in memory. A store that is never idle writes 3.5 million a year.

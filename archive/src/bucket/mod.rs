@@ -13,8 +13,8 @@ mod directory;
 #[cfg(feature = "backup")]
 mod guards;
 mod listing;
-mod patience;
 mod retention;
+mod retry;
 
 use std::fmt::{self, Debug};
 use std::io::Read;
@@ -30,8 +30,8 @@ use crate::format::name::ObjectName;
 pub use claims::ClaimLog;
 use directory::BucketDirectory;
 pub use listing::LinePart;
-use patience::CallError;
 pub use retention::Retention;
+use retry::CallError;
 
 /// Where a backup lies. It has no `Debug`, which would show the keys in `variables`.
 #[derive(Clone, Default)]

@@ -9,8 +9,8 @@
 
 use storage::Revision;
 
-use super::line::LineId;
 use super::name;
+use super::timeline::LineId;
 
 /// Stands for a field that a claim does not have.
 const NOTHING: &str = "none";

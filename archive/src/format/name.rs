@@ -5,7 +5,7 @@ use std::fmt;
 use storage::Revision;
 
 use super::FORMAT;
-use super::line::{LineId, RevisionTag};
+use super::timeline::{LineId, RevisionTag};
 use crate::format::point::Point;
 
 /// No store reaches this revision or this time, and sums below them cannot overflow.

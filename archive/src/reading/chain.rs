@@ -7,10 +7,10 @@ use storage::{Revision, SnapshotFile};
 
 use super::choice::Moment;
 use crate::error::ArchiveError;
-use crate::format::line::RevisionTag;
+use crate::format::incremental::{LeaseTtls, Piece, TableChanges};
 use crate::format::name::ObjectName;
-use crate::format::piece::{LeaseTtls, Piece, TableChanges};
 use crate::format::point::Point;
+use crate::format::timeline::RevisionTag;
 
 /// The state beside the keys, at the end of the pieces that were joined so far.
 #[derive(Clone, Debug)]

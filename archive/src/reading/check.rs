@@ -10,10 +10,10 @@ use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
 use crate::catalog::{Catalog, LineObjects};
 use crate::error::ArchiveError;
-use crate::format::line::LineId;
+use crate::format::incremental::Piece;
 use crate::format::name::ObjectName;
-use crate::format::piece::Piece;
 use crate::format::point::Point;
+use crate::format::timeline::LineId;
 
 const SCAN_KEYS: usize = 1024;
 

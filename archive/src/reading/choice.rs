@@ -5,8 +5,8 @@ use storage::Revision;
 use crate::bucket::LinePart;
 use crate::catalog::{Catalog, Hole, LineObjects, Span, StoredObject};
 use crate::error::ArchiveError;
-use crate::format::line::LineId;
 use crate::format::point::{Point, spelt_time};
+use crate::format::timeline::LineId;
 
 /// A restore lists the pieces of this many fulls, so that an earlier one can stand in.
 const FULLS_TRIED_MAX: usize = 4;

@@ -20,11 +20,11 @@ use crate::bucket::{Bucket, LinePart};
 use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::envelope;
+use crate::format::incremental::Piece;
 use crate::format::keys::Identities;
-use crate::format::line::LineId;
 use crate::format::name::ObjectName;
-use crate::format::piece::Piece;
 use crate::format::point::Point;
+use crate::format::timeline::LineId;
 
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -8,9 +8,9 @@ use crate::bucket::Bucket;
 use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
+use crate::format::incremental::Piece;
 use crate::format::keys::Identities;
 use crate::format::name::ObjectName;
-use crate::format::piece::Piece;
 
 /// A batch ends at this many pieces, or at this size.
 const BATCH_PIECES: usize = 16;

@@ -7,9 +7,9 @@ use storage::access::Access;
 use storage::{Change, ChangeHold, ChangeKind, Error, Keyspace, LeaseId, Revision};
 
 use super::stored_tag;
-use crate::format::line::{LineKey, RevisionTag};
-use crate::format::piece::{LeaseTtls, MARK_SPAN_MS, Piece, TableChanges};
+use crate::format::incremental::{LeaseTtls, MARK_SPAN_MS, Piece, TableChanges};
 use crate::format::point::Point;
+use crate::format::timeline::{LineKey, RevisionTag};
 
 /// The changes that are read through one view of the keyspace.
 const STEP_BYTES: usize = 1 << 20;

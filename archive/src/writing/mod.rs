@@ -1,7 +1,7 @@
 //! What a server writes and removes.
 
 pub(crate) mod cutter;
-pub(crate) mod full;
+pub(crate) mod full_snapshot;
 pub(crate) mod losses;
 pub(crate) mod pruning;
 pub(crate) mod read_ahead;
@@ -10,7 +10,7 @@ pub(crate) mod sealed;
 
 use storage::{ChangeHold, Revision};
 
-use crate::format::line::{LineKey, RevisionTag};
+use crate::format::timeline::{LineKey, RevisionTag};
 
 /// The tag of a revision that the hold keeps.
 fn stored_tag(line: &LineKey, hold: &ChangeHold, revision: Revision) -> Result<RevisionTag, storage::Error> {

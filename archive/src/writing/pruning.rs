@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use crate::bucket::{Bucket, LinePart};
 use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
-use crate::format::line::{LineId, LineKey};
 use crate::format::name;
+use crate::format::timeline::{LineId, LineKey};
 use crate::reading::choice::RestoreRequest;
 
 /// An unfinished file that nobody has written to for so long is abandoned.

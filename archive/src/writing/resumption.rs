@@ -4,9 +4,9 @@ use storage::{ChangeHold, Error, Revision};
 
 use super::stored_tag;
 use crate::catalog::LineObjects;
-use crate::format::line::LineKey;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
+use crate::format::timeline::LineKey;
 
 /// The newest objects whose tags are compared with the data.
 const COMPARED_MAX: usize = 8;

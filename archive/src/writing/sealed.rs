@@ -6,11 +6,11 @@ use crate::bucket::Bucket;
 use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
+use crate::format::incremental::Piece;
 use crate::format::keys::Recipients;
-use crate::format::line::LineId;
 use crate::format::name::ObjectName;
-use crate::format::piece::Piece;
 use crate::format::point::Point;
+use crate::format::timeline::LineId;
 
 /// A compressed and encrypted piece.
 #[derive(Debug)]

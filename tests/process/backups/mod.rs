@@ -2,10 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
-mod damage;
+mod corruption;
 mod faults;
 mod formats;
-mod lines;
 pub(crate) mod mock_bucket;
 mod model;
 mod moments;
@@ -17,4 +16,5 @@ mod refusals;
 mod short_space;
 mod speed;
 mod stopped;
+mod timelines;
 mod transfers;

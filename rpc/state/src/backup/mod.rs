@@ -1,10 +1,10 @@
 //! What all parts of a server know of its backup in a bucket. `rpc/upkeep` does the work.
 
-mod desk;
 pub mod note;
 mod settings;
+mod shared;
 mod status;
 
-pub use desk::{BackupDesk, BackupTask};
 pub use settings::{BackupSettings, bucket_settings};
+pub use shared::{BackupDesk, BackupTask};
 pub use status::{BackupExtent, BackupReport, BackupStatus};

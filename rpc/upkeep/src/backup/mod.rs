@@ -4,13 +4,13 @@
 //! A deposed leader can only upload committed changes, so it needs no fence.
 
 mod admission;
+mod incremental_stream;
 mod job;
 mod limits;
-mod line_writer;
 mod owner_watch;
-mod piece_stream;
 mod review;
 mod start;
+mod timeline_writer;
 mod work;
 
 use std::path::Path;
@@ -32,8 +32,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::backup::work::{BackupWork, TICK};
-use line_writer::LineWriter;
 use start::WriterStart;
+use timeline_writer::LineWriter;
 
 /// The time between two exchanges with the other members.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);

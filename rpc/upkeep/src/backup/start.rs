@@ -9,10 +9,10 @@ use storage::Error;
 use tracing::{info, warn};
 
 use super::admission::{AdmittedLine, Application, Verdict};
+use super::incremental_stream::PieceStream;
 use super::job::{Backoff, Job};
 use super::limits;
-use super::line_writer::LineWriter;
-use super::piece_stream::PieceStream;
+use super::timeline_writer::LineWriter;
 use crate::backup::work::BackupWork;
 
 /// A store that is denied looks for a hand-over at least this often.

@@ -19,8 +19,8 @@ use storage::access::{Access, PasswordHash, Permission, Role, User};
 use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
 use super::FORMAT;
-use super::line::{LineSecret, RevisionTag};
-use super::piece::{LeaseTtls, Piece, TableChanges};
+use super::incremental::{LeaseTtls, Piece, TableChanges};
+use super::timeline::{LineSecret, RevisionTag};
 use crate::format::point::Point;
 
 const MAGIC: &[u8; 8] = b"STERNCHG";

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use storage::{Change, Entropy, Revision};
 
-use super::piece_bytes::push_change;
+use super::incremental_bytes::push_change;
 
 /// The name of a line. Later lines sort later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

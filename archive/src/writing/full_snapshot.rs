@@ -12,9 +12,9 @@ use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
 use crate::format::keys::Recipients;
-use crate::format::line::{LineKey, RevisionTag};
 use crate::format::name::{self, ObjectKind, ObjectName};
 use crate::format::point::Point;
+use crate::format::timeline::{LineKey, RevisionTag};
 
 /// S3 takes 10,000 parts of an object, and the snapshot may grow a little in its envelope.
 const PARTS_MAX: u64 = 9_000;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use storage::access::Access;
 use storage::{Change, LeaseId, Revision};
 
-use super::line::{LineId, LineSecret, RevisionTag};
 use super::name::{ObjectKind, ObjectName};
+use super::timeline::{LineId, LineSecret, RevisionTag};
 use crate::format::point::Point;
 
 /// All changes up to the next mark happen within this time after a mark.

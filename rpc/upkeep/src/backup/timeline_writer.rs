@@ -10,10 +10,10 @@ use storage::Revision;
 use tracing::{error, info, warn};
 
 use super::admission::AdmittedLine;
+use super::incremental_stream::{PieceStream, RoundStart};
 use super::job::{Backoff, Job};
 use super::limits;
 use super::owner_watch::OwnerWatch;
-use super::piece_stream::{PieceStream, RoundStart};
 use super::review::Reviews;
 use crate::backup::work::BackupWork;
 
