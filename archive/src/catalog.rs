@@ -5,10 +5,10 @@ use std::fmt;
 
 use storage::Revision;
 
-use crate::bucket::{ClaimLog, LinePart};
+use crate::bucket::{ClaimLog, TimelinePart};
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
-use crate::format::timeline::LineId;
+use crate::format::timeline::TimelineId;
 use crate::ownership::Ownership;
 
 /// An object in a listing.
@@ -40,9 +40,9 @@ pub struct Hole {
 
 /// The objects of one line.
 #[derive(Clone, Debug)]
-pub struct LineObjects {
+pub struct TimelineObjects {
     /// The line.
-    pub id: LineId,
+    pub id: TimelineId,
     /// Fulls and pieces, in the order of their names. A piece comes before the full that it leads to.
     pub objects: Vec<StoredObject>,
 }
@@ -52,11 +52,11 @@ pub struct LineObjects {
 /// An outline has all fulls, but only the pieces after the newest one. Its spans and holes before that mean nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
-    pub(crate) lines: BTreeMap<LineId, LineObjects>,
+    pub(crate) timelines: BTreeMap<TimelineId, TimelineObjects>,
     /// The time of the last upload by the bucket's own clock.
     pub(crate) written_ms: u64,
     /// How long each line is to be kept, if there are several and its description tells.
-    pub(crate) keeps_ms: BTreeMap<LineId, u64>,
+    pub(crate) keeps_ms: BTreeMap<TimelineId, u64>,
     /// False for an outline.
     pub(crate) is_complete: bool,
     /// The claims.
@@ -67,60 +67,65 @@ pub struct Catalog {
 
 impl Catalog {
     /// The highest name of a line, whether it has objects or only a claim.
-    pub fn newest_id(&self) -> Option<LineId> {
-        let claimed = self.claims.names.iter().filter_map(|name| name.claim.line());
-        self.lines.keys().copied().chain(claimed).max()
+    pub fn newest_id(&self) -> Option<TimelineId> {
+        let claimed = self.claims.names.iter().filter_map(|name| name.claim.timeline());
+        self.timelines.keys().copied().chain(claimed).max()
     }
 
     /// The end of the newest object of a line.
-    pub(crate) fn end_of(&self, id: LineId) -> Option<Point> {
+    pub(crate) fn end_of(&self, id: TimelineId) -> Option<Point> {
         self.line(id)?.newest()
     }
 
     /// The lines, oldest first.
-    pub fn lines(&self) -> impl DoubleEndedIterator<Item = &LineObjects> {
-        self.lines.values()
+    pub fn lines(&self) -> impl DoubleEndedIterator<Item = &TimelineObjects> {
+        self.timelines.values()
     }
 
     /// One line.
-    pub fn line(&self, id: LineId) -> Option<&LineObjects> {
-        self.lines.get(&id)
+    pub fn line(&self, id: TimelineId) -> Option<&TimelineObjects> {
+        self.timelines.get(&id)
     }
 
     /// True if there is neither a full nor a piece.
     pub fn is_empty(&self) -> bool {
-        self.lines().all(|line| line.objects.is_empty())
+        self.lines().all(|timeline| timeline.objects.is_empty())
     }
 
     /// The highest revision of any line.
     pub fn highest_revision(&self) -> Revision {
-        self.lines().filter_map(LineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
+        self.lines().filter_map(TimelineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
     }
 
     /// Leaves out the objects without a byte. A writer empties a cut object that it may not delete.
     pub fn without_empty_objects(mut self) -> Catalog {
-        self.lines.values_mut().for_each(LineObjects::drop_empty_objects);
+        self.timelines.values_mut().for_each(TimelineObjects::drop_empty_objects);
         self
     }
 
     /// True for a line with pieces and no full. A line that is older than every full does not count, because an
     /// interrupted pruning leaves such a one.
-    pub(crate) fn lacks_full_of(&self, line: &LineObjects) -> bool {
-        let oldest_full_ms = self.lines().flat_map(LineObjects::fulls).map(|full| full.name.end.time_ms).min();
-        line.fulls().next().is_none() && line.newest().is_some_and(|newest| Some(newest.time_ms) > oldest_full_ms)
+    pub(crate) fn lacks_full_snapshot_of(&self, timeline: &TimelineObjects) -> bool {
+        let oldest_full_snapshot_ms = self
+            .lines()
+            .flat_map(TimelineObjects::full_snapshots)
+            .map(|full_snapshot| full_snapshot.name.end.time_ms)
+            .min();
+        timeline.fulls().next().is_none()
+            && timeline.newest().is_some_and(|newest| Some(newest.time_ms) > oldest_full_snapshot_ms)
     }
 
     #[cfg(all(test, feature = "backup"))]
-    pub(crate) fn line_mut(&mut self, id: LineId) -> &mut LineObjects {
-        self.lines.entry(id).or_insert_with(|| LineObjects { id, objects: Vec::new() })
+    pub(crate) fn timeline_mut(&mut self, id: TimelineId) -> &mut TimelineObjects {
+        self.timelines.entry(id).or_insert_with(|| TimelineObjects { id, objects: Vec::new() })
     }
 }
 
-impl LineObjects {
-    pub(crate) fn sorted(id: LineId, mut objects: Vec<StoredObject>) -> LineObjects {
+impl TimelineObjects {
+    pub(crate) fn sorted(id: TimelineId, mut objects: Vec<StoredObject>) -> TimelineObjects {
         objects.sort_unstable();
         objects.dedup_by_key(|object| object.name);
-        LineObjects { id, objects }
+        TimelineObjects { id, objects }
     }
 
     /// Leaves out the objects without a byte.
@@ -129,8 +134,11 @@ impl LineObjects {
     }
 
     /// The part that a restore of this time or a later one needs.
-    pub fn part_since(&self, time_ms: u64) -> LinePart {
-        LinePart { first: self.fulls().rfind(|full| full.name.end.time_ms <= time_ms).copied(), last: None }
+    pub fn part_since(&self, time_ms: u64) -> TimelinePart {
+        TimelinePart {
+            first: self.fulls().rfind(|full_snapshot| full_snapshot.name.end.time_ms <= time_ms).copied(),
+            last: None,
+        }
     }
 
     /// The fulls, oldest first.
@@ -173,7 +181,7 @@ impl LineObjects {
     /// The pieces after the last span. The pieces that would join them are lost, or their uploads did not finish.
     pub fn stray_pieces(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         let last = self.spans().pop().map(|span| span.last).unwrap_or_default();
-        self.pieces().filter(move |piece| piece.name.end > last)
+        self.pieces().filter(move |incremental| incremental.name.end > last)
     }
 }
 

@@ -25,7 +25,7 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    pub(crate) fn damaged(object: impl fmt::Display, why: impl fmt::Display) -> ArchiveError {
+    pub(crate) fn corrupt(object: impl fmt::Display, why: impl fmt::Display) -> ArchiveError {
         ArchiveError::Damaged { object: object.to_string(), why: why.to_string() }
     }
 
@@ -35,7 +35,7 @@ impl ArchiveError {
 
     /// The cause of a failed read of an object. The bucket's errors pass the decoders unchanged; all others are theirs.
     pub(crate) fn of_reading(object: impl fmt::Display, error: io::Error) -> ArchiveError {
-        error.downcast().unwrap_or_else(|error| ArchiveError::damaged(object, error))
+        error.downcast().unwrap_or_else(|error| ArchiveError::corrupt(object, error))
     }
 
     /// Two stores wrote different changes into one line, and `object` does not join `revision` before it.
@@ -44,7 +44,7 @@ impl ArchiveError {
             "two stores wrote one timeline, and it is of another past than revision {revision} before it; \
              restore an earlier moment with --at, or another --line"
         );
-        ArchiveError::damaged(object, why)
+        ArchiveError::corrupt(object, why)
     }
 
     /// True if another object may stand in for the one that failed.

@@ -25,27 +25,35 @@ mod tests;
 mod typed_file;
 mod writing;
 
-pub use bucket::{Bucket, BucketSettings, ClaimLog, LinePart, Retention};
-pub use catalog::{Catalog, Hole, LineObjects, Span, StoredObject};
+pub use bucket::{Bucket, BucketSettings, ClaimLog, Retention, TimelinePart};
+pub use catalog::{Catalog, Hole, Span, StoredObject, TimelineObjects};
 pub use error::ArchiveError;
 pub use format::claim::Claim;
-pub use format::incremental::Piece;
+pub use format::incremental::Incremental;
 pub use format::keys::{Identities, Recipients};
 pub use format::name::{ObjectKind, ObjectName};
 pub use format::point::Point;
-pub use format::timeline::{LineId, LineKey, LineParent};
+pub use format::timeline::{TimelineId, TimelineKey, TimelineParent};
 pub use misdating::Misdating;
 pub use ownership::{Admission, OwnerConflict, Ownership, StoreOrigin};
-pub use reading::check::{CheckReport, LineCheck, check_line};
+pub use reading::check::{CheckReport, TimelineCheck, check_line};
 pub use reading::choice::{Moment, RestoreRequest};
 pub use reading::download::{Download, Progress, Reader, RestorePlan};
 pub use reading::import::RestoreReport;
 pub use released::{RestoreChoice, check};
 #[doc(hidden)]
 pub use typed_file::{TypedFile, TypedFileError};
-pub use writing::cutter::{PieceCutter, Round};
-pub use writing::full_snapshot::FullUpload;
+pub use writing::cutter::{IncrementalCutter, Round};
+pub use writing::full_snapshot::FullSnapshotUpload;
 pub use writing::losses::{Loss, LossWatch};
 pub use writing::pruning::{Pruning, PruningOutcome, PruningReport};
 pub use writing::resumption::Resumption;
-pub use writing::sealed::SealedPiece;
+pub use writing::sealed::SealedIncremental;
+
+// The names under which these types were first released.
+#[doc(hidden)]
+pub use self::{
+    FullSnapshotUpload as FullUpload, Incremental as Piece, IncrementalCutter as PieceCutter,
+    SealedIncremental as SealedPiece, TimelineCheck as LineCheck, TimelineId as LineId, TimelineKey as LineKey,
+    TimelineObjects as LineObjects, TimelineParent as LineParent, TimelinePart as LinePart,
+};

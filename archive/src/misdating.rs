@@ -5,9 +5,9 @@ use std::fmt;
 use storage::Revision;
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, LineObjects};
+use crate::catalog::{Catalog, TimelineObjects};
 use crate::format::point::Point;
-use crate::format::timeline::LineId;
+use crate::format::timeline::TimelineId;
 use crate::reading::choice::Moment;
 
 /// Two clocks may differ by so much.
@@ -16,16 +16,16 @@ const CLOCK_SKEW_MAX_MS: u64 = 600_000;
 /// The part of a line that a clock has dated while it was ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misdating {
-    line: LineId,
+    timeline: TimelineId,
     /// The last object before that part; zeros if there is none.
-    last_sound: Point,
+    last_correct: Point,
     first: Point,
     last: Revision,
     /// From this time on, the next line has the right times.
     corrected_ms: Option<u64>,
 }
 
-impl LineObjects {
+impl TimelineObjects {
     /// `None` if no object is dated clearly after `now_ms`.
     pub fn misdating(&self, now_ms: u64) -> Option<Misdating> {
         self.misdating_beyond(now_ms, CLOCK_SKEW_MAX_MS)
@@ -36,9 +36,9 @@ impl LineObjects {
         let ends = || self.objects.iter().map(|object| object.name.end);
         let last_past = ends().take_while(|end| end.time_ms <= now_ms).last();
 
-        let last_sound = self.before_jump(now_ms).or(last_past).unwrap_or_default();
-        let first = ends().find(|end| *end > last_sound)?;
-        Some(Misdating { line: self.id, last_sound, first, last: newest.revision, corrected_ms: None })
+        let last_correct = self.before_jump(now_ms).or(last_past).unwrap_or_default();
+        let first = ends().find(|end| *end > last_correct)?;
+        Some(Misdating { timeline: self.id, last_correct, first, last: newest.revision, corrected_ms: None })
     }
 
     /// The last object before the clock jumped ahead, which has left a gap as long as the line's lead on `now_ms`.
@@ -52,33 +52,34 @@ impl LineObjects {
 }
 
 impl Catalog {
-    /// As [`LineObjects::misdating`]. It also finds a part whose times have passed, by the line that has continued it.
+    /// As [`TimelineObjects::misdating`]. It also finds a part whose times have passed, by the line that has continued it.
     #[doc(hidden)]
-    pub fn misdating(&self, line: &LineObjects, now_ms: u64) -> Option<Misdating> {
+    pub fn misdating(&self, timeline: &TimelineObjects, now_ms: u64) -> Option<Misdating> {
         let corrected = || {
-            let next = self.line(self.ownership.continuation(line.id, line.newest()?.revision)?)?;
+            let next = self.line(self.ownership.continuation(timeline.id, timeline.newest()?.revision)?)?;
             let corrected_ms = next.fulls().next()?.name.end.time_ms;
-            let misdating = line.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::STEP_MS_MIN / 2)?;
+            let misdating =
+                timeline.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::CLOCK_STEP_MS_MIN / 2)?;
             Some(Misdating { corrected_ms: Some(corrected_ms), ..misdating })
         };
-        corrected().or_else(|| line.misdating(now_ms))
+        corrected().or_else(|| timeline.misdating(now_ms))
     }
 
     /// True if a line is ahead of its writer's clock, and that clock is the right one. A line that began too early could
     /// have its parent pruned.
     #[doc(hidden)]
-    pub fn needs_new_line(&self, bucket: &Bucket, line: &LineObjects, now_ms: u64) -> bool {
-        let does_bucket_agree = self.written_ms <= now_ms + Misdating::STEP_MS_MIN / 2;
+    pub fn needs_new_timeline(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
+        let does_bucket_agree = self.written_ms <= now_ms + Misdating::CLOCK_STEP_MS_MIN / 2;
         // A directory has the clock of the writer.
-        let has_jump = bucket.is_directory() && line.before_jump(now_ms).is_some();
-        line.misdating_beyond(now_ms, Misdating::STEP_MS_MIN).is_some() && (does_bucket_agree || has_jump)
+        let has_jump = bucket.is_directory() && timeline.before_jump(now_ms).is_some();
+        timeline.misdating_beyond(now_ms, Misdating::CLOCK_STEP_MS_MIN).is_some() && (does_bucket_agree || has_jump)
     }
 }
 
 impl Misdating {
     /// A clock that is set back by less begins no new line.
     #[doc(hidden)]
-    pub const STEP_MS_MIN: u64 = 60_000;
+    pub const CLOCK_STEP_MS_MIN: u64 = 60_000;
 
     /// True if a later line has this moment with its right time.
     #[doc(hidden)]
@@ -88,14 +89,14 @@ impl Misdating {
 
     /// True for a time that may lie within this part.
     pub fn obscures(&self, moment: Moment) -> bool {
-        matches!(moment, Moment::Time(time_ms) if time_ms > self.last_sound.time_ms)
+        matches!(moment, Moment::Time(time_ms) if time_ms > self.last_correct.time_ms)
     }
 }
 
 impl fmt::Display for Misdating {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Misdating { line, last_sound, first, last, .. } = self;
-        write!(f, "the line {line} is dated in the future from {first} on, so a clock is or was wrong ")?;
-        write!(f, "between the revisions {} and {last}", last_sound.revision.max(Revision::FIRST))
+        let Misdating { timeline, last_correct, first, last, .. } = self;
+        write!(f, "the line {timeline} is dated in the future from {first} on, so a clock is or was wrong ")?;
+        write!(f, "between the revisions {} and {last}", last_correct.revision.max(Revision::FIRST))
     }
 }

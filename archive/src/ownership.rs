@@ -13,22 +13,22 @@ use std::fmt;
 
 use storage::Revision;
 
-use crate::catalog::{Catalog, LineObjects};
+use crate::catalog::{Catalog, TimelineObjects};
 use crate::format::claim::Claim;
-use crate::format::timeline::{LineId, LineParent};
+use crate::format::timeline::{TimelineId, TimelineParent};
 
 /// Who owns a prefix, and who did before.
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
     /// The timelines that were or are current, in that order.
-    succession: Vec<LineId>,
+    succession: Vec<TimelineId>,
     /// The current timeline; several if they cannot be told apart.
-    current: BTreeSet<LineId>,
+    current: BTreeSet<TimelineId>,
     /// The timelines that a running owner has refused, or that an operator has taken the prefix from.
-    barred: BTreeSet<LineId>,
+    barred: BTreeSet<TimelineId>,
     /// An operator has handed the prefix to the next new store.
     awaits_new_store: bool,
-    parents: BTreeMap<LineId, LineParent>,
+    parents: BTreeMap<TimelineId, TimelineParent>,
 }
 
 /// Where a store comes from.
@@ -39,16 +39,16 @@ pub enum StoreOrigin {
     /// It has written this timeline, and has all changes that the timeline has.
     Writes {
         /// The timeline.
-        line: LineId,
+        line: TimelineId,
         /// The parent of the timeline.
-        parent: Option<LineId>,
+        parent: Option<TimelineId>,
     },
     /// It was restored from this timeline.
-    Restored(LineId),
+    Restored(TimelineId),
     /// It was moved to another disk with all changes of this timeline, or its cluster was replaced by force.
-    Continues(LineId),
+    Continues(TimelineId),
     /// It is a copy or a rollback, and lacks changes that this timeline has.
-    Diverged(LineId),
+    Diverged(TimelineId),
 }
 
 /// What a store may do with a prefix.
@@ -71,96 +71,99 @@ pub enum Admission {
 pub struct OwnerConflict(Vec<String>);
 
 impl Ownership {
-    pub(crate) fn of(catalog: &Catalog, parents: BTreeMap<LineId, LineParent>) -> Ownership {
+    pub(crate) fn of(catalog: &Catalog, parents: BTreeMap<TimelineId, TimelineParent>) -> Ownership {
         let mut ownership = Ownership { parents, ..Ownership::default() };
         let claims = &catalog.claims.names;
         // A timeline that had objects before any claim named it was begun by a release that writes no claims.
-        let is_claimed = |id: LineId| {
+        let is_claimed = |id: TimelineId| {
             claims.iter().any(|name| match name.claim {
-                Claim::Begin { line, .. } | Claim::Refuse(line) => line == id,
-                Claim::Contest(line) | Claim::HandOver(Some(line)) => line == id && name.newest < Some(id),
+                Claim::Begin { line: timeline, .. } | Claim::Refuse(timeline) => timeline == id,
+                Claim::Contest(timeline) | Claim::HandOver(Some(timeline)) => timeline == id && name.newest < Some(id),
                 Claim::Ask { .. } | Claim::HandOver(None) => false,
             })
         };
-        let mut unclaimed = catalog.lines().filter(|line| !line.objects.is_empty() && !is_claimed(line.id)).peekable();
+        let mut unclaimed =
+            catalog.lines().filter(|timeline| !timeline.objects.is_empty() && !is_claimed(timeline.id)).peekable();
 
         let mut last_begin = None;
         for name in claims {
-            while let Some(line) = unclaimed.next_if(|line| Some(line.id) <= name.newest) {
-                ownership.take_unclaimed(catalog, line);
+            while let Some(timeline) = unclaimed.next_if(|timeline| Some(timeline.id) <= name.newest) {
+                ownership.take_unclaimed(catalog, timeline);
             }
             match name.claim {
                 Claim::Ask { .. } => {}
-                Claim::Refuse(line) => _ = ownership.barred.insert(line),
+                Claim::Refuse(timeline) => _ = ownership.barred.insert(timeline),
                 // Two stores began at once, and neither knew of the other.
-                Claim::Begin { line, .. } if last_begin.replace(name.number) == Some(name.number) => {
-                    ownership.contest(line)
+                Claim::Begin { line: timeline, .. } if last_begin.replace(name.number) == Some(name.number) => {
+                    ownership.contest(timeline)
                 }
-                Claim::Begin { line, after } => {
-                    ownership.succeed(line, |earlier| catalog.end_of(earlier).is_some_and(|end| end.revision > after));
+                Claim::Begin { line: timeline, after } => {
+                    ownership
+                        .succeed(timeline, |earlier| catalog.end_of(earlier).is_some_and(|end| end.revision > after));
                 }
-                Claim::Contest(line) => ownership.contest(line),
-                Claim::HandOver(line) => ownership.hand_over(line),
+                Claim::Contest(timeline) => ownership.contest(timeline),
+                Claim::HandOver(timeline) => ownership.hand_over(timeline),
             }
         }
-        unclaimed.for_each(|line| ownership.take_unclaimed(catalog, line));
+        unclaimed.for_each(|timeline| ownership.take_unclaimed(catalog, timeline));
         ownership
     }
 
     /// Judges a timeline without a claim by its parent and its first object.
-    fn take_unclaimed(&mut self, catalog: &Catalog, line: &LineObjects) {
-        let Some(first) = line.objects.first().map(|object| object.name.end) else { return };
-        let parent = self.parents.get(&line.id).copied();
+    fn take_unclaimed(&mut self, catalog: &Catalog, timeline: &TimelineObjects) {
+        let Some(first) = timeline.objects.first().map(|object| object.name.end) else { return };
+        let parent = self.parents.get(&timeline.id).copied();
         // An imported snapshot has no parent either, but only an empty store falls back to a lower revision.
         let is_empty_store = parent.is_none()
             && self.current.iter().filter_map(|id| catalog.end_of(*id)).any(|end| end.revision > first.revision);
         if is_empty_store {
-            return self.contest(line.id);
+            return self.contest(timeline.id);
         }
 
-        self.succeed(line.id, |earlier| {
+        self.succeed(timeline.id, |earlier| {
             let taken = parent.filter(|parent| parent.line == earlier).map_or(Revision(0), |parent| parent.revision);
             catalog.end_of(earlier).is_some_and(|end| end.revision > taken && end.time_ms > first.time_ms)
         });
     }
 
-    /// `went_on` tells whether the timeline that was current has got later changes.
-    fn succeed(&mut self, line: LineId, went_on: impl Fn(LineId) -> bool) {
-        let is_rival = |earlier: &LineId| self.current.len() == 1 && !self.awaits_new_store && went_on(*earlier);
+    /// `has_continued` tells whether the timeline that was current has got later changes.
+    fn succeed(&mut self, timeline: TimelineId, has_continued: impl Fn(TimelineId) -> bool) {
+        let is_rival =
+            |earlier: &TimelineId| self.current.len() == 1 && !self.awaits_new_store && has_continued(*earlier);
         let rival = self.current.first().copied().filter(is_rival);
-        self.drop_rivals_of(line);
+        self.drop_rivals_of(timeline);
         self.current = rival.into_iter().collect();
-        self.contest(line);
+        self.contest(timeline);
     }
 
-    fn contest(&mut self, line: LineId) {
+    fn contest(&mut self, timeline: TimelineId) {
         self.awaits_new_store = false;
-        self.barred.remove(&line);
-        self.current.insert(line);
-        if !self.succession.contains(&line) {
-            self.succession.push(line);
+        self.barred.remove(&timeline);
+        self.current.insert(timeline);
+        if !self.succession.contains(&timeline) {
+            self.succession.push(timeline);
         }
     }
 
-    fn hand_over(&mut self, line: Option<LineId>) {
+    fn hand_over(&mut self, timeline: Option<TimelineId>) {
         self.barred.extend(&self.succession);
-        let Some(line) = line else { return self.awaits_new_store = true };
+        let Some(timeline) = timeline else { return self.awaits_new_store = true };
 
-        self.drop_rivals_of(line);
-        if let Some(place) = self.succession.iter().position(|id| *id == line) {
-            self.succession.truncate(place + 1);
+        self.drop_rivals_of(timeline);
+        if let Some(index) = self.succession.iter().position(|id| *id == timeline) {
+            self.succession.truncate(index + 1);
         }
         self.current.clear();
-        self.contest(line);
+        self.contest(timeline);
     }
 
     /// Ends a conflict. The losers were never production, so no moment is restored from them unasked.
-    fn drop_rivals_of(&mut self, winner: LineId) {
+    fn drop_rivals_of(&mut self, winner: TimelineId) {
         if self.current.len() > 1 {
-            let family: BTreeSet<LineId> = self.ancestors(winner).chain([winner]).collect();
+            let family: BTreeSet<TimelineId> = self.ancestors(winner).chain([winner]).collect();
             // Without a known family there is no telling which rival was production.
             if self.current.iter().any(|id| family.contains(id)) {
-                let losers: BTreeSet<LineId> = self.current.difference(&family).copied().collect();
+                let losers: BTreeSet<TimelineId> = self.current.difference(&family).copied().collect();
                 self.succession.retain(|id| !losers.contains(id));
                 self.barred.extend(losers);
             }
@@ -168,40 +171,40 @@ impl Ownership {
     }
 
     /// The parent of a timeline, the parent of that one, and so on.
-    pub(crate) fn ancestors(&self, line: LineId) -> impl Iterator<Item = LineId> + '_ {
+    pub(crate) fn ancestors(&self, timeline: TimelineId) -> impl Iterator<Item = TimelineId> + '_ {
         // A timeline sorts after its parent, so forged descriptions make no circle.
-        let parent_of = |id: &LineId| self.parents.get(id).map(|parent| parent.line).filter(|parent| parent < id);
-        std::iter::successors(parent_of(&line), parent_of)
+        let parent_of = |id: &TimelineId| self.parents.get(id).map(|parent| parent.line).filter(|parent| parent < id);
+        std::iter::successors(parent_of(&timeline), parent_of)
     }
 
     /// The timeline that became current with all changes of another one, which ends at `end`.
-    pub(crate) fn continuation(&self, line: LineId, end: Revision) -> Option<LineId> {
-        let continues = |parent: &LineParent| parent.line == line && parent.revision >= end;
+    pub(crate) fn continuation(&self, timeline: TimelineId, end: Revision) -> Option<TimelineId> {
+        let continues = |parent: &TimelineParent| parent.line == timeline && parent.revision >= end;
         self.succession.iter().copied().find(|id| self.parents.get(id).is_some_and(continues))
     }
 
     /// The timelines that were or are current, in that order.
-    pub(crate) fn succession(&self) -> &[LineId] {
+    pub(crate) fn succession(&self) -> &[TimelineId] {
         &self.succession
     }
 
     /// True if a timeline is current, alone or in a conflict.
-    pub fn is_current(&self, line: LineId) -> bool {
-        self.current.contains(&line)
+    pub fn is_current(&self, timeline: TimelineId) -> bool {
+        self.current.contains(&timeline)
     }
 
     /// True if the store of a timeline may write.
-    pub fn admits(&self, line: LineId) -> bool {
-        self.is_current(line) && !self.awaits_new_store
+    pub fn admits(&self, timeline: TimelineId) -> bool {
+        self.is_current(timeline) && !self.awaits_new_store
     }
 
     /// True if an owner or an operator has turned the store of a timeline away.
-    pub fn bars(&self, line: LineId) -> bool {
-        self.barred.contains(&line) && !self.admits(line)
+    pub fn bars(&self, timeline: TimelineId) -> bool {
+        self.barred.contains(&timeline) && !self.admits(timeline)
     }
 
     /// The current timelines, the earliest first.
-    pub fn owners(&self) -> impl Iterator<Item = LineId> + '_ {
+    pub fn owners(&self) -> impl Iterator<Item = TimelineId> + '_ {
         self.succession.iter().copied().filter(|id| self.is_current(*id))
     }
 }
@@ -215,20 +218,26 @@ impl Catalog {
     /// What a store may do here, unless a running owner refuses it.
     pub fn admission(&self, origin: StoreOrigin) -> Admission {
         let ownership = &self.ownership;
-        let was_current = |line: &LineId| ownership.succession.contains(line);
+        let was_current = |timeline: &TimelineId| ownership.succession.contains(timeline);
         match origin {
-            StoreOrigin::Writes { line, .. } if ownership.admits(line) => Admission::Resume,
-            StoreOrigin::Writes { line, .. } if was_current(&line) && ownership.bars(line) => Admission::Denied,
-            StoreOrigin::Writes { line, .. } if was_current(&line) => Admission::Return,
+            StoreOrigin::Writes { line: timeline, .. } if ownership.admits(timeline) => Admission::Resume,
+            StoreOrigin::Writes { line: timeline, .. } if was_current(&timeline) && ownership.bars(timeline) => {
+                Admission::Denied
+            }
+            StoreOrigin::Writes { line: timeline, .. } if was_current(&timeline) => Admission::Return,
             _ if ownership.awaits_new_store => Admission::Succeed,
-            StoreOrigin::Writes { line, .. } if ownership.bars(line) => Admission::Denied,
+            StoreOrigin::Writes { line: timeline, .. } if ownership.bars(timeline) => Admission::Denied,
             _ if self.is_empty() => Admission::Succeed,
-            StoreOrigin::Writes { parent: Some(line), .. } | StoreOrigin::Continues(line) if ownership.admits(line) => {
+            StoreOrigin::Writes { parent: Some(timeline), .. } | StoreOrigin::Continues(timeline)
+                if ownership.admits(timeline) =>
+            {
                 Admission::Succeed
             }
-            StoreOrigin::Restored(line) if was_current(&line) || self.line(line).is_some() => Admission::Succeed,
-            StoreOrigin::Continues(line) | StoreOrigin::Diverged(line)
-                if was_current(&line) && !ownership.bars(line) =>
+            StoreOrigin::Restored(timeline) if was_current(&timeline) || self.line(timeline).is_some() => {
+                Admission::Succeed
+            }
+            StoreOrigin::Continues(timeline) | StoreOrigin::Diverged(timeline)
+                if was_current(&timeline) && !ownership.bars(timeline) =>
             {
                 Admission::Contest
             }
@@ -237,14 +246,14 @@ impl Catalog {
     }
 
     /// The claim with which a timeline succeeds the current one.
-    pub fn succession_by(&self, line: LineId) -> Claim {
+    pub fn succession_by(&self, timeline: TimelineId) -> Claim {
         let ends = self.ownership.owners().filter_map(|owner| self.end_of(owner));
-        Claim::Begin { line, after: ends.map(|end| end.revision).max().unwrap_or_default() }
+        Claim::Begin { line: timeline, after: ends.map(|end| end.revision).max().unwrap_or_default() }
     }
 
     /// `None` if at most one timeline is current.
     pub fn conflict(&self) -> Option<OwnerConflict> {
-        let describe = |id: LineId| match self.end_of(id) {
+        let describe = |id: TimelineId| match self.end_of(id) {
             Some(end) => format!("{id}, which ends at {end}"),
             None => format!("{id}, which has no backup yet"),
         };

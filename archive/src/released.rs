@@ -3,10 +3,10 @@
 use storage::{ChangeHold, Environment, Error, Keyspace, Revision};
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, LineObjects};
+use crate::catalog::{Catalog, TimelineObjects};
 use crate::error::ArchiveError;
 use crate::format::point::Point;
-use crate::format::timeline::{LineId, LineKey};
+use crate::format::timeline::{TimelineId, TimelineKey};
 use crate::reading::check::{CheckReport, check_line};
 use crate::reading::choice::{Moment, RestoreRequest};
 use crate::reading::download::{Download, Progress, Reader, RestorePlan};
@@ -20,7 +20,7 @@ pub struct RestoreChoice {
     /// The moment.
     pub at: Moment,
     /// `None` means the line that was current at the moment.
-    pub line: Option<LineId>,
+    pub line: Option<TimelineId>,
     /// Accept an earlier state if a hole or a damaged object lies before the moment.
     pub until_damage: bool,
     /// Also take the pieces after the moment, to the end of its span.
@@ -47,8 +47,8 @@ impl Reader<'_> {
         choice: &RestoreChoice,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Download, ArchiveError> {
-        let RestoreChoice { at, line, until_damage, with_later } = *choice;
-        let request = RestoreRequest { at, line, until_damage, later: with_later.then_some(Moment::Newest) };
+        let RestoreChoice { at, line: timeline, until_damage, with_later } = *choice;
+        let request = RestoreRequest { at, line: timeline, until_damage, later: with_later.then_some(Moment::Newest) };
         let plan = RestorePlan::of(self.bucket, catalog, &request)?;
         self.download_planned(catalog, &plan, &|_| true, progress)
     }
@@ -58,17 +58,17 @@ impl Reader<'_> {
 pub fn check(
     reader: &Reader<'_>,
     catalog: &Catalog,
-    line: &LineObjects,
+    timeline: &TimelineObjects,
     environment: &Environment,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<CheckReport, ArchiveError> {
-    check_line(reader, catalog, line, environment, progress).map(|checked| checked.report)
+    check_line(reader, catalog, timeline, environment, progress).map(|checked| checked.report)
 }
 
 impl Pruning {
     /// As [`Pruning::of_owner`], with the parent that the catalog knows.
-    pub fn of_server(catalog: &Catalog, line: LineId, now_ms: u64, keep_ms: u64) -> Pruning {
-        Pruning::of_descendant(catalog, line, catalog.ownership.ancestors(line).next(), now_ms, keep_ms)
+    pub fn of_server(catalog: &Catalog, timeline: TimelineId, now_ms: u64, keep_ms: u64) -> Pruning {
+        Pruning::of_descendant(catalog, timeline, catalog.ownership.ancestors(timeline).next(), now_ms, keep_ms)
     }
 
     /// As [`Pruning::carry_out_past_locks`], but a refused deletion is an error.
@@ -80,8 +80,13 @@ impl Pruning {
 
 impl Resumption {
     /// As [`Resumption::of_objects`], from a catalog of all objects.
-    pub fn of(catalog: &Catalog, line: &LineKey, hold: &ChangeHold, current: Revision) -> Result<Resumption, Error> {
-        Resumption::of_objects(catalog.line(line.id), line, hold, current)
+    pub fn of(
+        catalog: &Catalog,
+        timeline: &TimelineKey,
+        pin: &ChangeHold,
+        current: Revision,
+    ) -> Result<Resumption, Error> {
+        Resumption::of_objects(catalog.line(timeline.id), timeline, pin, current)
     }
 }
 

@@ -10,14 +10,15 @@ use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
 use crate::format::claim::ClaimName;
 use crate::format::incremental::TableChanges;
-use crate::format::timeline::{LineDescription, LineSecret, RevisionTag};
+use crate::format::timeline::{RevisionTag, TimelineDescription, TimelineSecret};
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
-    Admission, Bucket, BucketSettings, Catalog, Claim, Hole, LineId, LineKey, LineParent, Loss, LossWatch, Moment,
-    ObjectKind, ObjectName, Ownership, Piece, Point, Pruning, RestoreRequest, StoreOrigin, StoredObject,
+    Admission, Bucket, BucketSettings, Catalog, Claim, Hole, Incremental, Loss, LossWatch, Moment, ObjectKind,
+    ObjectName, Ownership, Point, Pruning, RestoreRequest, StoreOrigin, StoredObject, TimelineId, TimelineKey,
+    TimelineParent,
 };
 
-fn line(nth: u32) -> LineId {
+fn timeline(nth: u32) -> TimelineId {
     format!("{nth:012x}00000000").parse().expect("a line")
 }
 
@@ -25,13 +26,13 @@ fn point(revision: i64, time_ms: u64) -> Point {
     Point { revision: Revision(revision), time_ms }
 }
 
-fn full(revision: i64, time_ms: u64) -> ObjectName {
+fn full_snapshot(revision: i64, time_ms: u64) -> ObjectName {
     let kind = ObjectKind::Full { recipients: 7 };
-    ObjectName { line: line(1), end: point(revision, time_ms), kind, tag: RevisionTag(0xab), is_encrypted: true }
+    ObjectName { line: timeline(1), end: point(revision, time_ms), kind, tag: RevisionTag(0xab), is_encrypted: true }
 }
 
-fn piece(from: i64, to: i64, time_ms: u64) -> ObjectName {
-    ObjectName { kind: ObjectKind::Piece { from: Revision(from) }, ..full(to, time_ms) }
+fn incremental(from: i64, to: i64, time_ms: u64) -> ObjectName {
+    ObjectName { kind: ObjectKind::Piece { from: Revision(from) }, ..full_snapshot(to, time_ms) }
 }
 
 /// A prefix without claims or parents.
@@ -42,25 +43,26 @@ fn catalog(names: &[ObjectName]) -> Catalog {
 /// Each line of `children` has line 1 as its parent, at revision 2. All claims are newer than line 1 alone.
 fn claimed(names: &[ObjectName], children: &[u32], claims: &[Claim]) -> Catalog {
     let mut catalog = Catalog { written_ms: 1000, ..Catalog::default() };
-    names.iter().for_each(|name| catalog.line_mut(name.line).objects.push(StoredObject { name: *name, bytes: 1 }));
-    let name = |(number, claim): (u32, &Claim)| ClaimName { number, claim: *claim, newest: Some(line(1)) };
+    names.iter().for_each(|name| catalog.timeline_mut(name.line).objects.push(StoredObject { name: *name, bytes: 1 }));
+    let name = |(number, claim): (u32, &Claim)| ClaimName { number, claim: *claim, newest: Some(timeline(1)) };
     catalog.claims.names = (1..).zip(claims).map(name).collect();
-    let parents = children.iter().map(|child| (line(*child), LineParent { line: line(1), revision: Revision(2) }));
+    let parents =
+        children.iter().map(|child| (timeline(*child), TimelineParent { line: timeline(1), revision: Revision(2) }));
     catalog.ownership = Ownership::of(&catalog, parents.collect());
     catalog
 }
 
-fn of_line(nth: u32, name: ObjectName) -> ObjectName {
-    ObjectName { line: line(nth), ..name }
+fn of_timeline(nth: u32, name: ObjectName) -> ObjectName {
+    ObjectName { line: timeline(nth), ..name }
 }
 
-fn key(nth: u32, parent: Option<u32>) -> LineKey {
-    let parent = parent.map(|parent| LineParent { line: line(parent), revision: Revision(1) });
-    LineKey { id: line(nth), parent, secret: LineSecret([0; 32]) }
+fn key(nth: u32, parent: Option<u32>) -> TimelineKey {
+    let parent = parent.map(|parent| TimelineParent { line: timeline(parent), revision: Revision(1) });
+    TimelineKey { id: timeline(nth), parent, secret: TimelineSecret([0; 32]) }
 }
 
-fn chosen(at: Moment, catalog: &Catalog) -> Option<LineId> {
-    RestoreRequest { at, ..RestoreRequest::default() }.choose_line(catalog).map(|found| found.id).ok()
+fn chosen(at: Moment, catalog: &Catalog) -> Option<TimelineId> {
+    RestoreRequest { at, ..RestoreRequest::default() }.choose_timeline(catalog).map(|found| found.id).ok()
 }
 
 fn changed(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
@@ -74,8 +76,11 @@ fn changed(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
 fn names_are_pinned_and_only_exact_ones_are_read() {
     let mut rng = Rng::new(seed());
     for (name, file) in [
-        (full(12, 34), "full/0000000000000000012-00000000000034-00000000000000ab-00000007.db.gz.age"),
-        (piece(5, 12, 34), "piece/0000000000000000012-0000000000000000005-00000000000034-00000000000000ab.chg.gz.age"),
+        (full_snapshot(12, 34), "full/0000000000000000012-00000000000034-00000000000000ab-00000007.db.gz.age"),
+        (
+            incremental(5, 12, 34),
+            "piece/0000000000000000012-0000000000000000005-00000000000034-00000000000000ab.chg.gz.age",
+        ),
     ] {
         let path = format!("v1/00000000000100000000/{file}");
         assert_eq!((name.path(), ObjectName::parse(&path)), (path.clone(), Some(name)));
@@ -87,7 +92,7 @@ fn names_are_pinned_and_only_exact_ones_are_read() {
 }
 
 #[test]
-fn a_piece_reads_back_and_no_other_bytes_make_the_reader_panic() {
+fn an_incremental_reads_back_and_no_other_bytes_make_the_reader_panic() {
     let change =
         |main, kind| Arc::new(Change { key: "k".into(), at: RevisionPair { main: Revision(main), sub: 0 }, kind });
     let put = ChangeKind::Put { create: Revision(5), version: 1, lease: 9, value: "v".into() };
@@ -95,8 +100,8 @@ fn a_piece_reads_back_and_no_other_bytes_make_the_reader_panic() {
     let role = Role::new(vec![Permission { kind: 2, key: "a".into(), range_end: "b".into() }]);
     let access = Some(Arc::new(Access::new(true, 4, [("u".to_owned(), user)], [("r".to_owned(), role)])));
     let granted = [(LeaseId(9), 60)].into();
-    let piece = Piece {
-        secret: LineSecret([3; 32]),
+    let incremental = Incremental {
+        secret: TimelineSecret([3; 32]),
         from: Revision(5),
         end: point(6, 9000),
         previous_tag: RevisionTag(1),
@@ -113,36 +118,51 @@ fn a_piece_reads_back_and_no_other_bytes_make_the_reader_panic() {
         }),
         changes: vec![change(5, put), change(6, ChangeKind::Tombstone)],
     };
-    assert_eq!([1999, 2000, 6999, 7000].map(|time_ms| piece.reached_at(time_ms).0), [4, 5, 5, 6]);
+    assert_eq!([1999, 2000, 6999, 7000].map(|time_ms| incremental.reached_at(time_ms).0), [4, 5, 5, 6]);
     let mut bytes = Vec::new();
-    piece.encode(&mut bytes).expect("memory takes it");
-    assert_eq!(Piece::decode(bytes.clone().into()), Ok(piece));
+    incremental.encode(&mut bytes).expect("memory takes it");
+    assert_eq!(Incremental::decode(bytes.clone().into()), Ok(incremental));
     let bytes = Bytes::from(bytes);
-    assert!((0..bytes.len()).all(|len| Piece::decode(bytes.slice(..len)).is_err()));
+    assert!((0..bytes.len()).all(|len| Incremental::decode(bytes.slice(..len)).is_err()));
     let mut rng = Rng::new(seed());
     for _ in 0..5000 {
         // With a right checksum, so that the parser is reached.
         let mut other = changed(&mut rng, &bytes.slice(..bytes.len() - 4));
         other.extend(crc32fast::hash(&other).to_le_bytes());
-        assert!(Piece::decode(other.into()).ok().is_none_or(|read| read.first_missing_revision().is_none()));
+        assert!(Incremental::decode(other.into()).ok().is_none_or(|read| read.first_missing_revision().is_none()));
     }
 }
 
 #[test]
 fn a_span_ends_at_a_gap_and_overlaps_are_harmless() {
-    let names =
-        [full(1, 1), piece(2, 4, 2), piece(3, 6, 3), piece(7, 6, 4), piece(9, 9, 5), full(9, 5), piece(12, 13, 6)];
+    let names = [
+        full_snapshot(1, 1),
+        incremental(2, 4, 2),
+        incremental(3, 6, 3),
+        incremental(7, 6, 4),
+        incremental(9, 9, 5),
+        full_snapshot(9, 5),
+        incremental(12, 13, 6),
+    ];
     let catalog = catalog(&names);
-    let stored = catalog.line(line(1)).expect("it is there");
+    let stored = catalog.line(timeline(1)).expect("it is there");
     let spans: Vec<_> = stored.spans().iter().map(|span| (span.first, span.last)).collect();
     assert_eq!(spans, [(point(1, 1), point(6, 4)), (point(9, 5), point(9, 5))]);
-    assert_eq!(stored.stray_pieces().map(|stray| stray.name).collect::<Vec<_>>(), [piece(12, 13, 6)]);
+    assert_eq!(stored.stray_pieces().map(|stray| stray.name).collect::<Vec<_>>(), [incremental(12, 13, 6)]);
 }
 
 #[test]
 fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
-    let older = of_line(0, full(1, 90));
-    let names = [older, full(1, 100), piece(2, 3, 200), full(3, 200), piece(4, 5, 300), full(5, 300), piece(6, 6, 400)];
+    let older = of_timeline(0, full_snapshot(1, 90));
+    let names = [
+        older,
+        full_snapshot(1, 100),
+        incremental(2, 3, 200),
+        full_snapshot(3, 200),
+        incremental(4, 5, 300),
+        full_snapshot(5, 300),
+        incremental(6, 6, 400),
+    ];
     let all = catalog(&names);
     let needless =
         |pruning: Pruning, of: &Catalog| pruning.needless(of).iter().map(|object| object.name).collect::<Vec<_>>();
@@ -151,28 +171,34 @@ fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
     assert_eq!(by_server(500, 405), [], "the own line does not cover that time");
     assert_eq!(by_server(500, 301), [older]);
     assert_eq!(needless(Pruning::of_owner(&all, &key(1, None), 500, 301), &all), [], "it is no ancestor");
-    let kept_longer = Catalog { keeps_ms: [(line(0), 405)].into(), ..all.clone() };
+    let kept_longer = Catalog { keeps_ms: [(timeline(0), 405)].into(), ..all.clone() };
     assert_eq!(needless(Pruning::of_owner(&kept_longer, &key(1, Some(0)), 500, 301), &kept_longer), []);
-    assert_eq!(by_server(500, 300), [older, full(1, 100), piece(2, 3, 200)]);
+    assert_eq!(by_server(500, 300), [older, full_snapshot(1, 100), incremental(2, 3, 200)]);
     assert_eq!(by_server(u64::MAX, 1), by_server(500, 300));
     assert_eq!(by_server(u64::MAX, 950), [], "the bucket's clock does not agree");
     assert_eq!(needless(Pruning::before(&all, None, u64::MAX).expect("one line counts"), &all).len(), 5);
-    let young = catalog(&[older, full(1, 100)]);
+    let young = catalog(&[older, full_snapshot(1, 100)]);
     assert_eq!(needless(Pruning::of_owner(&young, &key(1, Some(0)), 1000, 1), &young), []);
 }
 
 #[test]
-fn a_line_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
-    let later = |name| of_line(30, name);
+fn a_timeline_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
+    let later = |name| of_timeline(30, name);
     let chosen = |at, names: &[ObjectName]| chosen(at, &catalog(names));
-    assert_eq!(chosen(Moment::Newest, &[full(1, 10), piece(2, 2, 20), later(full(90, 30))]), Some(line(30)));
-    let emptied = [full(1, 10), piece(2, 2, 20), later(full(1, 30))];
+    assert_eq!(
+        chosen(Moment::Newest, &[full_snapshot(1, 10), incremental(2, 2, 20), later(full_snapshot(90, 30))]),
+        Some(timeline(30))
+    );
+    let emptied = [full_snapshot(1, 10), incremental(2, 2, 20), later(full_snapshot(1, 30))];
     assert_eq!(chosen(Moment::Newest, &emptied), None, "an empty store has replaced the first one");
-    let drill = [full(1, 10), piece(2, 2, 40), later(full(90, 30))];
-    let headless = [full(1, 10), piece(2, 2, 20), later(piece(91, 91, 30))];
+    let drill = [full_snapshot(1, 10), incremental(2, 2, 40), later(full_snapshot(90, 30))];
+    let headless = [full_snapshot(1, 10), incremental(2, 2, 20), later(incremental(91, 91, 30))];
     for names in [drill, headless] {
         assert_eq!([Moment::Newest, Moment::Time(35)].map(|at| chosen(at, &names)), [None, None]);
-        assert_eq!([Moment::Time(25), Moment::Revision(Revision(2))].map(|at| chosen(at, &names)), [Some(line(1)); 2]);
+        assert_eq!(
+            [Moment::Time(25), Moment::Revision(Revision(2))].map(|at| chosen(at, &names)),
+            [Some(timeline(1)); 2]
+        );
         assert!(Pruning::before(&catalog(&names), None, u64::MAX).is_err());
     }
 }
@@ -182,7 +208,7 @@ fn the_descriptions_of_0_3_0_and_0_4_0_are_read() {
     let older = r#"{"format":1,"cluster":"ed73eeee7f534f90","begun_ms":1798331088190,"parent":null}"#;
     let newer =
         r#"{"format":1,"cluster":"9352d99afde840d8","begun_ms":1798522476165,"parent":null,"keep_ms":604800000}"#;
-    let keep_ms = |json: &str| serde_json::from_str::<LineDescription>(json).expect("a description").keep_ms;
+    let keep_ms = |json: &str| serde_json::from_str::<TimelineDescription>(json).expect("a description").keep_ms;
 
     assert_eq!([keep_ms(older), keep_ms(newer)], [None, Some(604_800_000)]);
 }
@@ -191,13 +217,17 @@ fn the_descriptions_of_0_3_0_and_0_4_0_are_read() {
 fn names_of_claims_are_pinned_and_only_exact_ones_are_read() {
     let mut rng = Rng::new(seed());
     for (claim, middle, detail) in [
-        (Claim::Ask { line: line(2), resumes: Some(line(1)) }, "ask-00000000000200000000", "00000000000100000000"),
-        (Claim::Refuse(line(2)), "refuse-00000000000200000000", "none"),
-        (Claim::Begin { line: line(2), after: Revision(9) }, "begin-00000000000200000000", "9"),
-        (Claim::Contest(line(2)), "contest-00000000000200000000", "none"),
+        (
+            Claim::Ask { line: timeline(2), resumes: Some(timeline(1)) },
+            "ask-00000000000200000000",
+            "00000000000100000000",
+        ),
+        (Claim::Refuse(timeline(2)), "refuse-00000000000200000000", "none"),
+        (Claim::Begin { line: timeline(2), after: Revision(9) }, "begin-00000000000200000000", "9"),
+        (Claim::Contest(timeline(2)), "contest-00000000000200000000", "none"),
         (Claim::HandOver(None), "handover-none", "none"),
     ] {
-        let name = ClaimName { number: 7, claim, newest: Some(line(1)) };
+        let name = ClaimName { number: 7, claim, newest: Some(timeline(1)) };
         let path = format!("v1/claims/0000000007-{middle}-00000000000100000000-{detail}");
         assert_eq!((name.path(), ClaimName::parse(&path)), (path.clone(), Some(name)));
         for _ in 0..1000 {
@@ -209,14 +239,14 @@ fn names_of_claims_are_pinned_and_only_exact_ones_are_read() {
 
 #[test]
 fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
-    let names = [full(1, 100), piece(2, 2, 200), of_line(2, full(90, 50))];
-    let begin = |after| Claim::Begin { line: line(2), after: Revision(after) };
+    let names = [full_snapshot(1, 100), incremental(2, 2, 200), of_timeline(2, full_snapshot(90, 50))];
+    let begin = |after| Claim::Begin { line: timeline(2), after: Revision(after) };
     let newest = |claims: &[Claim]| chosen(Moment::Newest, &claimed(&names, &[2], claims));
-    assert_eq!(newest(&[]), Some(line(2)), "an earlier release restored it");
-    assert_eq!(newest(&[begin(2)]), Some(line(2)));
+    assert_eq!(newest(&[]), Some(timeline(2)), "an earlier release restored it");
+    assert_eq!(newest(&[begin(2)]), Some(timeline(2)));
     assert_eq!(newest(&[begin(1)]), None);
-    assert_eq!(newest(&[begin(2), Claim::Contest(line(1))]), None);
-    for winner in [line(1), line(2)] {
+    assert_eq!(newest(&[begin(2), Claim::Contest(timeline(1))]), None);
+    for winner in [timeline(1), timeline(2)] {
         assert_eq!(newest(&[begin(1), Claim::HandOver(Some(winner))]), Some(winner));
     }
 }
@@ -224,36 +254,43 @@ fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
 #[test]
 fn only_a_store_that_descends_from_the_current_timeline_is_admitted() {
     use Admission::{Contest, Denied, Resume, Return, Succeed};
-    let writes = |nth, parent: Option<u32>| StoreOrigin::Writes { line: line(nth), parent: parent.map(line) };
+    let writes = |nth, parent: Option<u32>| StoreOrigin::Writes { line: timeline(nth), parent: parent.map(timeline) };
     let origins = [
         StoreOrigin::Unknown,
         writes(1, None),
         writes(2, Some(1)),
         writes(3, Some(2)),
-        StoreOrigin::Restored(line(1)),
-        StoreOrigin::Restored(line(7)),
-        StoreOrigin::Continues(line(1)),
-        StoreOrigin::Diverged(line(2)),
+        StoreOrigin::Restored(timeline(1)),
+        StoreOrigin::Restored(timeline(7)),
+        StoreOrigin::Continues(timeline(1)),
+        StoreOrigin::Diverged(timeline(2)),
     ];
     let after = |claim: Claim| {
-        let claims = [Claim::Begin { line: line(2), after: Revision(1) }, claim];
-        let catalog = claimed(&[full(1, 10), of_line(2, full(90, 30))], &[2], &claims);
+        let claims = [Claim::Begin { line: timeline(2), after: Revision(1) }, claim];
+        let catalog = claimed(&[full_snapshot(1, 10), of_timeline(2, full_snapshot(90, 30))], &[2], &claims);
         origins.map(|origin| catalog.admission(origin))
     };
 
-    assert_eq!(after(Claim::Refuse(line(9))), [Denied, Return, Resume, Succeed, Succeed, Denied, Contest, Contest]);
-    assert_eq!(after(Claim::Refuse(line(3))), [Denied, Return, Resume, Denied, Succeed, Denied, Contest, Contest]);
-    let handed_over = after(Claim::HandOver(Some(line(3))));
+    assert_eq!(after(Claim::Refuse(timeline(9))), [Denied, Return, Resume, Succeed, Succeed, Denied, Contest, Contest]);
+    assert_eq!(after(Claim::Refuse(timeline(3))), [Denied, Return, Resume, Denied, Succeed, Denied, Contest, Contest]);
+    let handed_over = after(Claim::HandOver(Some(timeline(3))));
     assert_eq!(handed_over, [Denied, Denied, Denied, Resume, Succeed, Denied, Denied, Denied]);
     assert_eq!(after(Claim::HandOver(None)), [Succeed, Denied, Denied, Succeed, Succeed, Succeed, Succeed, Succeed]);
 }
 
 #[test]
 fn each_loss_is_found_once_unless_it_is_known_or_can_be_written_again() {
-    let all = [full(1, 10), piece(2, 2, 20), piece(3, 3, 30), full(3, 30), piece(4, 4, 40), full(9, 90)];
+    let all = [
+        full_snapshot(1, 10),
+        incremental(2, 2, 20),
+        incremental(3, 3, 30),
+        full_snapshot(3, 30),
+        incremental(4, 4, 40),
+        full_snapshot(9, 90),
+    ];
     let without = |lost: &[usize]| {
         let names: Vec<_> = (0..).zip(all).filter(|(nth, _)| !lost.contains(nth)).map(|(_, name)| name).collect();
-        catalog(&names).line(line(1)).expect("it is there").clone()
+        catalog(&names).line(timeline(1)).expect("it is there").clone()
     };
     let losses = |lost: &[usize], settled, stored, kept_ms| {
         let mut watch = LossWatch::of(&without(&[5]));
@@ -298,24 +335,24 @@ fn a_snapshot_is_dropped_while_its_reader_waits_once_it_may_not_go_on() {
 }
 
 #[test]
-fn an_upload_that_is_missing_or_cut_is_found_once_unless_a_later_full_replaces_it() {
-    let listing = |names: &[ObjectName]| catalog(names).line(line(1)).expect("it is there").clone();
-    let users = piece(2, 1, 20);
+fn an_upload_that_is_missing_or_cut_is_found_once_unless_a_later_full_snapshot_replaces_it() {
+    let listing = |names: &[ObjectName]| catalog(names).line(timeline(1)).expect("it is there").clone();
+    let users = incremental(2, 1, 20);
     let found = |bytes, names: &[ObjectName]| {
-        let mut watch = LossWatch::of(&listing(&[full(1, 10)]));
+        let mut watch = LossWatch::of(&listing(&[full_snapshot(1, 10)]));
         watch.note_upload(StoredObject { name: users, bytes });
         [(); 3].map(|()| watch.lost_upload(&listing(names)))
     };
-    assert_eq!(found(1, &[full(1, 10), users]), [None; 3]);
-    assert_eq!(found(2, &[full(1, 10), users]), [None, Some(users), None]);
-    assert_eq!(found(1, &[full(1, 10)]), [None, Some(users), None]);
-    assert_eq!(found(1, &[full(1, 30)]), [None; 3]);
+    assert_eq!(found(1, &[full_snapshot(1, 10), users]), [None; 3]);
+    assert_eq!(found(2, &[full_snapshot(1, 10), users]), [None, Some(users), None]);
+    assert_eq!(found(1, &[full_snapshot(1, 10)]), [None, Some(users), None]);
+    assert_eq!(found(1, &[full_snapshot(1, 30)]), [None; 3]);
 }
 
 #[test]
 fn a_time_after_a_jump_of_the_clock_is_obscure() {
-    let all = catalog(&[full(1, 10), piece(2, 2, 20), piece(3, 3, 9_000_000)]);
-    let stored = all.line(line(1)).expect("it is there");
+    let all = catalog(&[full_snapshot(1, 10), incremental(2, 2, 20), incremental(3, 3, 9_000_000)]);
+    let stored = all.line(timeline(1)).expect("it is there");
     assert_eq!(stored.misdating(8_900_000), None);
     let misdating = stored.misdating(30).expect("the last piece lies ahead");
     let moments = [Moment::Time(20), Moment::Time(21), Moment::Newest, Moment::Revision(Revision(3))];
@@ -326,12 +363,12 @@ fn a_time_after_a_jump_of_the_clock_is_obscure() {
 #[test]
 fn no_setting_makes_the_opening_of_a_bucket_panic() {
     let mut rng = Rng::new(seed());
-    let sound = ["s3://bucket/a", "http://127.0.0.1:1", "eu-1", "key"];
+    let valid = ["s3://bucket/a", "http://127.0.0.1:1", "eu-1", "key"];
     let mut opened = 0;
     for _ in 0..300 {
-        let wrong = rng.below(sound.len());
+        let wrong = rng.below(valid.len());
         let mut nth = 0..;
-        let [url, endpoint, region, key] = sound.map(|text| match nth.next() == Some(wrong) {
+        let [url, endpoint, region, key] = valid.map(|text| match nth.next() == Some(wrong) {
             true => String::from_utf8_lossy(&changed(&mut rng, text.as_bytes())).into_owned(),
             false => text.to_owned(),
         });
@@ -344,12 +381,13 @@ fn no_setting_makes_the_opening_of_a_bucket_panic() {
 }
 
 #[test]
-fn a_time_that_the_current_line_has_pruned_is_not_taken_from_an_abandoned_one() {
+fn a_time_that_the_current_timeline_has_pruned_is_not_taken_from_an_abandoned_one() {
     // The line 500 began at 500 ms, and has pruned all before 900 ms.
-    let catalog = claimed(&[full(1, 100), piece(2, 2, 200), of_line(500, full(9, 900))], &[500], &[]);
+    let catalog =
+        claimed(&[full_snapshot(1, 100), incremental(2, 2, 200), of_timeline(500, full_snapshot(9, 900))], &[500], &[]);
 
-    let lines = [200, 499, 500, 899, 900].map(|time_ms| chosen(Moment::Time(time_ms), &catalog));
-    assert_eq!(lines, [Some(line(1)), Some(line(1)), None, None, Some(line(500))]);
-    let named = RestoreRequest { at: Moment::Time(600), line: Some(line(1)), ..RestoreRequest::default() };
-    assert_eq!(named.choose_line(&catalog).expect("the user has chosen").id, line(1));
+    let timelines = [200, 499, 500, 899, 900].map(|time_ms| chosen(Moment::Time(time_ms), &catalog));
+    assert_eq!(timelines, [Some(timeline(1)), Some(timeline(1)), None, None, Some(timeline(500))]);
+    let named = RestoreRequest { at: Moment::Time(600), line: Some(timeline(1)), ..RestoreRequest::default() };
+    assert_eq!(named.choose_timeline(&catalog).expect("the user has chosen").id, timeline(1));
 }

@@ -41,7 +41,7 @@ impl ClaimLog {
     }
 
     /// Old questions and signals. They do not decide who owns the prefix.
-    pub(crate) fn needless_paths(&self) -> Vec<String> {
+    pub(crate) fn prunable_paths(&self) -> Vec<String> {
         let questions = self.names.iter().filter(|name| matches!(name.claim, Claim::Ask { .. }));
         let signals = self.signals.iter().rev().skip(RECENT_KEPT).map(|number| claim::signal_path(*number));
         questions.rev().skip(RECENT_KEPT).map(ClaimName::path).chain(signals).collect()
@@ -76,7 +76,7 @@ impl Bucket {
         let name = ClaimName {
             number,
             claim,
-            newest: catalog.lines().rfind(|line| !line.objects.is_empty()).map(|line| line.id),
+            newest: catalog.lines().rfind(|timeline| !timeline.objects.is_empty()).map(|timeline| timeline.id),
         };
         self.put(&name.path(), Bytes::new())?;
 
@@ -90,7 +90,7 @@ impl Bucket {
     }
 
     /// Refuses the store that asked with a timeline. Errors: `Bucket`.
-    pub fn refuse(&self, log: &ClaimLog, line: crate::LineId) -> Result<(), ArchiveError> {
-        self.claim(&Catalog { claims: log.clone(), ..Catalog::default() }, Claim::Refuse(line))
+    pub fn refuse(&self, log: &ClaimLog, timeline: crate::TimelineId) -> Result<(), ArchiveError> {
+        self.claim(&Catalog { claims: log.clone(), ..Catalog::default() }, Claim::Refuse(timeline))
     }
 }

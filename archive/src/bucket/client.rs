@@ -76,18 +76,18 @@ impl BlockingClient {
         call: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, CallError> {
         let outages = self.outages.count();
-        let (why, may_pass) = match tokio::time::timeout(limit, call).await {
+        let (why, is_transient) = match tokio::time::timeout(limit, call).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => (one_line(&error), self.outages.count() > outages),
             Err(_) => (format!("no answer within {} s", limit.as_secs()), self.outages.has_answered()),
         };
 
         let line = format!("{}: {why}", self.url);
-        Err(if may_pass { CallError::Unavailable(line) } else { ArchiveError::Bucket(line).into() })
+        Err(if is_transient { CallError::Unavailable(line) } else { ArchiveError::Bucket(line).into() })
     }
 
     /// Repeats a later part of a multipart upload after any failure, because its failure discards all earlier parts.
-    async fn insist<T, F>(&self, limit: Duration, call: impl Fn() -> F) -> Result<T, ArchiveError>
+    async fn retry_part<T, F>(&self, limit: Duration, call: impl Fn() -> F) -> Result<T, ArchiveError>
     where
         F: Future<Output = object_store::Result<T>>,
     {
@@ -125,9 +125,9 @@ pub(super) fn one_line(error: &object_store::Error) -> String {
     let shortened = |text: String| text.chars().map(printable).take(ERROR_CHARS_MAX).collect::<String>();
     let line = error.to_string();
     // The library passes the cloud's answer on only as text.
-    for (place, code) in [("bucket", "NoSuchBucket"), ("container", "ContainerNotFound")] {
+    for (kind, code) in [("bucket", "NoSuchBucket"), ("container", "ContainerNotFound")] {
         if line.contains(&format!("<Code>{code}</Code>")) {
-            return format!("the {place} does not exist ({code}): create it, or check its name and the endpoint");
+            return format!("the {kind} does not exist ({code}): create it, or check its name and the endpoint");
         }
     }
 
@@ -266,7 +266,7 @@ impl PartUpload for CloudUpload {
                 // No earlier part is at stake, so the caller learns of a failure at once.
                 return Ok(target.client.within(upload_timeout(&part), send()).await?);
             }
-            target.client.insist(upload_timeout(&part), send).await
+            target.client.retry_part(upload_timeout(&part), send).await
         }));
         Ok(())
     }

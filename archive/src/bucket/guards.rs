@@ -46,13 +46,13 @@ impl Outages {
         self.has_answered.load(Ordering::Relaxed)
     }
 
-    fn note_status(&self, status: http::StatusCode) {
+    fn record_status(&self, status: http::StatusCode) {
         self.has_answered.store(true, Ordering::Relaxed);
-        let may_pass = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
-        self.count.fetch_add(may_pass.into(), Ordering::Relaxed);
+        let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
+        self.count.fetch_add(is_transient.into(), Ordering::Relaxed);
     }
 
-    fn note_broken_connection(&self) {
+    fn record_broken_connection(&self) {
         self.count.fetch_add(self.has_answered().into(), Ordering::Relaxed);
     }
 }
@@ -135,8 +135,8 @@ impl GuardedClient {
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         let asks_for_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
 
-        let response = self.client.execute(request).await.inspect_err(|_| self.outages.note_broken_connection())?;
-        self.outages.note_status(response.status());
+        let response = self.client.execute(request).await.inspect_err(|_| self.outages.record_broken_connection())?;
+        self.outages.record_status(response.status());
         if asks_for_object && response.status().is_success() {
             return Ok(response);
         }
@@ -146,7 +146,7 @@ impl GuardedClient {
         let mut chunks = body.bytes_stream();
         let mut answer = Vec::new();
         while let Some(chunk) = chunks.next().await {
-            answer.extend_from_slice(&chunk.inspect_err(|_| self.outages.note_broken_connection())?);
+            answer.extend_from_slice(&chunk.inspect_err(|_| self.outages.record_broken_connection())?);
             if answer.len() > ANSWER_BYTES_MAX {
                 return Err(malformed("the answer is too long"));
             }
@@ -246,9 +246,9 @@ mod tests {
             format!("<?xml version=\"1.0\"?>\n<ListBucketResult xmlns=\"x\">{inner}</ListBucketResult>\n")
         };
         let cut = "<IsTruncated>true</IsTruncated>";
-        let sound = page(&format!("{cut}<NextContinuationToken>a</NextContinuationToken>"));
+        let valid = page(&format!("{cut}<NextContinuationToken>a</NextContinuationToken>"));
         for xml in
-            [&sound, &page(""), "<ListBucketResult/>", "\u{feff}<EnumerationResults a=\"b\"></EnumerationResults>"]
+            [&valid, &page(""), "<ListBucketResult/>", "\u{feff}<EnumerationResults a=\"b\"></EnumerationResults>"]
         {
             assert_eq!(check_listing(xml), Ok(()), "{xml}");
         }
@@ -257,6 +257,6 @@ mod tests {
         for xml in [&page(cut), &empty_token, "<!DOCTYPE html><html></html>", "<ListAllMyBucketsResult/>", "{}"] {
             assert!(check_listing(xml).is_err(), "{xml}");
         }
-        assert!((0..sound.trim_end().len()).all(|len| check_listing(sound.split_at(len).0).is_err()));
+        assert!((0..valid.trim_end().len()).all(|len| check_listing(valid.split_at(len).0).is_err()));
     }
 }

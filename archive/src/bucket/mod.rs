@@ -29,7 +29,7 @@ use crate::format::claim::ClaimName;
 use crate::format::name::ObjectName;
 pub use claims::ClaimLog;
 use directory::BucketDirectory;
-pub use listing::LinePart;
+pub use listing::TimelinePart;
 pub use retention::Retention;
 use retry::CallError;
 
@@ -139,7 +139,7 @@ impl Bucket {
     }
 
     pub(crate) fn get(&self, name: &ObjectName) -> Result<Box<dyn Read + Send>, ArchiveError> {
-        self.download(name.path())?.ok_or_else(|| ArchiveError::damaged(name, "it is listed, but missing"))
+        self.download(name.path())?.ok_or_else(|| ArchiveError::corrupt(name, "it is listed, but missing"))
     }
 
     pub(crate) fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError> {

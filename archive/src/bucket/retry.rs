@@ -65,7 +65,7 @@ impl Bucket {
         Bucket { report_retry: Some(report), ..self }
     }
 
-    pub(super) fn persist<T>(&self, mut call: impl FnMut() -> Result<T, CallError>) -> Result<T, ArchiveError> {
+    pub(super) fn with_retries<T>(&self, mut call: impl FnMut() -> Result<T, CallError>) -> Result<T, ArchiveError> {
         let Some(report) = self.report_retry else { return Ok(call()?) };
         let mut pauses = pauses().enumerate();
         loop {
@@ -82,7 +82,7 @@ impl Bucket {
     }
 
     pub(super) fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
-        self.persist(|| self.storage.folders(folder))
+        self.with_retries(|| self.storage.folders(folder))
     }
 
     /// Visits the objects of a folder whose paths sort after `after`. After a failure, an object may be visited twice.
@@ -94,7 +94,7 @@ impl Bucket {
         visit: &mut ListVisitor<'_>,
     ) -> Result<(), ArchiveError> {
         let mut count = 0;
-        self.persist(|| {
+        self.with_retries(|| {
             self.storage.list(folder, after.clone().as_deref(), &mut |listed| {
                 count += 1;
                 if count > listed_max {
@@ -116,7 +116,7 @@ impl Bucket {
 
     /// `None` if there is no such object. The reader's errors carry an `ArchiveError`.
     pub(super) fn download(&self, path: String) -> Result<Option<Box<dyn Read + Send>>, ArchiveError> {
-        let Some(input) = self.persist(|| self.storage.get(&path, 0))? else { return Ok(None) };
+        let Some(input) = self.with_retries(|| self.storage.get(&path, 0))? else { return Ok(None) };
         Ok(Some(Box::new(ResumingDownload { bucket: self.clone(), path, offset: 0, input: Some(input) })))
     }
 }
@@ -132,8 +132,8 @@ struct ResumingDownload {
 impl Read for ResumingDownload {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let ResumingDownload { bucket, path, offset, input } = self;
-        let read = bucket.persist(|| {
-            let vanished = || CallError::Final(ArchiveError::damaged(&path, "it vanished"));
+        let read = bucket.with_retries(|| {
+            let vanished = || CallError::Final(ArchiveError::corrupt(&path, "it vanished"));
             let reopen = || bucket.storage.get(path, *offset)?.ok_or_else(vanished);
             let mut open = input.take().map_or_else(reopen, Ok)?;
             let len = open.read(buffer).map_err(|error| {

@@ -10,7 +10,7 @@
 use storage::Revision;
 
 use super::name;
-use super::timeline::LineId;
+use super::timeline::TimelineId;
 
 /// Stands for a field that a claim does not have.
 const NOTHING: &str = "none";
@@ -21,23 +21,23 @@ pub enum Claim {
     /// A store is about to write, unless a running owner refuses.
     Ask {
         /// The timeline that the store begins, or falls back to after a refusal.
-        line: LineId,
+        line: TimelineId,
         /// The timeline that it wants to continue instead.
-        resumes: Option<LineId>,
+        resumes: Option<TimelineId>,
     },
     /// A running owner refuses the store that asked with this timeline.
-    Refuse(LineId),
+    Refuse(TimelineId),
     /// This timeline succeeds the current one.
     Begin {
         /// The new timeline.
-        line: LineId,
+        line: TimelineId,
         /// The newest revision of the current timeline.
         after: Revision,
     },
     /// This timeline may be production as well as the current one.
-    Contest(LineId),
+    Contest(TimelineId),
     /// An operator hands the prefix to a timeline, or to the next new store.
-    HandOver(Option<LineId>),
+    HandOver(Option<TimelineId>),
 }
 
 /// A claim in the bucket. Claims take effect in this order.
@@ -46,7 +46,7 @@ pub(crate) struct ClaimName {
     pub(crate) number: u32,
     pub(crate) claim: Claim,
     /// The newest timeline that had objects. It orders the timelines of releases that write no claims.
-    pub(crate) newest: Option<LineId>,
+    pub(crate) newest: Option<TimelineId>,
 }
 
 pub(crate) fn folder() -> String {
@@ -63,40 +63,46 @@ pub(crate) fn signal_number(path: &str) -> Option<u32> {
 }
 
 impl Claim {
-    pub(crate) fn line(self) -> Option<LineId> {
+    pub(crate) fn timeline(self) -> Option<TimelineId> {
         match self {
-            Claim::Ask { line, .. } | Claim::Refuse(line) | Claim::Begin { line, .. } | Claim::Contest(line) => {
-                Some(line)
-            }
-            Claim::HandOver(line) => line,
+            Claim::Ask { line: timeline, .. }
+            | Claim::Refuse(timeline)
+            | Claim::Begin { line: timeline, .. }
+            | Claim::Contest(timeline) => Some(timeline),
+            Claim::HandOver(timeline) => timeline,
         }
     }
 }
 
 impl ClaimName {
     pub(crate) fn path(&self) -> String {
-        let spelt = |line: Option<LineId>| line.map_or_else(|| NOTHING.to_owned(), String::from);
+        let field_text = |timeline: Option<TimelineId>| timeline.map_or_else(|| NOTHING.to_owned(), String::from);
         let (kind, detail) = match self.claim {
-            Claim::Ask { resumes, .. } => ("ask", spelt(resumes)),
-            Claim::Refuse(_) => ("refuse", spelt(None)),
+            Claim::Ask { resumes, .. } => ("ask", field_text(resumes)),
+            Claim::Refuse(_) => ("refuse", field_text(None)),
             Claim::Begin { after, .. } => ("begin", after.to_string()),
-            Claim::Contest(_) => ("contest", spelt(None)),
-            Claim::HandOver(_) => ("handover", spelt(None)),
+            Claim::Contest(_) => ("contest", field_text(None)),
+            Claim::HandOver(_) => ("handover", field_text(None)),
         };
-        format!("{}-{kind}-{}-{}-{detail}", signal_path(self.number), spelt(self.claim.line()), spelt(self.newest))
+        format!(
+            "{}-{kind}-{}-{}-{detail}",
+            signal_path(self.number),
+            field_text(self.claim.timeline()),
+            field_text(self.newest)
+        )
     }
 
     /// `None` for a path that no store writes.
     pub(crate) fn parse(path: &str) -> Option<ClaimName> {
         let fields: Vec<&str> = path.rsplit('/').next()?.split('-').collect();
-        let [number, kind, line, newest, detail] = fields[..] else { return None };
-        let line = line.parse().ok();
+        let [number, kind, timeline, newest, detail] = fields[..] else { return None };
+        let timeline = timeline.parse().ok();
         let claim = match kind {
-            "ask" => Claim::Ask { line: line?, resumes: detail.parse().ok() },
-            "refuse" => Claim::Refuse(line?),
-            "begin" => Claim::Begin { line: line?, after: Revision(detail.parse().ok()?) },
-            "contest" => Claim::Contest(line?),
-            "handover" => Claim::HandOver(line),
+            "ask" => Claim::Ask { line: timeline?, resumes: detail.parse().ok() },
+            "refuse" => Claim::Refuse(timeline?),
+            "begin" => Claim::Begin { line: timeline?, after: Revision(detail.parse().ok()?) },
+            "contest" => Claim::Contest(timeline?),
+            "handover" => Claim::HandOver(timeline),
             _ => return None,
         };
 

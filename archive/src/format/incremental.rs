@@ -8,7 +8,7 @@ use storage::access::Access;
 use storage::{Change, LeaseId, Revision};
 
 use super::name::{ObjectKind, ObjectName};
-use super::timeline::{LineId, LineSecret, RevisionTag};
+use super::timeline::{RevisionTag, TimelineId, TimelineSecret};
 use crate::format::point::Point;
 
 /// All changes up to the next mark happen within this time after a mark.
@@ -19,9 +19,9 @@ pub(crate) type LeaseTtls = BTreeMap<LeaseId, i64>;
 
 /// Whole revisions without a gap, with all that a restore needs beside their changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct Incremental {
     /// Lets a reader compute the tag of each revision.
-    pub(crate) secret: LineSecret,
+    pub(crate) secret: TimelineSecret,
     pub(crate) from: Revision,
     pub(crate) end: Point,
     /// The tag of the revision before `from`.
@@ -59,7 +59,7 @@ impl TableChanges {
     }
 }
 
-impl Piece {
+impl Incremental {
     /// The bytes of its keys and values, with their bookkeeping in memory.
     pub fn weight(&self) -> usize {
         self.changes.iter().map(|change| change.weight()).sum()
@@ -70,9 +70,9 @@ impl Piece {
         if revision < self.from { self.previous_tag } else { self.secret.tag(revision, &self.changes) }
     }
 
-    pub(crate) fn name(&self, line: LineId, is_encrypted: bool) -> ObjectName {
+    pub(crate) fn name(&self, timeline: TimelineId, is_encrypted: bool) -> ObjectName {
         let tag = self.tag_of(self.end.revision);
-        ObjectName { line, end: self.end, kind: ObjectKind::Piece { from: self.from }, tag, is_encrypted }
+        ObjectName { line: timeline, end: self.end, kind: ObjectKind::Piece { from: self.from }, tag, is_encrypted }
     }
 
     /// The first revision that has no change although it should. Every revision of a store has one.
@@ -106,12 +106,12 @@ impl Piece {
     pub(crate) fn reached_at(&self, time_ms: u64) -> Revision {
         let passed = self.marks.partition_point(|(mark_ms, _)| *mark_ms <= time_ms);
         let before_next = self.marks.get(passed).map_or(self.end.revision, |(_, next)| Revision(next.0 - 1));
-        let before_piece = Revision(self.from.0 - 1);
+        let before_first = Revision(self.from.0 - 1);
         let reached = match passed.checked_sub(1).and_then(|last| self.marks.get(last)) {
             Some((mark_ms, revision)) if time_ms - mark_ms < MARK_SPAN_MS => *revision,
             Some(_) => before_next,
-            None => before_piece,
+            None => before_first,
         };
-        reached.clamp(before_piece, self.end.revision)
+        reached.clamp(before_first, self.end.revision)
     }
 }

@@ -19,14 +19,14 @@ use storage::access::{Access, PasswordHash, Permission, Role, User};
 use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
 use super::FORMAT;
-use super::incremental::{LeaseTtls, Piece, TableChanges};
-use super::timeline::{LineSecret, RevisionTag};
+use super::incremental::{Incremental, LeaseTtls, TableChanges};
+use super::timeline::{RevisionTag, TimelineSecret};
 use crate::format::point::Point;
 
 const MAGIC: &[u8; 8] = b"STERNCHG";
 const AUTH_ENABLED_BIT: u64 = 1 << 63;
 
-impl Piece {
+impl Incremental {
     pub(crate) fn encode(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut summed = SummedOutput { out, checksum: crc32fast::Hasher::new() };
         let out = &mut summed;
@@ -45,19 +45,19 @@ impl Piece {
     }
 
     /// Keys and values share the memory of `bytes`. The error says what is wrong.
-    pub(crate) fn decode(bytes: Bytes) -> Result<Piece, String> {
-        let piece = Piece::decode_selection(bytes)?;
-        match piece.first_missing_revision() {
+    pub(crate) fn decode(bytes: Bytes) -> Result<Incremental, String> {
+        let incremental = Incremental::decode_selection(bytes)?;
+        match incremental.first_missing_revision() {
             Some(revision) => Err(format!("it lacks revision {revision}")),
-            None => Ok(piece),
+            None => Ok(incremental),
         }
     }
 
     /// As `decode`, for a piece that has the changes of some keys only.
-    pub(crate) fn decode_selection(mut bytes: Bytes) -> Result<Piece, String> {
+    pub(crate) fn decode_selection(mut bytes: Bytes) -> Result<Incremental, String> {
         let stored_checksum = bytes.split_off(bytes.len().saturating_sub(4));
         let checksum = crc32fast::hash(&bytes);
-        let input = &mut PieceInput(bytes);
+        let input = &mut IncrementalInput(bytes);
         if input.array() != Some(*MAGIC) {
             return Err("it is no piece".to_owned());
         }
@@ -67,7 +67,7 @@ impl Piece {
         if stored_checksum[..] != checksum.to_le_bytes() {
             return Err("it does not match its checksum".to_owned());
         }
-        input.piece().filter(|_| input.0.is_empty()).ok_or_else(|| "its contents are malformed".to_owned())
+        input.incremental().filter(|_| input.0.is_empty()).ok_or_else(|| "its contents are malformed".to_owned())
     }
 }
 
@@ -157,9 +157,9 @@ pub(crate) fn push_change(out: &mut dyn Write, change: &Change) -> io::Result<()
 }
 
 /// The bytes that are left. Each method returns `None` if they are malformed.
-struct PieceInput(Bytes);
+struct IncrementalInput(Bytes);
 
-impl PieceInput {
+impl IncrementalInput {
     fn take(&mut self, len: usize) -> Option<Bytes> {
         (len <= self.0.len()).then(|| self.0.split_to(len))
     }
@@ -194,11 +194,11 @@ impl PieceInput {
     }
 
     /// A false length allocates nothing, because collecting ends at the first missing item.
-    fn list<T, L: FromIterator<T>>(&mut self, item: impl Fn(&mut PieceInput) -> Option<T>) -> Option<L> {
+    fn list<T, L: FromIterator<T>>(&mut self, item: impl Fn(&mut IncrementalInput) -> Option<T>) -> Option<L> {
         (0..self.unsigned()?).map(|_| item(self)).collect()
     }
 
-    fn optional<T>(&mut self, item: impl Fn(&mut PieceInput) -> Option<T>) -> Option<Option<T>> {
+    fn optional<T>(&mut self, item: impl Fn(&mut IncrementalInput) -> Option<T>) -> Option<Option<T>> {
         if self.flag()? { item(self).map(Some) } else { Some(None) }
     }
 
@@ -206,16 +206,16 @@ impl PieceInput {
         self.list(|input| Some((LeaseId(input.number()?), input.number()?)))
     }
 
-    fn piece(&mut self) -> Option<Piece> {
-        Some(Piece {
-            secret: LineSecret(self.array()?),
+    fn incremental(&mut self) -> Option<Incremental> {
+        Some(Incremental {
+            secret: TimelineSecret(self.array()?),
             from: self.revision()?,
             end: Point { revision: self.revision()?, time_ms: self.unsigned()? },
             previous_tag: RevisionTag(self.unsigned()?),
             confirmed: self.revision()?,
             marks: self.list(|input| Some((input.unsigned()?, input.revision()?)))?,
             named_leases: self.leases()?,
-            tables: self.optional(PieceInput::tables)?,
+            tables: self.optional(IncrementalInput::tables)?,
             changes: self.list(|input| input.change().map(Arc::new))?,
         })
     }
@@ -231,7 +231,7 @@ impl PieceInput {
             ended,
             access_revision: revision_and_switch & !AUTH_ENABLED_BIT,
             is_auth_enabled: revision_and_switch & AUTH_ENABLED_BIT != 0,
-            access: self.optional(PieceInput::access)?.map(Arc::new),
+            access: self.optional(IncrementalInput::access)?.map(Arc::new),
         })
     }
 
@@ -239,13 +239,14 @@ impl PieceInput {
         let is_enabled = self.flag()?;
         let revision = self.unsigned()?;
         let users: Vec<_> = self.list(|input| Some((input.text()?, input.user()?)))?;
-        let roles: Vec<_> = self.list(|input| Some((input.text()?, Role::new(input.list(PieceInput::permission)?))))?;
+        let roles: Vec<_> =
+            self.list(|input| Some((input.text()?, Role::new(input.list(IncrementalInput::permission)?))))?;
         Some(Access::new(is_enabled, revision, users, roles))
     }
 
     fn user(&mut self) -> Option<User> {
-        let password = self.optional(PieceInput::bytes)?.map(|hash| PasswordHash(Bytes::copy_from_slice(&hash)));
-        Some(User::new(password, self.list(PieceInput::text)?))
+        let password = self.optional(IncrementalInput::bytes)?.map(|hash| PasswordHash(Bytes::copy_from_slice(&hash)));
+        Some(User::new(password, self.list(IncrementalInput::text)?))
     }
 
     fn permission(&mut self) -> Option<Permission> {

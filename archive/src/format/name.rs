@@ -5,7 +5,7 @@ use std::fmt;
 use storage::Revision;
 
 use super::FORMAT;
-use super::timeline::{LineId, RevisionTag};
+use super::timeline::{RevisionTag, TimelineId};
 use crate::format::point::Point;
 
 /// No store reaches this revision or this time, and sums below them cannot overflow.
@@ -31,7 +31,7 @@ pub enum ObjectKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
     /// Its line.
-    pub line: LineId,
+    pub line: TimelineId,
     /// Its last revision, and a time at which the store had reached that revision.
     pub end: Point,
     /// What it holds.
@@ -47,40 +47,40 @@ pub(crate) fn root() -> String {
     format!("v{FORMAT}")
 }
 
-pub(crate) fn description_path(line: LineId) -> String {
-    format!("{}/{line}/line.json", root())
+pub(crate) fn description_path(timeline: TimelineId) -> String {
+    format!("{}/{timeline}/line.json", root())
 }
 
-pub(crate) fn fulls_folder(line: LineId) -> String {
-    format!("{}/{line}/full", root())
+pub(crate) fn full_snapshots_folder(timeline: TimelineId) -> String {
+    format!("{}/{timeline}/full", root())
 }
 
-pub(crate) fn pieces_folder(line: LineId) -> String {
-    format!("{}/{line}/piece", root())
+pub(crate) fn incrementals_folder(timeline: TimelineId) -> String {
+    format!("{}/{timeline}/piece", root())
 }
 
 /// Sorts right before the first piece that ends at a revision.
-pub(crate) fn before_pieces_to(line: LineId, revision: Revision) -> String {
-    format!("{}/{:019}", pieces_folder(line), revision.0)
+pub(crate) fn before_incrementals_to(timeline: TimelineId, revision: Revision) -> String {
+    format!("{}/{:019}", incrementals_folder(timeline), revision.0)
 }
 
 impl ObjectName {
     /// The path below the prefix.
     pub fn path(&self) -> String {
-        let ObjectName { line, end: Point { revision, time_ms }, kind, tag, is_encrypted } = *self;
+        let ObjectName { line: timeline, end: Point { revision, time_ms }, kind, tag, is_encrypted } = *self;
         let to = revision.0;
         let tag = tag.0;
         let file = match kind {
             ObjectKind::Full { recipients } => format!("full/{to:019}-{time_ms:014}-{tag:016x}-{recipients:08x}.db.gz"),
             ObjectKind::Piece { from } => format!("piece/{to:019}-{:019}-{time_ms:014}-{tag:016x}.chg.gz", from.0),
         };
-        format!("{}/{line}/{file}{}", root(), if is_encrypted { ENCRYPTED } else { "" })
+        format!("{}/{timeline}/{file}{}", root(), if is_encrypted { ENCRYPTED } else { "" })
     }
 
     /// `None` for a path that no server writes.
     pub(crate) fn parse(path: &str) -> Option<ObjectName> {
         let number = |text: &str| text.parse::<i64>().ok().filter(|number| (1..NUMBER_MAX).contains(number));
-        let [_, line, folder, file] = path.split('/').collect::<Vec<_>>()[..] else { return None };
+        let [_, timeline, folder, file] = path.split('/').collect::<Vec<_>>()[..] else { return None };
         let fields: Vec<&str> = file.split_once('.')?.0.split('-').collect();
         let (to, time, tag, kind) = match (folder, fields.as_slice()) {
             ("full", [to, time, tag, keys]) => {
@@ -90,7 +90,7 @@ impl ObjectName {
             _ => return None,
         };
         let name = ObjectName {
-            line: line.parse().ok()?,
+            line: timeline.parse().ok()?,
             end: Point { revision: Revision(number(to)?), time_ms: number(time)?.cast_unsigned() },
             kind,
             tag: RevisionTag(u64::from_str_radix(tag, 16).ok()?),

@@ -18,7 +18,7 @@ impl Point {
     /// The time to the millisecond, in a form that the commands read back.
     pub fn exact_time(self) -> String {
         let time = self.time_ms.try_into().ok().and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
-        time.map_or_else(|| spelt_time(self.time_ms), |time| time.to_string())
+        time.map_or_else(|| format_time(self.time_ms), |time| time.to_string())
     }
 
     /// The same point at its next whole second. A span that begins here covers the time that is printed for it.
@@ -29,12 +29,12 @@ impl Point {
 
 impl fmt::Display for Point {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (revision {})", spelt_time(self.time_ms), self.revision)
+        write!(f, "{} (revision {})", format_time(self.time_ms), self.revision)
     }
 }
 
 /// A time in the user's zone, in a form that the commands read back.
-pub(crate) fn spelt_time(time_ms: u64) -> String {
+pub(crate) fn format_time(time_ms: u64) -> String {
     match time_ms.try_into().ok().and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok()) {
         Some(time) => time.to_zoned_datetime(TimeZone::system()).strftime("%F %T %:z").to_string(),
         None => format!("{time_ms} ms after 1970"),

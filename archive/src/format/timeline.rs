@@ -15,7 +15,7 @@ use super::incremental_bytes::push_change;
 /// The name of a line. Later lines sort later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct LineId {
+pub struct TimelineId {
     begun_ms: u64,
     random: u32,
 }
@@ -27,25 +27,25 @@ const TIME_MS_MAX: u64 = (1 << (4 * TIME_DIGITS)) - 1;
 
 /// The line and the revision that another line goes on from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LineParent {
+pub struct TimelineParent {
     /// The earlier line.
-    pub line: LineId,
+    pub line: TimelineId,
     /// The restored revision, or else the store's revision when the later line began.
     pub revision: Revision,
 }
 
 /// Everything that a server needs to go on with a line. `Debug` hides the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LineKey {
+pub struct TimelineKey {
     /// The name of the line.
-    pub id: LineId,
+    pub id: TimelineId,
     /// `None` if the store had no backup before.
-    pub parent: Option<LineParent>,
-    pub(crate) secret: LineSecret,
+    pub parent: Option<TimelineParent>,
+    pub(crate) secret: TimelineSecret,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LineSecret(pub(crate) [u8; 32]);
+pub(crate) struct TimelineSecret(pub(crate) [u8; 32]);
 
 /// A short hash of the changes of one revision, keyed with the secret of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,35 +53,40 @@ pub(crate) struct RevisionTag(pub(crate) u64);
 
 /// The contents of `line.json`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LineDescription {
+pub(crate) struct TimelineDescription {
     pub(crate) format: u32,
     /// In hex, as etcdctl prints it.
     pub(crate) cluster: String,
     pub(crate) begun_ms: u64,
-    pub(crate) parent: Option<LineParent>,
+    pub(crate) parent: Option<TimelineParent>,
     /// The `--backup-keep` with which the line began; `None` if its release did not note it.
     pub(crate) keep_ms: Option<u64>,
 }
 
-impl LineId {
+impl TimelineId {
     /// The time at which its store claimed the prefix, or a little later.
     pub(crate) fn begun_ms(self) -> u64 {
         self.begun_ms
     }
 }
 
-impl LineKey {
+impl TimelineKey {
     /// A new line, which sorts after `newest` whatever the clock says.
-    pub fn begin(now_ms: u64, newest: Option<LineId>, parent: Option<LineParent>, entropy: &dyn Entropy) -> LineKey {
+    pub fn begin(
+        now_ms: u64,
+        newest: Option<TimelineId>,
+        parent: Option<TimelineParent>,
+        entropy: &dyn Entropy,
+    ) -> TimelineKey {
         let begun_ms = now_ms.max(newest.map_or(0, |newest| newest.begun_ms + 1)).min(TIME_MS_MAX);
         let random = u32::try_from(entropy.next_u64() >> 32).expect("32 bits are left");
         let mut secret = [0; 32];
         secret.chunks_mut(8).for_each(|part| part.copy_from_slice(&entropy.next_u64().to_le_bytes()));
-        LineKey { id: LineId { begun_ms, random }, parent, secret: LineSecret(secret) }
+        TimelineKey { id: TimelineId { begun_ms, random }, parent, secret: TimelineSecret(secret) }
     }
 
-    pub(crate) fn description(&self, cluster: u64, keep_ms: u64) -> LineDescription {
-        LineDescription {
+    pub(crate) fn description(&self, cluster: u64, keep_ms: u64) -> TimelineDescription {
+        TimelineDescription {
             format: super::FORMAT,
             cluster: format!("{cluster:x}"),
             begun_ms: self.id.begun_ms,
@@ -91,7 +96,7 @@ impl LineKey {
     }
 }
 
-impl LineSecret {
+impl TimelineSecret {
     /// The tag of a revision. `changes` is in order, and may have other revisions too.
     pub(crate) fn tag<C: Borrow<Change>>(&self, revision: Revision, changes: &[C]) -> RevisionTag {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
@@ -105,48 +110,48 @@ impl LineSecret {
     }
 }
 
-impl fmt::Debug for LineKey {
+impl fmt::Debug for TimelineKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LineKey").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("TimelineKey").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-impl fmt::Debug for LineSecret {
+impl fmt::Debug for TimelineSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LineSecret(..)")
+        f.write_str("TimelineSecret(..)")
     }
 }
 
-impl fmt::Display for LineId {
+impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:0TIME_DIGITS$x}{:0RANDOM_DIGITS$x}", self.begun_ms, self.random)
     }
 }
 
-impl FromStr for LineId {
+impl FromStr for TimelineId {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<LineId, String> {
+    fn from_str(text: &str) -> Result<TimelineId, String> {
         let parse = || {
             let (time, random) = text.split_at_checked(TIME_DIGITS)?;
             let begun_ms = u64::from_str_radix(time, 16).ok()?;
-            Some(LineId { begun_ms, random: u32::from_str_radix(random, 16).ok()? })
+            Some(TimelineId { begun_ms, random: u32::from_str_radix(random, 16).ok()? })
         };
         let exact = parse().filter(|id| id.to_string() == text);
         exact.ok_or_else(|| "not the name of a line, as `sternpost backup list` prints it".to_owned())
     }
 }
 
-impl From<LineId> for String {
-    fn from(id: LineId) -> String {
+impl From<TimelineId> for String {
+    fn from(id: TimelineId) -> String {
         id.to_string()
     }
 }
 
-impl TryFrom<String> for LineId {
+impl TryFrom<String> for TimelineId {
     type Error = String;
 
-    fn try_from(text: String) -> Result<LineId, String> {
+    fn try_from(text: String) -> Result<TimelineId, String> {
         text.parse()
     }
 }

@@ -7,7 +7,7 @@ use storage::{Revision, SnapshotFile};
 
 use super::choice::Moment;
 use crate::error::ArchiveError;
-use crate::format::incremental::{LeaseTtls, Piece, TableChanges};
+use crate::format::incremental::{Incremental, LeaseTtls, TableChanges};
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
 use crate::format::timeline::RevisionTag;
@@ -26,7 +26,7 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    pub(super) fn of_full(name: &ObjectName, snapshot: &SnapshotFile) -> Chain {
+    pub(super) fn of_full_snapshot(name: &ObjectName, snapshot: &SnapshotFile) -> Chain {
         Chain {
             end: name.end,
             tag: name.tag,
@@ -38,19 +38,24 @@ impl Chain {
     }
 
     /// False if another store wrote the piece.
-    pub(super) fn has_past_of(&self, piece: &Piece) -> bool {
-        piece.tag_of(self.end.revision) == self.tag
+    pub(super) fn is_continued_by(&self, incremental: &Incremental) -> bool {
+        incremental.tag_of(self.end.revision) == self.tag
     }
 
     /// Joins a piece that continues the chain, as far as it lies before `goal`. Takes all other changes out of the
     /// piece. Errors: `Damaged`, or `Refused` for an undated time, with the chain unchanged.
-    pub(super) fn join(&mut self, name: &ObjectName, piece: &mut Piece, goal: Moment) -> Result<(), ArchiveError> {
+    pub(super) fn join(
+        &mut self,
+        name: &ObjectName,
+        incremental: &mut Incremental,
+        goal: Moment,
+    ) -> Result<(), ArchiveError> {
         let reached = self.end.revision;
-        if !self.has_past_of(piece) {
+        if !self.is_continued_by(incremental) {
             return Err(ArchiveError::forked(name, reached));
         }
         if let Moment::Time(time_ms) = goal
-            && let Some((first, last)) = piece.undated_at(time_ms)
+            && let Some((first, last)) = incremental.undated_at(time_ms)
         {
             return Err(ArchiveError::Refused(format!(
                 "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
@@ -58,31 +63,31 @@ impl Chain {
             )));
         }
 
-        let is_whole = goal.includes(piece.end);
-        let tables = piece.tables.take();
+        let is_whole = goal.includes(incremental.end);
+        let tables = incremental.tables.take();
         let last = match goal {
             Moment::Revision(revision) if !is_whole => revision,
-            Moment::Time(time_ms) if !is_whole => piece.reached_at(time_ms).max(reached),
-            _ => piece.end.revision,
+            Moment::Time(time_ms) if !is_whole => incremental.reached_at(time_ms).max(reached),
+            _ => incremental.end.revision,
         };
         let misses_access =
             tables.as_ref().is_some_and(|new| new.access.is_none() && new.compare_access(&self.access).is_gt());
         if misses_access && (is_whole || last > reached) {
-            return Err(ArchiveError::damaged(name, "an earlier piece with users and roles is missing"));
+            return Err(ArchiveError::corrupt(name, "an earlier piece with users and roles is missing"));
         }
         if last > reached {
-            self.tag = piece.tag_of(last);
+            self.tag = incremental.tag_of(last);
         }
         let is_taken = |revision: Revision| reached < revision && revision <= last;
-        piece.changes.retain(|change| is_taken(change.at.main));
-        piece.marks.retain(|(_, revision)| is_taken(*revision));
-        piece.from = reached.next();
+        incremental.changes.retain(|change| is_taken(change.at.main));
+        incremental.marks.retain(|(_, revision)| is_taken(*revision));
+        incremental.from = reached.next();
         if !is_whole {
-            let marked_ms = piece.marks.last().map_or(0, |(time_ms, _)| *time_ms);
-            piece.end = Point { revision: last, time_ms: marked_ms.max(self.end.time_ms) };
+            let marked_ms = incremental.marks.last().map_or(0, |(time_ms, _)| *time_ms);
+            incremental.end = Point { revision: last, time_ms: marked_ms.max(self.end.time_ms) };
         }
-        self.end = piece.end;
-        self.other_leases.append(&mut piece.named_leases);
+        self.end = incremental.end;
+        self.other_leases.append(&mut incremental.named_leases);
         if let Some(mut tables) = tables.filter(|_| is_whole) {
             if tables.is_whole {
                 self.leases.clear();

@@ -8,12 +8,12 @@ use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest};
 use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
-use crate::catalog::{Catalog, LineObjects};
+use crate::catalog::{Catalog, TimelineObjects};
 use crate::error::ArchiveError;
-use crate::format::incremental::Piece;
+use crate::format::incremental::Incremental;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
-use crate::format::timeline::LineId;
+use crate::format::timeline::TimelineId;
 
 const SCAN_KEYS: usize = 1024;
 
@@ -31,7 +31,7 @@ pub struct CheckReport {
 /// The findings about one line, and the circumstances of its trial restore.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct LineCheck {
+pub struct TimelineCheck {
     /// The findings.
     pub report: CheckReport,
     /// The bytes of the temporary files of that restore, and of its data directory.
@@ -45,7 +45,7 @@ pub struct LineCheck {
 struct KeySums(HashMap<KeyHash, u64>);
 
 impl KeySums {
-    fn of_full(snapshot: &SnapshotFile) -> Result<KeySums, storage::Error> {
+    fn of_full_snapshot(snapshot: &SnapshotFile) -> Result<KeySums, storage::Error> {
         let mut sums = KeySums::default();
         snapshot.each_change(|change| {
             sums.apply(&change);
@@ -89,70 +89,73 @@ impl KeySums {
 pub fn check_line(
     reader: &Reader<'_>,
     catalog: &Catalog,
-    line: &LineObjects,
+    timeline: &TimelineObjects,
     environment: &Environment,
     progress: &mut dyn FnMut(Progress<'_>),
-) -> Result<LineCheck, ArchiveError> {
-    let mut walk = LineWalk::default();
-    walk.report.faults.extend(line.holes().iter().map(|hole| format!("there is a hole {hole}")));
-    if catalog.lacks_full_of(line) {
-        walk.report.faults.push(format!("the line {} has pieces, but no full to restore them with", line.id));
+) -> Result<TimelineCheck, ArchiveError> {
+    let mut walk = TimelineWalk::default();
+    walk.report.faults.extend(timeline.holes().iter().map(|hole| format!("there is a hole {hole}")));
+    if catalog.lacks_full_snapshot_of(timeline) {
+        walk.report.faults.push(format!("the line {} has pieces, but no full to restore them with", timeline.id));
     }
-    let mut pruned = PrunedPart { reader, catalog, oldest_full: None };
-    let mut pieces = reader.pieces(line.pieces());
-    for object in &line.objects {
+    let mut pruned = PrunedPart { reader, catalog, oldest_full_snapshot: None };
+    let mut incrementals = reader.incrementals(timeline.pieces());
+    for object in &timeline.objects {
         let name = &object.name;
-        let taken = if name.is_full() {
-            reader.full(name, progress).and_then(|snapshot| walk.take_full(name, &snapshot))
+        let checked = if name.is_full() {
+            reader.full_snapshot(name, progress).and_then(|snapshot| walk.check_full_snapshot(name, &snapshot))
         } else {
             progress(Progress::Downloaded(object.bytes));
-            pieces.next().map_or(Ok(()), |(_, piece)| walk.take_piece(name, piece?))
+            incrementals.next().map_or(Ok(()), |(_, incremental)| walk.check_incremental(name, incremental?))
         };
-        if taken.as_ref().is_err_and(ArchiveError::concerns_one_object) && pruned.includes(name)? {
+        if checked.as_ref().is_err_and(ArchiveError::concerns_one_object) && pruned.includes(name)? {
             walk.state = None;
         } else {
-            walk.note(taken)?;
+            walk.record_fault(checked)?;
         }
     }
 
     let mut is_outdated = false;
-    if let Some(newest) = line.fulls().next_back() {
-        let tried = walk.try_restore(reader, catalog, line.id, environment);
+    if let Some(newest) = timeline.fulls().next_back() {
+        let tried = walk.try_restore(reader, catalog, timeline.id, environment);
         is_outdated = tried.is_err() && pruned.includes(&newest.name)?;
-        walk.note(if is_outdated { Ok(()) } else { tried })?;
+        walk.record_fault(if is_outdated { Ok(()) } else { tried })?;
     }
-    Ok(LineCheck { report: walk.report, restore_bytes: walk.restore_bytes, is_outdated })
+    Ok(TimelineCheck { report: walk.report, restore_bytes: walk.restore_bytes, is_outdated })
 }
 
 /// The objects that a server has pruned since they were listed.
 struct PrunedPart<'a> {
     reader: &'a Reader<'a>,
     catalog: &'a Catalog,
-    oldest_full: Option<ObjectName>,
+    oldest_full_snapshot: Option<ObjectName>,
 }
 
 impl PrunedPart<'_> {
     fn includes(&mut self, name: &ObjectName) -> Result<bool, ArchiveError> {
-        if self.oldest_full.is_none_or(|oldest| oldest <= *name) {
-            self.oldest_full = self.reader.bucket.fulls(name.line)?.first().map(|full| full.name);
+        if self.oldest_full_snapshot.is_none_or(|oldest| oldest <= *name) {
+            self.oldest_full_snapshot =
+                self.reader.bucket.fulls(name.line)?.first().map(|full_snapshot| full_snapshot.name);
         }
         // A server prunes all of a line only if that line is no longer current.
-        let had_full = self.catalog.line(name.line).is_some_and(|line| line.fulls().next().is_some());
-        Ok(self.oldest_full.map_or(had_full && !self.catalog.ownership.is_current(name.line), |oldest| *name < oldest))
+        let had_full_snapshot = self.catalog.line(name.line).is_some_and(|timeline| timeline.fulls().next().is_some());
+        Ok(self
+            .oldest_full_snapshot
+            .map_or(had_full_snapshot && !self.catalog.ownership.is_current(name.line), |oldest| *name < oldest))
     }
 }
 
 #[derive(Default)]
-struct LineWalk {
+struct TimelineWalk {
     report: CheckReport,
     restore_bytes: (u64, u64),
     /// The state after the objects so far; `None` before the first sound full.
     state: Option<(Chain, KeySums)>,
 }
 
-impl LineWalk {
+impl TimelineWalk {
     /// Keeps the fault of an object, and passes other errors on.
-    fn note(&mut self, outcome: Result<(), ArchiveError>) -> Result<(), ArchiveError> {
+    fn record_fault(&mut self, outcome: Result<(), ArchiveError>) -> Result<(), ArchiveError> {
         match outcome {
             Err(error) if error.concerns_one_object() => {
                 let fault = error.to_string();
@@ -165,19 +168,19 @@ impl LineWalk {
         }
     }
 
-    fn take_full(&mut self, name: &ObjectName, snapshot: &SnapshotFile) -> Result<(), ArchiveError> {
-        let sums = KeySums::of_full(snapshot)?;
+    fn check_full_snapshot(&mut self, name: &ObjectName, snapshot: &SnapshotFile) -> Result<(), ArchiveError> {
+        let sums = KeySums::of_full_snapshot(snapshot)?;
         let earlier = self.state.take().filter(|(chain, _)| chain.end.revision == name.end.revision);
         self.report.compared_fulls += usize::from(earlier.is_some());
         let differs = earlier.is_some_and(|(_, expected)| expected != sums);
-        self.state = Some((Chain::of_full(name, snapshot), sums));
-        if differs { Err(ArchiveError::damaged(name, "it differs from the objects that lead to it")) } else { Ok(()) }
+        self.state = Some((Chain::of_full_snapshot(name, snapshot), sums));
+        if differs { Err(ArchiveError::corrupt(name, "it differs from the objects that lead to it")) } else { Ok(()) }
     }
 
-    fn take_piece(&mut self, name: &ObjectName, mut piece: Piece) -> Result<(), ArchiveError> {
+    fn check_incremental(&mut self, name: &ObjectName, mut incremental: Incremental) -> Result<(), ArchiveError> {
         if let Some((chain, sums)) = self.state.as_mut().filter(|(chain, _)| name.continues(chain.end)) {
-            chain.join(name, &mut piece, Moment::Newest)?;
-            piece.changes.iter().for_each(|change| sums.apply(change));
+            chain.join(name, &mut incremental, Moment::Newest)?;
+            incremental.changes.iter().for_each(|change| sums.apply(change));
         }
         Ok(())
     }
@@ -186,14 +189,14 @@ impl LineWalk {
         &mut self,
         reader: &Reader<'_>,
         catalog: &Catalog,
-        line: LineId,
+        timeline: TimelineId,
         environment: &Environment,
     ) -> Result<(), ArchiveError> {
-        let choice = RestoreRequest { line: Some(line), ..RestoreRequest::default() };
+        let choice = RestoreRequest { line: Some(timeline), ..RestoreRequest::default() };
         let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
         let download = reader.download_planned(catalog, &plan, &|_| true, &mut |_| {})?;
-        let place = reader.temporary_directory()?;
-        let dir = place.path().join("data");
+        let temp_dir = reader.temporary_directory()?;
+        let dir = temp_dir.path().join("data");
         let restored = download.restore(&dir, 0, environment, &mut |_| {})?;
         let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
         options.ballast_bytes = 0;
@@ -203,7 +206,10 @@ impl LineWalk {
         let found = KeySums::of_keyspace(&keyspace, restored.revision)?;
         keyspace.close()?;
         if self.state.as_ref().is_none_or(|(_, expected)| *expected != found) {
-            return Err(ArchiveError::damaged(format!("the line {line}"), "its restored keys differ from its objects"));
+            return Err(ArchiveError::corrupt(
+                format!("the line {timeline}"),
+                "its restored keys differ from its objects",
+            ));
         }
         self.restore_bytes = (plan.bytes, restored.import.size_bytes);
         self.report.restored = Some((download.end(), restored.import.keys));

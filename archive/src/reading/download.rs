@@ -15,16 +15,16 @@ use tempfile::TempDir;
 use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest, Route};
 use super::packed::{PackedFile, PackedWriter};
-use super::prefetch::PieceDownloads;
-use crate::bucket::{Bucket, LinePart};
-use crate::catalog::{Catalog, LineObjects, StoredObject};
+use super::prefetch::IncrementalDownloads;
+use crate::bucket::{Bucket, TimelinePart};
+use crate::catalog::{Catalog, StoredObject, TimelineObjects};
 use crate::error::ArchiveError;
 use crate::format::envelope;
-use crate::format::incremental::Piece;
+use crate::format::incremental::Incremental;
 use crate::format::keys::Identities;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
-use crate::format::timeline::LineId;
+use crate::format::timeline::TimelineId;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -59,7 +59,7 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct Download {
     /// The line.
-    pub line: LineId,
+    pub line: TimelineId,
     /// What the user should know: damage that was passed by, or an earlier end than was asked for.
     pub notes: Vec<String>,
     /// True if the line goes on after the last moment that was asked for.
@@ -75,7 +75,7 @@ pub struct Download {
 #[derive(Debug)]
 pub struct RestorePlan {
     choice: RestoreRequest,
-    line: LineObjects,
+    timeline: TimelineObjects,
     /// The size of the full and its pieces. The temporary files take about as much.
     pub bytes: u64,
     /// The size of the full.
@@ -86,14 +86,14 @@ impl RestorePlan {
     /// Chooses the line, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the moment;
     /// `Bucket`.
     pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreRequest) -> Result<RestorePlan, ArchiveError> {
-        let outline = choice.choose_line(catalog)?;
-        let line =
+        let outline = choice.choose_timeline(catalog)?;
+        let timeline =
             if catalog.is_complete { outline.clone() } else { bucket.objects_of(outline, choice.part_of(outline))? };
 
-        let route = choice.route(catalog, &line)?;
-        let full = *route.fulls.first().expect("a route has a full");
-        let bytes = route.bytes_from(&full);
-        Ok(RestorePlan { choice: *choice, line, bytes, full_bytes: full.bytes })
+        let route = choice.route(catalog, &timeline)?;
+        let full_snapshot = *route.full_snapshots.first().expect("a route has a full");
+        let bytes = route.bytes_from(&full_snapshot);
+        Ok(RestorePlan { choice: *choice, timeline, bytes, full_bytes: full_snapshot.bytes })
     }
 }
 
@@ -108,10 +108,10 @@ struct Joining<'a> {
 }
 
 impl Joining<'_> {
-    fn spool(&mut self, mut piece: Piece) -> io::Result<()> {
-        piece.changes.retain(|change| (self.is_wanted)(&change.key));
+    fn spool(&mut self, mut incremental: Incremental) -> io::Result<()> {
+        incremental.changes.retain(|change| (self.is_wanted)(&change.key));
         let start = self.spool.len();
-        piece.encode(&mut self.spool)?;
+        incremental.encode(&mut self.spool)?;
         self.spooled_lens.push(usize::try_from(self.spool.len() - start).map_err(io::Error::other)?);
         Ok(())
     }
@@ -123,9 +123,9 @@ impl Download {
         self.chain.end
     }
 
-    pub(super) fn each_piece(
+    pub(super) fn each_incremental(
         &self,
-        mut take: impl FnMut(Piece) -> Result<(), ArchiveError>,
+        mut take: impl FnMut(Incremental) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         let failure = |error| ArchiveError::local("reading a temporary file", &error);
         let mut offset = 0;
@@ -133,7 +133,7 @@ impl Download {
             let mut bytes = vec![0; *len];
             self.spool.read_at(offset, &mut bytes).map_err(failure)?;
             offset += *len as u64;
-            take(Piece::decode_selection(bytes.into()).map_err(|why| failure(io::Error::other(why)))?)?;
+            take(Incremental::decode_selection(bytes.into()).map_err(|why| failure(io::Error::other(why)))?)?;
         }
         Ok(())
     }
@@ -150,29 +150,29 @@ impl Reader<'_> {
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Download, ArchiveError> {
         let choice = &plan.choice;
-        let route = choice.route(catalog, &plan.line)?;
+        let route = choice.route(catalog, &plan.timeline)?;
         self.check_space(plan.full_bytes)?;
-        let (mut joining, passed_by) = self.first_sound_full(&route, is_wanted, progress)?;
+        let (mut joining, skipped_error) = self.first_intact_full_snapshot(&route, is_wanted, progress)?;
 
-        let mut damage = self.join_pieces(&mut joining, &route, progress)?;
-        if damage.is_some() && joining.chain.end < route.span.first {
+        let mut corruption = self.join_incrementals(&mut joining, &route, progress)?;
+        if corruption.is_some() && joining.chain.end < route.span.first {
             // The fallback lies before a hole, so the full after the hole is the cause.
-            damage = passed_by.or(damage);
+            corruption = skipped_error.or(corruption);
         }
-        if damage.is_none() && route.is_open_ended {
-            damage = self.judge_stray_pieces(&mut joining, &route)?;
+        if corruption.is_none() && route.is_open_ended {
+            corruption = self.check_stray_incrementals(&mut joining, &route)?;
         }
-        match damage {
+        match corruption {
             Some(error) if !choice.until_damage => return Err(error),
             Some(error) => joining.notes.push(format!("{error}; the state is that of {}", joining.chain.end)),
-            None if choice.later.is_none() => self.note_later_users(&mut joining, catalog, route.line.id),
+            None if choice.later.is_none() => self.warn_of_later_users(&mut joining, catalog, route.timeline.id),
             None => {}
         }
 
         let Joining { notes, snapshot, chain, spool, spooled_lens, .. } = joining;
         let spool = spool.finish().map_err(|error| self.scratch_failure(&error))?;
         let has_later = route.goal != Moment::Newest;
-        Ok(Download { line: route.line.id, notes, has_later, snapshot, chain, spool, spooled_lens })
+        Ok(Download { line: route.timeline.id, notes, has_later, snapshot, chain, spool, spooled_lens })
     }
 
     fn check_space(&self, bytes: u64) -> Result<(), ArchiveError> {
@@ -187,7 +187,7 @@ impl Reader<'_> {
     }
 
     /// Also returns the error of the best full, if another one stands in for it.
-    fn first_sound_full<'a>(
+    fn first_intact_full_snapshot<'a>(
         &self,
         route: &Route<'_>,
         is_wanted: &'a dyn Fn(&[u8]) -> bool,
@@ -195,11 +195,11 @@ impl Reader<'_> {
     ) -> Result<(Joining<'a>, Option<ArchiveError>), ArchiveError> {
         let mut notes = route.notes.clone();
         let mut first_error = None;
-        for full in &route.fulls {
-            progress(Progress::Begins { full: &full.name, bytes: route.bytes_from(full) });
-            match self.full(&full.name, progress) {
+        for full_snapshot in &route.full_snapshots {
+            progress(Progress::Begins { full: &full_snapshot.name, bytes: route.bytes_from(full_snapshot) });
+            match self.full_snapshot(&full_snapshot.name, progress) {
                 Ok(snapshot) => {
-                    let chain = Chain::of_full(&full.name, &snapshot);
+                    let chain = Chain::of_full_snapshot(&full_snapshot.name, &snapshot);
                     let spool = PackedWriter::new(self.temporary_file()?);
                     return Ok((
                         Joining { notes, snapshot, chain, spool, spooled_lens: Vec::new(), is_wanted },
@@ -217,7 +217,7 @@ impl Reader<'_> {
     }
 
     /// Downloads a full, and checks all of it.
-    pub(super) fn full(
+    pub(super) fn full_snapshot(
         &self,
         name: &ObjectName,
         progress: &mut dyn FnMut(Progress<'_>),
@@ -233,33 +233,37 @@ impl Reader<'_> {
         }
         let file = file.finish().map_err(|error| self.scratch_failure(&error))?;
         let snapshot = SnapshotFile::of_file(Arc::new(file)).map_err(|error| match error {
-            storage::Error::Corrupt { reason, .. } => ArchiveError::damaged(name, reason),
+            storage::Error::Corrupt { reason, .. } => ArchiveError::corrupt(name, reason),
             other => other.into(),
         })?;
         if snapshot.info().revision != name.end.revision {
-            return Err(ArchiveError::damaged(name, format!("it has revision {}", snapshot.info().revision)));
+            return Err(ArchiveError::corrupt(name, format!("it has revision {}", snapshot.info().revision)));
         }
         Ok(snapshot)
     }
 
     /// Returns the damage that keeps the chain from the goal, if there is any.
-    fn join_pieces(
+    fn join_incrementals(
         &self,
         joining: &mut Joining<'_>,
         route: &Route<'_>,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Option<ArchiveError>, ArchiveError> {
         let mut failed: Option<(ObjectName, ArchiveError)> = None;
-        route.check_one_past(joining.chain.end)?;
-        for (StoredObject { name, bytes }, piece) in self.pieces(route.pieces_after(joining.chain.end)) {
+        route.check_no_fork(joining.chain.end)?;
+        for (StoredObject { name, bytes }, incremental) in
+            self.incrementals(route.incrementals_after(joining.chain.end))
+        {
             progress(Progress::Downloaded(bytes));
             if !name.continues(joining.chain.end) {
                 continue;
             }
-            let is_fork = piece.as_ref().is_ok_and(|piece| !joining.chain.has_past_of(piece));
-            match piece.and_then(|mut piece| joining.chain.join(&name, &mut piece, route.goal).map(|()| piece)) {
-                Ok(piece) => {
-                    joining.spool(piece).map_err(|error| self.scratch_failure(&error))?;
+            let is_fork = incremental.as_ref().is_ok_and(|incremental| !joining.chain.is_continued_by(incremental));
+            match incremental.and_then(|mut incremental| {
+                joining.chain.join(&name, &mut incremental, route.goal).map(|()| incremental)
+            }) {
+                Ok(incremental) => {
+                    joining.spool(incremental).map_err(|error| self.scratch_failure(&error))?;
                     if !route.goal.includes(name.end) || route.goal == Moment::Revision(name.end.revision) {
                         return Ok(None);
                     }
@@ -281,15 +285,17 @@ impl Reader<'_> {
     }
 
     /// Tells a piece that was lost from one whose upload the server's end has cut off.
-    fn judge_stray_pieces(
+    fn check_stray_incrementals(
         &self,
         joining: &mut Joining<'_>,
         route: &Route<'_>,
     ) -> Result<Option<ArchiveError>, ArchiveError> {
-        let Some((_, newest)) = self.pieces(route.line.stray_pieces().next_back()).next() else { return Ok(None) };
+        let Some((_, newest)) = self.incrementals(route.timeline.stray_pieces().next_back()).next() else {
+            return Ok(None);
+        };
         let end = joining.chain.end;
         match newest {
-            Ok(piece) if piece.confirmed <= end.revision => {
+            Ok(incremental) if incremental.confirmed <= end.revision => {
                 joining.notes.push(format!("the uploads after {end} did not all finish"));
                 Ok(None)
             }
@@ -298,24 +304,27 @@ impl Reader<'_> {
         }
     }
 
-    fn note_later_users(&self, joining: &mut Joining<'_>, catalog: &Catalog, line: LineId) {
-        let Some(outline) = catalog.line(line) else { return };
+    fn warn_of_later_users(&self, joining: &mut Joining<'_>, catalog: &Catalog, timeline: TimelineId) {
+        let Some(outline) = catalog.line(timeline) else { return };
         // An outline lacks the piece that leads to its newest full.
-        let last_fulls = LinePart { first: outline.fulls().nth_back(1).copied(), last: None };
-        let ends_in_full =
+        let recent_part = TimelinePart { first: outline.fulls().nth_back(1).copied(), last: None };
+        let ends_in_full_snapshot =
             outline.objects.last().is_some_and(|last| last.name.is_full() && last.name.end > joining.chain.end);
-        let listed = ends_in_full.then(|| self.bucket.objects_of(outline, last_fulls).ok()).flatten();
+        let listed = ends_in_full_snapshot.then(|| self.bucket.objects_of(outline, recent_part).ok()).flatten();
 
         let newest = listed.as_ref().unwrap_or(outline).pieces().next_back();
-        let later = newest.filter(|piece| piece.name.end > joining.chain.end);
-        let tables = self.pieces(later).next().and_then(|(_, piece)| piece.ok()?.tables);
+        let later = newest.filter(|incremental| incremental.name.end > joining.chain.end);
+        let tables = self.incrementals(later).next().and_then(|(_, incremental)| incremental.ok()?.tables);
         if tables.is_some_and(|tables| tables.compare_access(&joining.chain.access).is_gt()) {
             joining.notes.push("users or roles changed after this moment; the earlier ones are restored".to_owned());
         }
     }
 
-    pub(super) fn pieces<'o>(&self, pieces: impl IntoIterator<Item = &'o StoredObject>) -> PieceDownloads<'_> {
-        PieceDownloads::new(self.bucket, self.identities, pieces.into_iter().copied().collect())
+    pub(super) fn incrementals<'o>(
+        &self,
+        incrementals: impl IntoIterator<Item = &'o StoredObject>,
+    ) -> IncrementalDownloads<'_> {
+        IncrementalDownloads::new(self.bucket, self.identities, incrementals.into_iter().copied().collect())
     }
 
     /// A directory in `scratch` that only this user can enter. Errors: `Refused`.
@@ -336,13 +345,15 @@ impl Reader<'_> {
 
 impl Route<'_> {
     /// The size of a full and of the pieces from there to the goal.
-    fn bytes_from(&self, full: &StoredObject) -> u64 {
-        self.pieces_after(full.name.end).iter().fold(full.bytes, |sum, piece| sum.saturating_add(piece.bytes))
+    fn bytes_from(&self, full_snapshot: &StoredObject) -> u64 {
+        self.incrementals_after(full_snapshot.name.end)
+            .iter()
+            .fold(full_snapshot.bytes, |sum, incremental| sum.saturating_add(incremental.bytes))
     }
 
     /// Errors: `Damaged` if the names show two tags for a revision from `start` to the goal.
-    fn check_one_past(&self, start: Point) -> Result<(), ArchiveError> {
-        let names: Vec<_> = self.line.objects.iter().map(|object| object.name).collect();
+    fn check_no_fork(&self, start: Point) -> Result<(), ArchiveError> {
+        let names: Vec<_> = self.timeline.objects.iter().map(|object| object.name).collect();
         for of_one_revision in names.chunk_by(|one, next| one.end.revision == next.end.revision) {
             let Some((first, others)) = of_one_revision.split_first() else { continue };
             let is_read = first.end.revision >= start.revision && self.goal.includes(first.end);
@@ -355,27 +366,33 @@ impl Route<'_> {
     }
 
     /// The pieces from a point to the goal. Of those that end after the goal, the first few may have a part of it.
-    fn pieces_after(&self, point: Point) -> Vec<&StoredObject> {
-        let mut pieces: Vec<_> =
-            self.line.pieces().filter(|piece| point < piece.name.end && piece.name.end <= self.span.last).collect();
+    fn incrementals_after(&self, point: Point) -> Vec<&StoredObject> {
+        let mut incrementals: Vec<_> = self
+            .timeline
+            .pieces()
+            .filter(|incremental| point < incremental.name.end && incremental.name.end <= self.span.last)
+            .collect();
         if let Moment::Revision(goal) = self.goal {
-            pieces.retain(|piece| piece.name.first_revision() <= goal);
+            incrementals.retain(|incremental| incremental.name.first_revision() <= goal);
         }
-        if let Some(first_beyond) = pieces.iter().find(|piece| !self.goal.includes(piece.name.end)) {
+        if let Some(first_beyond) = incrementals.iter().find(|incremental| !self.goal.includes(incremental.name.end)) {
             let last = first_beyond.name.end;
-            pieces.retain(|piece| piece.name.end <= last || piece.name.first_revision() <= last.revision);
+            incrementals.retain(|incremental| {
+                incremental.name.end <= last || incremental.name.first_revision() <= last.revision
+            });
         }
-        pieces
+        incrementals
     }
 
     fn gap_after(&self, end: Point) -> ArchiveError {
-        let later = self.line.objects.iter().map(|object| object.name).filter(|name| name.end.revision > end.revision);
+        let later =
+            self.timeline.objects.iter().map(|object| object.name).filter(|name| name.end.revision > end.revision);
         let last_missing =
             later.map(|name| if name.is_full() { name.end.revision.0 } else { name.first_revision().0 - 1 });
         let from = end.revision.next();
         let to = last_missing.min().unwrap_or(0).max(from.0);
-        ArchiveError::damaged(
-            format!("the line {}", self.line.id),
+        ArchiveError::corrupt(
+            format!("the line {}", self.timeline.id),
             format!("the piece with the revisions {from} to {to} is missing"),
         )
     }

@@ -96,9 +96,9 @@ impl Download {
         };
         self.snapshot.each_change(|change| add(import, change))?;
         self.snapshot.each_mark(|mark| add_mark(import, mark))?;
-        self.each_piece(|piece| {
-            piece.changes.into_iter().try_for_each(|change| add(import, Arc::unwrap_or_clone(change)))?;
-            Ok(piece.marks.into_iter().try_for_each(|mark| add_mark(import, mark))?)
+        self.each_incremental(|incremental| {
+            incremental.changes.into_iter().try_for_each(|change| add(import, Arc::unwrap_or_clone(change)))?;
+            Ok(incremental.marks.into_iter().try_for_each(|mark| add_mark(import, mark))?)
         })
     }
 }

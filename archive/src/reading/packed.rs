@@ -86,7 +86,7 @@ impl Write for PackedWriter {
 impl PackedFile {
     fn block(&self, nth: usize) -> io::Result<Arc<Vec<u8>>> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = cache.iter().position(|(number, _)| *number == nth).and_then(|place| cache.remove(place));
+        let cached = cache.iter().position(|(number, _)| *number == nth).and_then(|index| cache.remove(index));
         let block = cached.map_or_else(|| self.unpack(nth).map(Arc::new), |(_, block)| Ok(block))?;
 
         cache.truncate(CACHED_BLOCKS - 1);

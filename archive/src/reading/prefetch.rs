@@ -8,57 +8,66 @@ use crate::bucket::Bucket;
 use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
-use crate::format::incremental::Piece;
+use crate::format::incremental::Incremental;
 use crate::format::keys::Identities;
 use crate::format::name::ObjectName;
 
 /// A batch ends at this many pieces, or at this size.
-const BATCH_PIECES: usize = 16;
+const BATCH_INCREMENTALS: usize = 16;
 const BATCH_BYTES: u64 = 32 << 20;
 /// No piece is larger, before or after compression. Only the deletion of millions of keys at once comes near it.
-const PIECE_BYTES_MAX: u64 = 2 << 30;
+const INCREMENTAL_BYTES_MAX: u64 = 2 << 30;
 
 /// The pieces of a list, in its order.
-pub(super) struct PieceDownloads<'a> {
+pub(super) struct IncrementalDownloads<'a> {
     bucket: &'a Bucket,
     identities: &'a Identities,
     waiting: VecDeque<StoredObject>,
     fetched: VecDeque<(StoredObject, Result<Vec<u8>, ArchiveError>)>,
 }
 
-impl<'a> PieceDownloads<'a> {
-    pub(super) fn new(bucket: &'a Bucket, identities: &'a Identities, pieces: Vec<StoredObject>) -> PieceDownloads<'a> {
-        PieceDownloads { bucket, identities, waiting: pieces.into(), fetched: VecDeque::new() }
+impl<'a> IncrementalDownloads<'a> {
+    pub(super) fn new(
+        bucket: &'a Bucket,
+        identities: &'a Identities,
+        incrementals: Vec<StoredObject>,
+    ) -> IncrementalDownloads<'a> {
+        IncrementalDownloads { bucket, identities, waiting: incrementals.into(), fetched: VecDeque::new() }
     }
 
     fn fetch_batch(&mut self) {
         let mut bytes = 0_u64;
-        let fits = |piece: &&StoredObject| {
+        let fits = |incremental: &&StoredObject| {
             let fits = bytes < BATCH_BYTES;
-            bytes = bytes.saturating_add(piece.bytes);
+            bytes = bytes.saturating_add(incremental.bytes);
             fits
         };
-        let count = self.waiting.iter().take(BATCH_PIECES).take_while(fits).count();
+        let count = self.waiting.iter().take(BATCH_INCREMENTALS).take_while(fits).count();
         let bucket = self.bucket;
         thread::scope(|scope| {
-            let begin =
-                |piece: StoredObject| (piece, scope.spawn(move || read_all(&piece.name, bucket.get(&piece.name)?)));
-            for (piece, download) in self.waiting.drain(..count).map(begin).collect::<Vec<_>>() {
-                self.fetched.push_back((piece, download.join().unwrap_or(Err(ArchiveError::Cancelled))));
+            let begin = |incremental: StoredObject| {
+                (incremental, scope.spawn(move || read_all(&incremental.name, bucket.get(&incremental.name)?)))
+            };
+            for (incremental, download) in self.waiting.drain(..count).map(begin).collect::<Vec<_>>() {
+                self.fetched.push_back((incremental, download.join().unwrap_or(Err(ArchiveError::Cancelled))));
             }
         });
     }
 
-    fn open(&self, name: &ObjectName, sealed: Vec<u8>) -> Result<Piece, ArchiveError> {
+    fn open(&self, name: &ObjectName, sealed: Vec<u8>) -> Result<Incremental, ArchiveError> {
         let bytes = read_all(name, envelope::open(name, Box::new(Cursor::new(sealed)), self.identities)?)?;
-        let piece = Piece::decode(bytes.into()).map_err(|why| ArchiveError::damaged(name, why))?;
-        let matches_name = piece.name(name.line, name.is_encrypted) == *name;
-        if matches_name { Ok(piece) } else { Err(ArchiveError::damaged(name, "its contents do not match its name")) }
+        let incremental = Incremental::decode(bytes.into()).map_err(|why| ArchiveError::corrupt(name, why))?;
+        let matches_name = incremental.name(name.line, name.is_encrypted) == *name;
+        if matches_name {
+            Ok(incremental)
+        } else {
+            Err(ArchiveError::corrupt(name, "its contents do not match its name"))
+        }
     }
 }
 
-impl Iterator for PieceDownloads<'_> {
-    type Item = (StoredObject, Result<Piece, ArchiveError>);
+impl Iterator for IncrementalDownloads<'_> {
+    type Item = (StoredObject, Result<Incremental, ArchiveError>);
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.fetched.is_empty() {
@@ -71,7 +80,9 @@ impl Iterator for PieceDownloads<'_> {
 
 fn read_all(name: &ObjectName, input: impl Read) -> Result<Vec<u8>, ArchiveError> {
     let mut bytes = Vec::new();
-    let len =
-        input.take(PIECE_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| ArchiveError::of_reading(name, error))?;
-    if (len as u64) < PIECE_BYTES_MAX { Ok(bytes) } else { Err(ArchiveError::damaged(name, "it is too large")) }
+    let len = input
+        .take(INCREMENTAL_BYTES_MAX)
+        .read_to_end(&mut bytes)
+        .map_err(|error| ArchiveError::of_reading(name, error))?;
+    if (len as u64) < INCREMENTAL_BYTES_MAX { Ok(bytes) } else { Err(ArchiveError::corrupt(name, "it is too large")) }
 }

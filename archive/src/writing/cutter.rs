@@ -7,12 +7,12 @@ use storage::access::Access;
 use storage::{Change, ChangeHold, ChangeKind, Error, Keyspace, LeaseId, Revision};
 
 use super::stored_tag;
-use crate::format::incremental::{LeaseTtls, MARK_SPAN_MS, Piece, TableChanges};
+use crate::format::incremental::{Incremental, LeaseTtls, MARK_SPAN_MS, TableChanges};
 use crate::format::point::Point;
-use crate::format::timeline::{LineKey, RevisionTag};
+use crate::format::timeline::{RevisionTag, TimelineKey};
 
 /// The changes that are read through one view of the keyspace.
-const STEP_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 
 /// The state of a keyspace at one moment, which one piece or several will reach.
 #[derive(Clone, Debug)]
@@ -48,9 +48,9 @@ impl Round {
 
 /// Makes the pieces of a line, one after the other. Its hold keeps the changes that are in no piece yet.
 #[derive(Debug)]
-pub struct PieceCutter {
-    line: LineKey,
-    hold: ChangeHold,
+pub struct IncrementalCutter {
+    timeline: TimelineKey,
+    pin: ChangeHold,
     /// The end of the last piece, and its tag.
     cut: Point,
     tag: RevisionTag,
@@ -60,17 +60,17 @@ pub struct PieceCutter {
     repeats_tables: bool,
 }
 
-impl PieceCutter {
+impl IncrementalCutter {
     /// Goes on after a point that the hold keeps. Errors: `Compacted`, `Io`, `Corrupt`.
-    pub fn after(line: LineKey, mut hold: ChangeHold, point: Point) -> Result<PieceCutter, Error> {
-        let tag = stored_tag(&line, &hold, point.revision)?;
-        hold.advance(point.revision)?;
-        Ok(PieceCutter { line, hold, cut: point, tag, last_round: None, repeats_tables: true })
+    pub fn after(timeline: TimelineKey, mut pin: ChangeHold, point: Point) -> Result<IncrementalCutter, Error> {
+        let tag = stored_tag(&timeline, &pin, point.revision)?;
+        pin.advance(point.revision)?;
+        Ok(IncrementalCutter { timeline, pin, cut: point, tag, last_round: None, repeats_tables: true })
     }
 
     /// The hold, which its owner must renew.
     pub fn hold(&self) -> &ChangeHold {
-        &self.hold
+        &self.pin
     }
 
     /// Notes that a full has this round. A reader that begins there has no earlier piece, so the next one has all tables.
@@ -83,7 +83,7 @@ impl PieceCutter {
     /// is the revision up to which the bucket has all pieces.
     ///
     /// Errors: `Compacted` if the hold has ended; `Io`, `Corrupt`. No further piece can be cut then.
-    pub fn next(&mut self, round: &Round, confirmed: Revision, bytes_max: usize) -> Result<Option<Piece>, Error> {
+    pub fn next(&mut self, round: &Round, confirmed: Revision, bytes_max: usize) -> Result<Option<Incremental>, Error> {
         let is_known = |last: &Round| last.leases == round.leases && last.access == round.access;
         if self.cut.revision >= round.end.revision && self.last_round.as_ref().is_some_and(is_known) {
             return Ok(None);
@@ -91,12 +91,12 @@ impl PieceCutter {
         let from = self.cut.revision.next();
         let changes = self.read(from, round.end.revision, bytes_max)?;
         let last = changes.last().map_or(self.cut.revision, |change| change.at.main);
-        let marks = if changes.is_empty() { Vec::new() } else { self.hold.marks(from, last)? };
+        let marks = if changes.is_empty() { Vec::new() } else { self.pin.marks(from, last)? };
         let ends_round = changes.is_empty() || last == round.end.revision;
         let reached_ms = marks.last().filter(|_| !ends_round).map(|(time_ms, _)| time_ms + MARK_SPAN_MS);
         let time_ms = reached_ms.unwrap_or(u64::MAX).min(round.end.time_ms).max(self.cut.time_ms);
-        let piece = Piece {
-            secret: self.line.secret,
+        let incremental = Incremental {
+            secret: self.timeline.secret,
             from,
             end: Point { revision: if ends_round { round.end.revision } else { last }, time_ms },
             previous_tag: self.tag,
@@ -106,28 +106,28 @@ impl PieceCutter {
             tables: ends_round.then(|| self.table_changes(round)),
             changes,
         };
-        if let Some(revision) = piece.first_missing_revision() {
+        if let Some(revision) = incremental.first_missing_revision() {
             return Err(Error::corrupt("the stored changes", format!("revision {revision} is missing")));
         }
-        self.hold.advance(last)?;
-        self.tag = piece.tag_of(last);
-        self.cut = piece.end;
+        self.pin.advance(last)?;
+        self.tag = incremental.tag_of(last);
+        self.cut = incremental.end;
         if ends_round {
             self.last_round = Some(round.clone());
             self.repeats_tables = false;
         }
-        Ok(Some(piece))
+        Ok(Some(incremental))
     }
 
     fn read(&self, mut from: Revision, upto: Revision, bytes_max: usize) -> Result<Vec<Arc<Change>>, Error> {
         let mut changes = Vec::new();
         let mut bytes = 0;
         while from <= upto && bytes < bytes_max {
-            let step = self.hold.changes(from, upto, STEP_BYTES.min(bytes_max - bytes))?;
-            let Some(last) = step.last() else { break };
+            let batch = self.pin.changes(from, upto, READ_BYTES.min(bytes_max - bytes))?;
+            let Some(last) = batch.last() else { break };
             from = last.at.main.next();
-            bytes += step.iter().map(|change| change.weight()).sum::<usize>();
-            changes.extend(step);
+            bytes += batch.iter().map(|change| change.weight()).sum::<usize>();
+            changes.extend(batch);
         }
         Ok(changes)
     }

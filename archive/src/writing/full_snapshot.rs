@@ -14,7 +14,7 @@ use crate::format::envelope;
 use crate::format::keys::Recipients;
 use crate::format::name::{self, ObjectKind, ObjectName};
 use crate::format::point::Point;
-use crate::format::timeline::{LineKey, RevisionTag};
+use crate::format::timeline::{RevisionTag, TimelineKey};
 
 /// S3 takes 10,000 parts of an object, and the snapshot may grow a little in its envelope.
 const PARTS_MAX: u64 = 9_000;
@@ -23,8 +23,8 @@ const SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(18);
 
 /// A snapshot that has begun, and waits for its upload.
 #[derive(Debug)]
-pub struct FullUpload {
-    line: LineKey,
+pub struct FullSnapshotUpload {
+    timeline: TimelineKey,
     cluster: u64,
     snapshot: SnapshotStream,
     end: Point,
@@ -32,22 +32,33 @@ pub struct FullUpload {
     keep: Option<Duration>,
 }
 
-impl FullUpload {
+impl FullSnapshotUpload {
     /// The size of a part, unless the snapshot needs larger ones. An upload keeps two parts in memory.
     pub const PART_BYTES: usize = 8 << 20;
 
     /// Begins a snapshot. Its time is the keyspace's, or else `earliest_ms`. Errors: `Io`, `Corrupt`.
-    pub fn begin(keyspace: &Keyspace, line: &LineKey, earliest_ms: u64) -> Result<FullUpload, storage::Error> {
-        let hold = keyspace.hold_changes();
+    pub fn begin(
+        keyspace: &Keyspace,
+        timeline: &TimelineKey,
+        earliest_ms: u64,
+    ) -> Result<FullSnapshotUpload, storage::Error> {
+        let pin = keyspace.hold_changes();
         let snapshot = keyspace.snapshot();
         let end = Point { revision: snapshot.revision(), time_ms: keyspace.wall_ms().max(earliest_ms) };
-        let tag = stored_tag(line, &hold, end.revision)?;
-        Ok(FullUpload { line: line.clone(), cluster: keyspace.status().cluster, snapshot, end, tag, keep: None })
+        let tag = stored_tag(timeline, &pin, end.revision)?;
+        Ok(FullSnapshotUpload {
+            timeline: timeline.clone(),
+            cluster: keyspace.status().cluster,
+            snapshot,
+            end,
+            tag,
+            keep: None,
+        })
     }
 
     /// Notes in a new line's description how long its objects are to be kept. Without this, that is for ever.
-    pub fn keeping(self, keep: Option<Duration>) -> FullUpload {
-        FullUpload { keep, ..self }
+    pub fn keeping(self, keep: Option<Duration>) -> FullSnapshotUpload {
+        FullSnapshotUpload { keep, ..self }
     }
 
     /// The revision and the time of the snapshot.
@@ -55,17 +66,18 @@ impl FullUpload {
         self.end
     }
 
-    /// Writes the description of the line, and the snapshot. Errors: `Storage`; `Bucket`, also once `may_go_on`
+    /// Writes the description of the line, and the snapshot. Errors: `Storage`; `Bucket`, also once `may_continue`
     /// answers false. That releases the snapshot at once, even while the upload waits for the bucket.
     pub fn upload(
         self,
         bucket: &Bucket,
         recipients: Option<&Recipients>,
-        may_go_on: &(dyn Fn() -> bool + Sync),
+        may_continue: &(dyn Fn() -> bool + Sync),
     ) -> Result<StoredObject, ArchiveError> {
         let keep_ms = self.keep.and_then(|keep| keep.as_millis().try_into().ok()).unwrap_or(u64::MAX);
-        let description = serde_json::to_string(&self.line.description(self.cluster, keep_ms)).expect("it has no map");
-        let path = name::description_path(self.line.id);
+        let description =
+            serde_json::to_string(&self.timeline.description(self.cluster, keep_ms)).expect("it has no map");
+        let path = name::description_path(self.timeline.id);
         // A locked bucket takes each name once.
         if bucket.stored_bytes(&path)?.is_none_or(|bytes| bytes == 0) {
             bucket.put(&path, (description + "\n").into())?;
@@ -73,14 +85,14 @@ impl FullUpload {
 
         let kind = ObjectKind::Full { recipients: recipients.map_or(0, Recipients::fingerprint) };
         let is_encrypted = recipients.is_some();
-        let name = ObjectName { line: self.line.id, end: self.end, kind, tag: self.tag, is_encrypted };
+        let name = ObjectName { line: self.timeline.id, end: self.end, kind, tag: self.tag, is_encrypted };
         let needed = usize::try_from(self.snapshot.remaining_bytes() / PARTS_MAX).unwrap_or(usize::MAX);
-        let mut parts = PartWriter::new(bucket, name.path(), needed.max(FullUpload::PART_BYTES));
+        let mut parts = PartWriter::new(bucket, name.path(), needed.max(FullSnapshotUpload::PART_BYTES));
         let mut snapshot = self.snapshot;
         let source = move || Ok(snapshot.next_piece()?);
-        let sealed = with_read_ahead(source, SNAPSHOT_IDLE_MAX, may_go_on, |next| {
+        let sealed = with_read_ahead(source, SNAPSHOT_IDLE_MAX, may_continue, |next| {
             envelope::seal(&mut parts, recipients, |out| {
-                while let Some(bytes) = next().map_err(|error| carried(explain(error, bucket)))? {
+                while let Some(bytes) = next().map_err(|error| as_io_error(explain(error, bucket)))? {
                     out.write_all(&bytes)?;
                 }
                 Ok(())
@@ -102,7 +114,7 @@ fn explain(error: ArchiveError, bucket: &Bucket) -> ArchiveError {
 }
 
 /// Lets an error pass through compression and encryption.
-fn carried(error: impl Into<ArchiveError>) -> io::Error {
+fn as_io_error(error: impl Into<ArchiveError>) -> io::Error {
     io::Error::other(error.into())
 }
 
@@ -148,7 +160,7 @@ impl Write for PartWriter<'_> {
             self.failure = self.send_part().err();
         }
         if let Some(failure) = &self.failure {
-            return Err(carried(failure.clone()));
+            return Err(as_io_error(failure.clone()));
         }
         self.part.reserve_exact(self.part_bytes - self.part.len());
         let taken = bytes.get(..self.part_bytes - self.part.len()).unwrap_or(bytes);

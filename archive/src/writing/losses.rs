@@ -2,7 +2,7 @@
 
 use storage::Revision;
 
-use crate::catalog::{Hole, LineObjects, StoredObject};
+use crate::catalog::{Hole, StoredObject, TimelineObjects};
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
 
@@ -31,13 +31,18 @@ pub struct LossWatch {
 
 impl LossWatch {
     /// Takes the holes that a line has now as known.
-    pub fn of(line: &LineObjects) -> LossWatch {
-        let newest_full = line.fulls().next_back();
+    pub fn of(timeline: &TimelineObjects) -> LossWatch {
+        let newest_full_snapshot = timeline.fulls().next_back();
         LossWatch {
-            first: line.spans().first().map(|span| span.first),
-            known_from: line.fulls().next().map(|full| full.name.end).unwrap_or_default(),
-            holes: line.holes(),
-            settled_uploads: line.objects.iter().filter(|object| Some(*object) >= newest_full).copied().collect(),
+            first: timeline.spans().first().map(|span| span.first),
+            known_from: timeline.fulls().next().map(|full_snapshot| full_snapshot.name.end).unwrap_or_default(),
+            holes: timeline.holes(),
+            settled_uploads: timeline
+                .objects
+                .iter()
+                .filter(|object| Some(*object) >= newest_full_snapshot)
+                .copied()
+                .collect(),
             ..LossWatch::default()
         }
     }
@@ -52,38 +57,44 @@ impl LossWatch {
 
     /// An object that the newest state needs, and that is missing or has another size; each one once. The listing must
     /// have all that was uploaded before the previous call.
-    pub fn lost_upload(&mut self, line: &LineObjects) -> Option<ObjectName> {
-        if let Some(full) = line.fulls().next_back() {
-            self.forget_uploads_before(full.name);
+    pub fn lost_upload(&mut self, timeline: &TimelineObjects) -> Option<ObjectName> {
+        if let Some(full_snapshot) = timeline.fulls().next_back() {
+            self.forget_uploads_before(full_snapshot.name);
         }
-        let is_listed = |object: &StoredObject| line.objects.binary_search(object).is_ok();
+        let is_listed = |object: &StoredObject| timeline.objects.binary_search(object).is_ok();
         let lost = self.settled_uploads.iter().find(|object| !is_listed(object)).map(|object| object.name);
         self.settled_uploads.retain(is_listed);
         self.settled_uploads.append(&mut self.fresh_uploads);
         lost
     }
 
-    fn forget_uploads_before(&mut self, full: ObjectName) {
-        self.settled_uploads.retain(|object| object.name >= full);
-        self.fresh_uploads.retain(|object| object.name >= full);
+    fn forget_uploads_before(&mut self, full_snapshot: ObjectName) {
+        self.settled_uploads.retain(|object| object.name >= full_snapshot);
+        self.fresh_uploads.retain(|object| object.name >= full_snapshot);
     }
 
     /// Notes a full that no piece leads to.
-    pub fn note_span_start(&mut self, full: Point) {
-        self.first.get_or_insert(full);
-        self.span_starts.push(full);
+    pub fn note_span_start(&mut self, full_snapshot: Point) {
+        self.first.get_or_insert(full_snapshot);
+        self.span_starts.push(full_snapshot);
     }
 
     /// Returns each loss once. The listing must be complete up to `settled`. Changes from `stored` on can be written
     /// again, so their loss does not count. The writer's pruning keeps every moment from `kept_ms` on.
-    pub fn compare(&mut self, line: &LineObjects, settled: Revision, stored: Revision, kept_ms: u64) -> Vec<Loss> {
-        let Some(first) = line.spans().first().map(|span| span.first) else { return Vec::new() };
+    pub fn compare(
+        &mut self,
+        timeline: &TimelineObjects,
+        settled: Revision,
+        stored: Revision,
+        kept_ms: u64,
+    ) -> Vec<Loss> {
+        let Some(first) = timeline.spans().first().map(|span| span.first) else { return Vec::new() };
         let mut losses = Vec::new();
         if let Some(before) = self.first.replace(first).filter(|before| *before < first && first.time_ms > kept_ms) {
-            let has_remains = line.objects.first().is_some_and(|oldest| oldest.name.end < first);
+            let has_remains = timeline.objects.first().is_some_and(|oldest| oldest.name.end < first);
             losses.push(if has_remains { Loss::Hole(Hole { before, after: first }) } else { Loss::Before(first) });
         }
-        let listed = line.holes();
+        let listed = timeline.holes();
         self.holes.retain(|known| listed.contains(known));
         for hole in listed {
             let is_final = hole.after.revision <= settled && hole.before.revision < stored;

@@ -10,9 +10,9 @@ pub(crate) mod sealed;
 
 use storage::{ChangeHold, Revision};
 
-use crate::format::timeline::{LineKey, RevisionTag};
+use crate::format::timeline::{RevisionTag, TimelineKey};
 
 /// The tag of a revision that the hold keeps.
-fn stored_tag(line: &LineKey, hold: &ChangeHold, revision: Revision) -> Result<RevisionTag, storage::Error> {
-    Ok(line.secret.tag(revision, &hold.changes(revision, revision, usize::MAX)?))
+fn stored_tag(timeline: &TimelineKey, pin: &ChangeHold, revision: Revision) -> Result<RevisionTag, storage::Error> {
+    Ok(timeline.secret.tag(revision, &pin.changes(revision, revision, usize::MAX)?))
 }

@@ -2,11 +2,11 @@
 
 use std::ops::ControlFlow;
 
-use crate::bucket::{Bucket, LinePart};
-use crate::catalog::{Catalog, LineObjects, StoredObject};
+use crate::bucket::{Bucket, TimelinePart};
+use crate::catalog::{Catalog, StoredObject, TimelineObjects};
 use crate::error::ArchiveError;
 use crate::format::name;
-use crate::format::timeline::{LineId, LineKey};
+use crate::format::timeline::{TimelineId, TimelineKey};
 use crate::reading::choice::RestoreRequest;
 
 /// An unfinished file that nobody has written to for so long is abandoned.
@@ -18,19 +18,19 @@ const BATCH_OBJECTS: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub struct Pruning {
     before_ms: u64,
-    /// This line keeps `fulls_min` fulls and their pieces, whatever the time.
-    main_line: LineId,
-    fulls_min: usize,
-    others: OtherLines,
+    /// This line keeps `full_snapshots_min` fulls and their pieces, whatever the time.
+    main_timeline: TimelineId,
+    full_snapshots_min: usize,
+    others: OtherTimelines,
 }
 
 /// The other lines that are pruned.
 #[derive(Clone, Copy, Debug)]
-enum OtherLines {
+enum OtherTimelines {
     All,
     /// This parent of the main line and its ancestors, once the main line has superseded them.
     Ancestors {
-        parent: Option<LineId>,
+        parent: Option<TimelineId>,
         now_ms: u64,
         keep_ms: u64,
     },
@@ -59,37 +59,37 @@ impl Pruning {
     /// The rule of a server. The bucket's clock must agree that an object is old, and two fulls of its own line stay.
     /// An ancestor goes once the own line covers both `keep_ms` and the ancestor's own time to keep, and nobody contests
     /// it. No other line is touched.
-    pub fn of_owner(catalog: &Catalog, line: &LineKey, now_ms: u64, keep_ms: u64) -> Pruning {
-        Pruning::of_descendant(catalog, line.id, line.parent.map(|parent| parent.line), now_ms, keep_ms)
+    pub fn of_owner(catalog: &Catalog, timeline: &TimelineKey, now_ms: u64, keep_ms: u64) -> Pruning {
+        Pruning::of_descendant(catalog, timeline.id, timeline.parent.map(|parent| parent.line), now_ms, keep_ms)
     }
 
     pub(crate) fn of_descendant(
         catalog: &Catalog,
-        line: LineId,
-        parent: Option<LineId>,
+        timeline: TimelineId,
+        parent: Option<TimelineId>,
         now_ms: u64,
         keep_ms: u64,
     ) -> Pruning {
         let now_ms = now_ms.min(catalog.written_ms);
-        let parent = parent.filter(|_| catalog.ownership.owners().eq([line]));
-        let others = OtherLines::Ancestors { parent, now_ms, keep_ms };
-        Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_line: line, fulls_min: 2, others }
+        let parent = parent.filter(|_| catalog.ownership.owners().eq([timeline]));
+        let others = OtherTimelines::Ancestors { parent, now_ms, keep_ms };
+        Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_timeline: timeline, full_snapshots_min: 2, others }
     }
 
-    /// The rule of an operator. The newest full of `line` stays, or else that of the line which a restore takes.
+    /// The rule of an operator. The newest full of `timeline` stays, or else that of the line which a restore takes.
     /// Errors: `Refused` if there is no such line.
-    pub fn before(catalog: &Catalog, line: Option<LineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
-        let main_line = RestoreRequest { line, ..RestoreRequest::default() }.choose_line(catalog)?.id;
-        Ok(Pruning { before_ms, main_line, fulls_min: 1, others: OtherLines::All })
+    pub fn before(catalog: &Catalog, timeline: Option<TimelineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
+        let main_timeline = RestoreRequest { line: timeline, ..RestoreRequest::default() }.choose_timeline(catalog)?.id;
+        Ok(Pruning { before_ms, main_timeline, full_snapshots_min: 1, others: OtherTimelines::All })
     }
 
-    fn other_lines(&self, catalog: &Catalog) -> Vec<LineId> {
-        let OtherLines::Ancestors { parent, now_ms, keep_ms } = self.others else {
-            return catalog.lines().map(|line| line.id).filter(|id| *id != self.main_line).collect();
+    fn other_timelines(&self, catalog: &Catalog) -> Vec<TimelineId> {
+        let OtherTimelines::Ancestors { parent, now_ms, keep_ms } = self.others else {
+            return catalog.lines().map(|timeline| timeline.id).filter(|id| *id != self.main_timeline).collect();
         };
-        let is_superseded = |ancestor: &LineId| {
+        let is_superseded = |ancestor: &TimelineId| {
             let keep_ms = catalog.keeps_ms.get(ancestor).map_or(keep_ms, |own| keep_ms.max(*own));
-            let own = catalog.line(self.main_line);
+            let own = catalog.line(self.main_timeline);
             own.is_some_and(|own| own.part_since(now_ms.saturating_sub(keep_ms)).first.is_some())
         };
 
@@ -104,30 +104,32 @@ impl Pruning {
     pub fn needless(&self, catalog: &Catalog) -> Vec<StoredObject> {
         let cuts = self.cuts(catalog).into_iter();
         let before_cuts =
-            cuts.flat_map(|(line, kept)| line.objects.iter().filter(move |object| is_before(object, kept)));
+            cuts.flat_map(|(timeline, kept)| timeline.objects.iter().filter(move |object| is_before(object, kept)));
         let mut needless: Vec<_> = before_cuts.copied().collect();
         needless.sort_by_key(|object| !object.name.is_full());
         needless
     }
 
     /// Each line that loses objects, with the oldest full that it keeps; `None` if it keeps nothing.
-    fn cuts<'a>(&self, catalog: &'a Catalog) -> Vec<(&'a LineObjects, Option<StoredObject>)> {
-        let Some(main) = catalog.line(self.main_line).filter(|main| main.fulls().count() >= self.fulls_min) else {
+    fn cuts<'a>(&self, catalog: &'a Catalog) -> Vec<(&'a TimelineObjects, Option<StoredObject>)> {
+        let Some(main) =
+            catalog.line(self.main_timeline).filter(|main| main.fulls().count() >= self.full_snapshots_min)
+        else {
             return Vec::new();
         };
         let is_old = |object: &&StoredObject| object.name.end.time_ms <= self.before_ms;
 
         let mut cuts = Vec::new();
-        for line in self.other_lines(catalog).into_iter().filter_map(|id| catalog.line(id)) {
+        for timeline in self.other_timelines(catalog).into_iter().filter_map(|id| catalog.line(id)) {
             // A line without objects may be that of a store whose first full is under way.
-            let is_starting = line.objects.is_empty() && line.id > main.id;
-            if !is_starting && line.objects.iter().all(|object| is_old(&object)) {
-                cuts.push((line, None));
+            let is_starting = timeline.objects.is_empty() && timeline.id > main.id;
+            if !is_starting && timeline.objects.iter().all(|object| is_old(&object)) {
+                cuts.push((timeline, None));
             } else {
-                cuts.extend(line.fulls().rfind(is_old).map(|kept| (line, Some(*kept))));
+                cuts.extend(timeline.fulls().rfind(is_old).map(|kept| (timeline, Some(*kept))));
             }
         }
-        cuts.extend(main.fulls().rev().skip(self.fulls_min - 1).find(is_old).map(|kept| (main, Some(*kept))));
+        cuts.extend(main.fulls().rev().skip(self.full_snapshots_min - 1).find(is_old).map(|kept| (main, Some(*kept))));
         cuts
     }
 
@@ -139,12 +141,12 @@ impl Pruning {
         now_ms: u64,
     ) -> Result<PruningOutcome, ArchiveError> {
         let mut removal = Removal { bucket, report: PruningReport::default(), refusal: None };
-        for (line, kept) in self.cuts(catalog) {
-            removal.cut(line, kept)?;
+        for (timeline, kept) in self.cuts(catalog) {
+            removal.cut(timeline, kept)?;
         }
 
         // The next pruning makes up for a failure, and locked claims are harmless.
-        let claims = catalog.claims.needless_paths();
+        let claims = catalog.claims.prunable_paths();
         drop(bucket.delete(claims.get(..BATCH_OBJECTS).unwrap_or(&claims)));
         bucket.remove_leftovers(now_ms.saturating_sub(ABANDONED_MS));
         Ok(PruningOutcome { report: removal.report, refusal: removal.refusal })
@@ -163,26 +165,27 @@ struct Removal<'a> {
 
 impl Removal<'_> {
     /// Removes the fulls first, so that an interruption leaves no full without its pieces.
-    fn cut(&mut self, line: &LineObjects, kept: Option<StoredObject>) -> Result<(), ArchiveError> {
-        let fulls: Vec<_> = line.fulls().filter(|full| is_before(full, kept)).copied().collect();
+    fn cut(&mut self, timeline: &TimelineObjects, kept: Option<StoredObject>) -> Result<(), ArchiveError> {
+        let full_snapshots: Vec<_> =
+            timeline.fulls().filter(|full_snapshot| is_before(full_snapshot, kept)).copied().collect();
         let mut gone = 0;
-        for (nth, batch) in fulls.chunks(BATCH_OBJECTS).enumerate() {
+        for (nth, batch) in full_snapshots.chunks(BATCH_OBJECTS).enumerate() {
             let Some(last) = self.delete(batch) else { break };
             gone = nth * BATCH_OBJECTS + last + 1;
         }
 
         // Locked fulls keep their pieces. A single one that is held for longer than a later full does not.
-        let part = LinePart { first: None, last: fulls.get(gone).copied().or(kept) };
+        let part = TimelinePart { first: None, last: full_snapshots.get(gone).copied().or(kept) };
         let mut batch = Vec::new();
-        self.bucket.each_piece(line.id, part, usize::MAX, &mut |piece, _| {
-            batch.push(piece);
+        self.bucket.each_incremental(timeline.id, part, usize::MAX, &mut |incremental, _| {
+            batch.push(incremental);
             let is_refused = batch.len() == BATCH_OBJECTS && self.delete(&std::mem::take(&mut batch)).is_none();
             Ok(if is_refused { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         self.delete(&batch);
 
         if kept.is_none() && self.refusal.is_none() {
-            self.refusal = self.bucket.delete(&[name::description_path(line.id)]).into_iter().find_map(Result::err);
+            self.refusal = self.bucket.delete(&[name::description_path(timeline.id)]).into_iter().find_map(Result::err);
         }
         Ok(())
     }
@@ -191,12 +194,12 @@ impl Removal<'_> {
     fn delete(&mut self, objects: &[StoredObject]) -> Option<usize> {
         let paths: Vec<_> = objects.iter().map(|object| object.name.path()).collect();
         let mut last = None;
-        for (place, (object, outcome)) in objects.iter().zip(self.bucket.delete(&paths)).enumerate() {
+        for (index, (object, outcome)) in objects.iter().zip(self.bucket.delete(&paths)).enumerate() {
             match outcome {
                 Ok(()) => {
                     self.report.objects += 1;
                     self.report.bytes += object.bytes;
-                    last = Some(place);
+                    last = Some(index);
                 }
                 Err(error) => _ = self.refusal.get_or_insert(error),
             }

@@ -51,11 +51,11 @@ impl<S: FnMut() -> Chunk> ReadAhead<S> {
 }
 
 /// Lets `consume` read all chunks of `source` in order. While it pauses, the source is read about every `idle_max`. Once
-/// `may_go_on` answers false, the source is dropped, and reads fail with `Cancelled`.
+/// `may_continue` answers false, the source is dropped, and reads fail with `Cancelled`.
 pub(crate) fn with_read_ahead<T>(
     source: impl FnMut() -> Chunk + Send,
     idle_max: Duration,
-    may_go_on: &(dyn Fn() -> bool + Sync),
+    may_continue: &(dyn Fn() -> bool + Sync),
     consume: impl FnOnce(&dyn Fn() -> Chunk) -> T,
 ) -> T {
     let source = Some(source);
@@ -65,7 +65,7 @@ pub(crate) fn with_read_ahead<T>(
         let (_consuming, ended) = mpsc::channel::<()>();
         let watch = move || {
             while ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
-                if may_go_on() {
+                if may_continue() {
                     reader().tick(idle_max);
                 } else {
                     reader().source = None;

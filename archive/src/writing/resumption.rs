@@ -3,10 +3,10 @@
 use storage::{ChangeHold, Error, Revision};
 
 use super::stored_tag;
-use crate::catalog::LineObjects;
+use crate::catalog::TimelineObjects;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
-use crate::format::timeline::LineKey;
+use crate::format::timeline::TimelineKey;
 
 /// The newest objects whose tags are compared with the data.
 const COMPARED_MAX: usize = 8;
@@ -27,19 +27,19 @@ pub enum Resumption {
 impl Resumption {
     /// `current` is the store's revision at some time after the listing. Errors: `Compacted`, `Io`, `Corrupt`.
     pub fn of_objects(
-        stored: Option<&LineObjects>,
-        line: &LineKey,
-        hold: &ChangeHold,
+        stored: Option<&TimelineObjects>,
+        timeline: &TimelineKey,
+        pin: &ChangeHold,
         current: Revision,
     ) -> Result<Resumption, Error> {
         let Some(stored) = stored else { return Ok(Resumption::Empty) };
         let spans = stored.spans();
         // The earliest gap that can still be filled.
-        let resumable = spans.iter().map(|span| span.last).find(|last| last.revision >= hold.revision());
+        let resumable = spans.iter().map(|span| span.last).find(|last| last.revision >= pin.revision());
         let at_gap = stored.objects.iter().filter(|object| Some(object.name.end) == resumable);
         for name in stored.objects.iter().rev().take(COMPARED_MAX).chain(at_gap).map(|object| object.name) {
             let revision = name.end.revision;
-            if revision > current || (revision >= hold.revision() && stored_tag(line, hold, revision)? != name.tag) {
+            if revision > current || (revision >= pin.revision() && stored_tag(timeline, pin, revision)? != name.tag) {
                 return Ok(Resumption::Diverged(name));
             }
         }

@@ -6,20 +6,20 @@ use crate::bucket::Bucket;
 use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
-use crate::format::incremental::Piece;
+use crate::format::incremental::Incremental;
 use crate::format::keys::Recipients;
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
-use crate::format::timeline::LineId;
+use crate::format::timeline::TimelineId;
 
 /// A compressed and encrypted piece.
 #[derive(Debug)]
-pub struct SealedPiece {
+pub struct SealedIncremental {
     name: ObjectName,
     bytes: Bytes,
 }
 
-impl Piece {
+impl Incremental {
     /// The end of the piece.
     pub fn end(&self) -> Point {
         self.end
@@ -31,16 +31,20 @@ impl Piece {
     }
 
     /// Compresses and encrypts the piece. Errors: `Storage`.
-    pub fn seal(self, line: LineId, recipients: Option<&Recipients>) -> Result<SealedPiece, ArchiveError> {
+    pub fn seal(
+        self,
+        timeline: TimelineId,
+        recipients: Option<&Recipients>,
+    ) -> Result<SealedIncremental, ArchiveError> {
         let mut bytes = Vec::new();
         let sealed = envelope::seal(&mut bytes, recipients, |out| self.encode(out));
         sealed.map_err(|error| ArchiveError::local("encrypting a piece", &error))?;
         bytes.shrink_to_fit();
-        Ok(SealedPiece { name: self.name(line, recipients.is_some()), bytes: bytes.into() })
+        Ok(SealedIncremental { name: self.name(timeline, recipients.is_some()), bytes: bytes.into() })
     }
 }
 
-impl SealedPiece {
+impl SealedIncremental {
     /// Writes the piece. A repetition is harmless. Errors: `Bucket`.
     pub fn upload(&self, bucket: &Bucket) -> Result<StoredObject, ArchiveError> {
         bucket.put(&self.name.path(), self.bytes.clone())?;

@@ -64,13 +64,13 @@ fn record(event: UpkeepEvent, metrics: &Metrics) -> Option<Progress> {
         }
         UpkeepEvent::EarlyCompactionFailed(error) => warn!(%error, "an early compaction has failed"),
         UpkeepEvent::Defragmenting(Proposal::RewriteAtWork, bytes) => {
-            rewrite::note_begun(metrics, "garbage outweighs data", bytes);
+            rewrite::record_begun(metrics, "garbage outweighs data", bytes);
         }
-        UpkeepEvent::Defragmenting(_, bytes) => rewrite::note_begun(metrics, "little else to do", bytes),
-        UpkeepEvent::Defragmented(result, took) => rewrite::note_ended(metrics, &result, took),
+        UpkeepEvent::Defragmenting(_, bytes) => rewrite::record_begun(metrics, "little else to do", bytes),
+        UpkeepEvent::Defragmented(result, took) => rewrite::record_ended(metrics, &result, took),
         UpkeepEvent::DefragmentedEarly(shrunk, took) => {
-            rewrite::note_begun(metrics, "a later copy might lack disk space", shrunk.bytes_before);
-            rewrite::note_ended(metrics, &Ok(shrunk), took);
+            rewrite::record_begun(metrics, "a later copy might lack disk space", shrunk.bytes_before);
+            rewrite::record_ended(metrics, &Ok(shrunk), took);
         }
     }
     None

@@ -17,7 +17,7 @@ use crate::largest_prefix::PrefixWalk;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A store that is full for fewer looks in a row may still help itself, unless it refuses puts.
-const LOOKS_MIN: u32 = 10;
+const CHECKS_MIN: u32 = 10;
 /// The keys are counted again after this time.
 const RECOUNT_AFTER: Duration = Duration::from_secs(60);
 /// After deletions they are counted sooner, but only after a rest of this many times the last count's duration.
@@ -45,7 +45,7 @@ async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) 
     loop {
         drop(timeout(until_beat(INTERVAL), questions.changed()).await);
         let question = *questions.borrow_and_update();
-        fullness.look(keyspace, early, metrics, question > answered).await;
+        fullness.check(keyspace, early, metrics, question > answered).await;
         answered = question;
         metrics.space.answer(question);
     }
@@ -54,7 +54,7 @@ async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) 
 /// What is known since the store last had room.
 #[derive(Default)]
 struct Fullness {
-    looks: u32,
+    checks: u32,
     /// The time of the last count, and the compacted revision that it saw.
     counted: Option<(Instant, Revision)>,
     /// The revision at which the last count began, and the time that it took.
@@ -64,7 +64,7 @@ struct Fullness {
 
 impl Fullness {
     /// `is_asked` means that a write was refused here. Another member's alarm may have done that, which `refused` omits.
-    async fn look(&mut self, keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics, is_asked: bool) {
+    async fn check(&mut self, keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics, is_asked: bool) {
         let space = keyspace.space_use();
         let refused = keyspace.take_refused_puts();
         if refused.is_none() && !is_nearly_full(&space) {
@@ -72,11 +72,11 @@ impl Fullness {
             return metrics.space.set_full_store(None);
         }
 
-        self.looks = self.looks.saturating_add(1);
+        self.checks = self.checks.saturating_add(1);
         let compacted = keyspace.status().compacted;
         let refuses = refused.is_some() || is_asked;
         let is_first_refusal = refuses && !self.has_logged_refusal;
-        let is_lasting = refuses || self.looks >= LOOKS_MIN;
+        let is_lasting = refuses || self.checks >= CHECKS_MIN;
         let is_old = self.counted.is_some_and(|(at, _)| at.elapsed() >= RECOUNT_AFTER);
         let has_compacted = self.counted.is_none_or(|(_, seen)| seen != compacted);
         let known = metrics.space.full_store().map(|known| known.cause);
@@ -105,7 +105,7 @@ impl Fullness {
         match cause {
             // The server frees those by itself.
             Ok(FullCause::Revisions)
-                if !refuses && step(keyspace, move |keyspace| early.applies_to(keyspace)).await == Ok(true) =>
+                if !refuses && run_paced(keyspace, move |keyspace| early.applies_to(keyspace)).await == Ok(true) =>
             {
                 metrics.space.set_full_store(None);
             }
@@ -162,7 +162,7 @@ fn log(full_store: &FullStore, refused: Option<RefusedPuts>) {
 
 async fn find_cause(keyspace: &Keyspace, space: &SpaceUse, refused: Option<RefusedPuts>) -> Result<FullCause, Error> {
     // Only flushed revisions are counted. A full disk takes none, and the count goes without them.
-    drop(step(keyspace, Keyspace::flush).await);
+    drop(run_paced(keyspace, Keyspace::flush).await);
     let status = keyspace.status();
     let excess = refused.map_or(0, |refused| refused.excess_bytes);
     if revisions_take(keyspace, status.compacted, excess.max(space.limit.bytes / REVISIONS_SHARE)).await? {
@@ -177,7 +177,7 @@ async fn find_cause(keyspace: &Keyspace, space: &SpaceUse, refused: Option<Refus
     let mut walk = PrefixWalk::default();
     let mut rest = Some(KeyRange::all());
     while let Some(range) = rest.take() {
-        let sizes = step(keyspace, move |keyspace| keyspace.key_sizes(&range)).await?;
+        let sizes = run_paced(keyspace, move |keyspace| keyspace.key_sizes(&range)).await?;
         for (key, bytes) in sizes.keys.iter().filter_map(|(key, size)| Some((key, size.live_bytes?))) {
             walk.add(key, bytes);
         }
@@ -192,7 +192,7 @@ async fn revisions_take(keyspace: &Keyspace, compacted: Revision, bytes: u64) ->
     let mut behind = compacted;
     let mut counted = 0;
     while counted <= bytes {
-        let (more, reached) = step(keyspace, move |keyspace| keyspace.bytes_replaced(behind, upto)).await?;
+        let (more, reached) = run_paced(keyspace, move |keyspace| keyspace.bytes_replaced(behind, upto)).await?;
         if reached == behind {
             return Ok(false);
         }
@@ -203,7 +203,7 @@ async fn revisions_take(keyspace: &Keyspace, compacted: Revision, bytes: u64) ->
 }
 
 /// Runs a short read on a blocking thread, and then rests as long as it took.
-async fn step<T: Send + 'static>(
+async fn run_paced<T: Send + 'static>(
     keyspace: &Keyspace,
     read: impl FnOnce(&Keyspace) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {

@@ -15,7 +15,7 @@ const SHARE: u64 = 20;
 const BYTES_MIN: u64 = 64 << 10;
 
 /// Decides when the line is due: after each requested defragmentation, and after a compaction once an hour.
-pub(crate) struct HistoryNotice {
+pub(crate) struct KeptHistoryNotice {
     retention: Duration,
     compacted: Revision,
     /// Somebody may expect a smaller store until then.
@@ -23,17 +23,17 @@ pub(crate) struct HistoryNotice {
     logged_at: Option<Instant>,
 }
 
-impl HistoryNotice {
-    pub(crate) fn new(retention: Duration, compacted: Revision) -> HistoryNotice {
-        HistoryNotice { retention, compacted, due_until: None, logged_at: None }
+impl KeptHistoryNotice {
+    pub(crate) fn new(retention: Duration, compacted: Revision) -> KeptHistoryNotice {
+        KeptHistoryNotice { retention, compacted, due_until: None, logged_at: None }
     }
 
-    pub(crate) fn note_defragmentation(&mut self, now: Instant) {
+    pub(crate) fn record_defragmentation(&mut self, now: Instant) {
         self.due_until = Some(now + COUNT_TIME);
     }
 
     /// Logs the line if it is due.
-    pub(crate) fn look(&mut self, compacted: Revision, space: &SpaceUse, now: Instant) {
+    pub(crate) fn log_if_due(&mut self, compacted: Revision, space: &SpaceUse, now: Instant) {
         if self.is_due(compacted, space, now) {
             let [kept, used] = [space.history_bytes, space.used_bytes].map(|bytes| size::text(bytes as f64));
             info!(
@@ -76,8 +76,8 @@ mod tests {
     #[test]
     fn the_line_follows_each_defragmentation_and_a_compaction_once_an_hour() {
         let start = Instant::now();
-        let mut notice = HistoryNotice::new(Duration::ZERO, Revision(5));
-        let is_due = |notice: &mut HistoryNotice, second, compacted, history_mib: u64| {
+        let mut notice = KeptHistoryNotice::new(Duration::ZERO, Revision(5));
+        let is_due = |notice: &mut KeptHistoryNotice, second, compacted, history_mib: u64| {
             let mut space = SpaceUse::default();
             space.used_bytes = 100 << 20;
             space.history_bytes = history_mib << 20;
@@ -89,7 +89,7 @@ mod tests {
         assert!(is_due(&mut notice, 2, 9, 90));
         assert!(!is_due(&mut notice, 300, 20, 90));
 
-        notice.note_defragmentation(start + Duration::from_secs(301));
+        notice.record_defragmentation(start + Duration::from_secs(301));
         assert!(is_due(&mut notice, 301, 20, 90));
         assert!(!is_due(&mut notice, 302, 20, 90));
 

@@ -19,7 +19,7 @@ const SMALL_BYTES: u64 = 8 << 20;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 /// One read. The committer's own reads wait behind it.
-const PIECE_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// Reads on a thread of its own, until the written part ends or `stop` turns true.
 pub fn start(file: PathBuf, stop: watch::Receiver<bool>) {
@@ -46,14 +46,14 @@ fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Re
     }
 
     let mut file = File::open(path)?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     let mut bytes = 0;
     while bytes < len && !is_stopped() {
         let begun = Instant::now();
-        piece.truncate(usize::try_from(len - bytes).unwrap_or(usize::MAX));
-        rpc_net::system::request_in_bulk(&file, bytes, piece.len() as u64)?;
-        file.read_exact(&mut piece)?;
-        bytes += piece.len() as u64;
+        chunk.truncate(usize::try_from(len - bytes).unwrap_or(usize::MAX));
+        rpc_net::system::request_in_bulk(&file, bytes, chunk.len() as u64)?;
+        file.read_exact(&mut chunk)?;
+        bytes += chunk.len() as u64;
 
         // The WAL shares the disk.
         std::thread::sleep(begun.elapsed() / 4);

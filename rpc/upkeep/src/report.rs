@@ -11,12 +11,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, warn};
 
-use crate::kept_history::HistoryNotice;
+use crate::kept_history::KeptHistoryNotice;
 
 /// The pause between two looks at alarms and compactions.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Syncs are checked at every fourth look, because reading the metrics visits every stream of watches.
-const LOOKS_PER_SYNC_CHECK: usize = 4;
+const POLLS_PER_SYNC_CHECK: usize = 4;
 /// etcd's threshold for a slow sync.
 const SLOW_SYNC_SECONDS: f64 = 1.0;
 /// Writes that wait so long for flushes between two checks are logged.
@@ -30,22 +30,22 @@ pub async fn run(
     metrics: Arc<Metrics>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut kept_history = HistoryNotice::new(history_retention, keyspace.status().compacted);
+    let mut kept_history = KeptHistoryNotice::new(history_retention, keyspace.status().compacted);
     let mut before = Distribution::default();
     let mut waited_before = Duration::ZERO;
-    for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
+    for poll in (0..POLLS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
         if metrics.space.take_defragmentation() {
-            kept_history.note_defragmentation(Instant::now());
+            kept_history.record_defragmentation(Instant::now());
         }
-        kept_history.look(keyspace.status().compacted, &keyspace.space_use(), Instant::now());
+        kept_history.log_if_due(keyspace.status().compacted, &keyspace.space_use(), Instant::now());
         for report in keyspace.server().take_file_reports() {
             error!("{report}. Find the program that changes files in the data directory");
         }
         keyspace.server().take_clock_correction().iter().for_each(log_clock_correction);
-        if look == 0 || stopped {
-            keyspace.take_history_losses().iter().for_each(|loss| metrics.space.lost_history(loss));
+        if poll == 0 || stopped {
+            keyspace.take_history_losses().iter().for_each(|loss| metrics.space.record_history_loss(loss));
             keyspace.take_slow_writes().iter().for_each(log_slow_writes);
             let now = keyspace.metrics().log_sync;
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {

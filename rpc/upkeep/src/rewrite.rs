@@ -14,22 +14,22 @@ pub async fn rewrite(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'stat
     let metrics = Arc::clone(metrics);
     let task = tokio::spawn(async move {
         let begun = Instant::now();
-        note_begun(&metrics, reason, keyspace.status().base_bytes);
+        record_begun(&metrics, reason, keyspace.status().base_bytes);
         let result = keyspace.defragment().await;
-        note_ended(&metrics, &result, begun.elapsed());
-        metrics.space.note_defragmentation();
+        record_ended(&metrics, &result, begun.elapsed());
+        metrics.space.record_defragmentation();
         result
     });
     // The task is lost only while the runtime shuts down.
     task.await.unwrap_or(Err(Error::Stopped))
 }
 
-pub(crate) fn note_begun(metrics: &Metrics, reason: &'static str, bytes: u64) {
+pub(crate) fn record_begun(metrics: &Metrics, reason: &'static str, bytes: u64) {
     info!(reason, bytes, "rewriting the database file");
     metrics.chores.rewrite_begins();
 }
 
-pub(crate) fn note_ended(metrics: &Metrics, result: &Result<Shrunk, Error>, took: Duration) {
+pub(crate) fn record_ended(metrics: &Metrics, result: &Result<Shrunk, Error>, took: Duration) {
     metrics.chores.rewrite_ended(result, took);
     let seconds = took.as_secs_f64();
     match result {

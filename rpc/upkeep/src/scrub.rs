@@ -37,7 +37,7 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
     let mut rows = 0;
     let mut frames = 0;
     let mut bytes_read = 0;
-    let mut damaged = 0_usize;
+    let mut corrupt = 0_usize;
     loop {
         let step_begun = Instant::now();
         let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;
@@ -48,11 +48,11 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
         rows += step.rows;
         frames += step.frames;
         bytes_read += step.bytes_read;
-        damaged += step.damage.len();
+        corrupt += step.damage.len();
         if step.done {
             metrics.chores.scrubbed(begun.elapsed());
             let seconds = begun.elapsed().as_secs_f64();
-            info!(rows, frames, bytes_read, damaged, seconds, "scrubbed");
+            info!(rows, frames, bytes_read, damaged = corrupt, seconds, "scrubbed");
             return Ok(true);
         }
         if stopped(stop, Scrubbing::rest(step_begun.elapsed(), step.bytes_read)).await {
@@ -62,6 +62,6 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
 }
 
 /// Waits; true at once if `stop` turns true.
-async fn stopped(stop: &mut watch::Receiver<bool>, patience: Duration) -> bool {
-    timeout(patience, stop.wait_for(|stop| *stop)).await.is_ok()
+async fn stopped(stop: &mut watch::Receiver<bool>, pause: Duration) -> bool {
+    timeout(pause, stop.wait_for(|stop| *stop)).await.is_ok()
 }

@@ -7,7 +7,7 @@ use etcd_client::{Client, ConnectOptions, PutOptions};
 use super::place::{Contents, Place, check_has, client, put, sample, upload};
 
 #[tokio::test]
-async fn damage_is_named_and_never_bridged() {
+async fn corruption_is_named_and_never_bridged() {
     let mut place = Place::directory();
     let server = place.start(&[]).await;
     put(&server, "a", "1").await;
@@ -21,22 +21,22 @@ async fn damage_is_named_and_never_bridged() {
     }
     let all = Contents::of(&server).await;
     drop(server);
-    let piece = &place.objects("piece")[2];
-    let sound = fs::read(piece).unwrap();
-    let mut changed = sound.clone();
-    changed[sound.len() - 30] ^= 1;
+    let incremental = &place.objects("piece")[2];
+    let intact = fs::read(incremental).unwrap();
+    let mut changed = intact.clone();
+    changed[intact.len() - 30] ^= 1;
     let other = fs::read(&place.objects("piece")[1]).unwrap();
-    for bytes in [Some(&sound[..sound.len() / 2]), Some(&changed), Some(&other), None] {
-        bytes.map_or_else(|| fs::remove_file(piece), |bytes| fs::write(piece, bytes)).unwrap();
+    for bytes in [Some(&intact[..intact.len() / 2]), Some(&changed), Some(&other), None] {
+        bytes.map_or_else(|| fs::remove_file(incremental), |bytes| fs::write(incremental, bytes)).unwrap();
         check_has(&place.restore(&[]).err().unwrap(), "revisions 4 to 4");
         check_has(&place.run("check", &[]).unwrap_err(), "revisions 4 to 4");
     }
     check_has(&place.run("list", &[]).unwrap(), "GAP");
     assert_eq!(place.restored(&["--until-damage"]).await, before);
-    fs::write(piece, sound).unwrap();
+    fs::write(incremental, intact).unwrap();
 
-    let full = place.objects("full").pop().unwrap();
-    fs::write(&full, &fs::read(&full).unwrap()[..400]).unwrap();
+    let full_snapshot = place.objects("full").pop().unwrap();
+    fs::write(&full_snapshot, &fs::read(&full_snapshot).unwrap()[..400]).unwrap();
     let (mut restored, output) = place.restore(&[]).unwrap();
     check_has(&output, "an earlier full stands in");
     restored.start_again().await;
@@ -49,7 +49,7 @@ async fn damage_is_named_and_never_bridged() {
 }
 
 #[tokio::test]
-async fn a_restart_writes_again_what_the_bucket_has_lost_or_reports_the_damage_as_a_hole() {
+async fn a_restart_writes_again_what_the_bucket_has_lost_or_reports_the_corruption_as_a_hole() {
     let place = Place::directory();
     let mut server = place.start(&[]).await;
     for key in ["a", "b", "c"] {
@@ -63,7 +63,7 @@ async fn a_restart_writes_again_what_the_bucket_has_lost_or_reports_the_damage_a
     check_has(&place.run("check", &[]).unwrap(), "restored and compared 3 keys");
 
     server.kill();
-    place.objects("piece").iter().skip(1).for_each(|piece| fs::remove_file(piece).unwrap());
+    place.objects("piece").iter().skip(1).for_each(|incremental| fs::remove_file(incremental).unwrap());
     let mut without = kit::support::server::Server::prepare(&[]).on(server.data());
     without.start_again().await;
     client(&without).await.compact(4, None).await.unwrap();
@@ -79,7 +79,7 @@ async fn a_restart_writes_again_what_the_bucket_has_lost_or_reports_the_damage_a
 }
 
 #[tokio::test]
-async fn a_lost_piece_without_revisions_neither_shortens_a_lease_nor_turns_authentication_off() {
+async fn a_lost_incremental_without_revisions_neither_shortens_a_lease_nor_turns_authentication_off() {
     let place = Place::directory();
     let server = place.start(&[]).await;
     let mut client = client(&server).await;

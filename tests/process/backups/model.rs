@@ -27,7 +27,7 @@ struct Model {
     place: Place,
     clock_library: PathBuf,
     production: Server,
-    line: String,
+    timeline: String,
     /// The revisions of production that the bucket has confirmed, and their values.
     saved: Vec<(i64, String)>,
     /// The value that the last intruder wrote, if it may pass for the successor of a stopped production.
@@ -45,14 +45,14 @@ impl Model {
         let clock_library = place.clock_library();
 
         let production = place.start(&["--backup-keep=0"]).await;
-        let line = place.first_line();
+        let timeline = place.first_timeline();
         Model {
             rng: Rng::new(seed()),
             bucket,
             place,
             clock_library,
             production,
-            line,
+            timeline,
             saved: Vec::new(),
             successor: None,
         }
@@ -116,13 +116,13 @@ impl Model {
         let (mut restored, output) = match self.place.restore(&[]) {
             Ok(restored) => restored,
             Err(refusal) => {
-                ["two stores wrote", "--line", &self.line].iter().for_each(|part| check_has(&refusal, part));
+                ["two stores wrote", "--line", &self.timeline].iter().for_each(|part| check_has(&refusal, part));
                 return false;
             }
         };
         restored.start_again().await;
         let value = value_of(&Contents::of(&restored).await);
-        let is_of_production = output.contains(&format!("line={}", self.line));
+        let is_of_production = output.contains(&format!("line={}", self.timeline));
         let expected =
             if is_of_production { self.saved.last().map(|(_, value)| value) } else { self.successor.as_ref() };
         assert_eq!(Some(&value), expected, "{output}");
@@ -131,7 +131,7 @@ impl Model {
 
     async fn check_past_of_production(&mut self) {
         for (revision, value) in [&self.saved[0], self.rng.pick(&self.saved)] {
-            let restored = self.place.restored(&["--line", &self.line, "--at", &revision.to_string()]).await;
+            let restored = self.place.restored(&["--line", &self.timeline, "--at", &revision.to_string()]).await;
             assert_eq!(value_of(&restored), *value);
         }
     }
@@ -152,7 +152,7 @@ impl Model {
         self.work().await;
         if had_successor {
             assert!(!self.check_newest_state().await);
-            assert!((0..20).any(|_| self.place.run("hand-over", &["--line", &self.line]).is_ok()));
+            assert!((0..20).any(|_| self.place.run("hand-over", &["--line", &self.timeline]).is_ok()));
             self.work().await;
             assert!(self.check_newest_state().await);
         }

@@ -15,7 +15,7 @@ use super::place::{Contents, Place, check_has, client, copy, files, noise, put, 
 const FLAGS: [&str; 3] = ["--recent-changes=100", "--recent-bytes=1048576", "--history-skip=/skipped/"];
 
 /// A time as the commands read it.
-pub(super) fn spelt(time: SystemTime) -> String {
+pub(super) fn time_argument(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap();
     let date = Command::new("date").args(["-u", &format!("-d@{}", since.as_secs()), "+%FT%T"]).output().unwrap();
     format!("{}.{:03}Z", String::from_utf8(date.stdout).unwrap().trim(), since.subsec_millis())
@@ -68,7 +68,7 @@ async fn every_moment_of_random_work_is_restored_whole() {
             check_has(&server.run("forget /kept/1").unwrap(), advice);
         }
         upload(&server, if round % 4 == 2 { "--full" } else { "" });
-        moments.push((spelt(SystemTime::now()), Contents::of(&server).await, users(&server).await));
+        moments.push((time_argument(SystemTime::now()), Contents::of(&server).await, users(&server).await));
         if round % 2 == 1 {
             put(&server, "/killed", "before its upload").await;
             server.kill();
@@ -89,7 +89,7 @@ async fn every_moment_of_random_work_is_restored_whole() {
 }
 
 #[tokio::test]
-async fn a_second_and_a_revision_within_one_piece_are_restored() {
+async fn a_second_and_a_revision_within_one_incremental_are_restored() {
     let place = Place::directory();
     let server = place.start(&[]).await;
     let lease = client(&server).await.lease_grant(3600, None).await.unwrap().id();
@@ -98,7 +98,7 @@ async fn a_second_and_a_revision_within_one_piece_are_restored() {
     let early = Contents::of(&server).await;
     // Changes are dated to the second.
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let time = spelt(SystemTime::now());
+    let time = time_argument(SystemTime::now());
     tokio::time::sleep(Duration::from_millis(5)).await;
     put(&server, "b", "2").await;
     upload(&server, "");
@@ -110,7 +110,7 @@ async fn a_second_and_a_revision_within_one_piece_are_restored() {
 }
 
 #[tokio::test]
-async fn a_key_whose_lease_had_ended_before_its_piece_gets_the_ttl_of_its_grant() {
+async fn a_key_whose_lease_had_ended_before_its_incremental_gets_the_ttl_of_its_grant() {
     let place = Place::directory();
     let server = place.start(&[]).await;
     let mut client = client(&server).await;
@@ -128,7 +128,7 @@ async fn a_key_whose_lease_had_ended_before_its_piece_gets_the_ttl_of_its_grant(
 }
 
 #[tokio::test]
-async fn a_change_of_users_ends_a_piece_even_while_the_bucket_is_away() {
+async fn a_change_of_users_ends_an_incremental_even_while_the_bucket_is_away() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&[]).await;
@@ -156,8 +156,8 @@ async fn the_interval_and_an_orderly_stop_upload_unasked_and_an_idle_server_writ
     let place = Place::directory();
     let mut server = place.start(&["--backup-interval=1s"]).await;
     put(&server, "a", "1").await;
-    let pieces = r#"sternpost_backup_objects_total{kind="piece",result="done"}"#;
-    kit::support::page::Metrics::reach(&server.url(), pieces, 1.0).await;
+    let incrementals = r#"sternpost_backup_objects_total{kind="piece",result="done"}"#;
+    kit::support::page::Metrics::reach(&server.url(), incrementals, 1.0).await;
     upload(&server, "");
     assert_eq!(place.objects("piece").len(), 1);
     put(&server, "b", "2").await;
@@ -190,7 +190,7 @@ async fn a_stop_right_after_a_start_uploads_the_last_changes() {
 }
 
 #[tokio::test]
-async fn pruning_keeps_two_fulls_and_an_operator_can_remove_a_forgotten_value() {
+async fn pruning_keeps_two_full_snapshots_and_an_operator_can_remove_a_forgotten_value() {
     let place = Place::directory();
     let server = place.start(&["--backup-keep=1ms"]).await;
     let leaked = put(&server, "a", "leaked").await.to_string();
@@ -224,14 +224,14 @@ async fn a_corrected_clock_begins_a_timeline_and_the_wrong_period_stays_refused(
     server.start_again().await;
     put(&server, "/a", "ahead").await;
     upload(&server, "");
-    let wrong = spelt(SystemTime::now());
+    let wrong = time_argument(SystemTime::now());
 
     std::fs::write(end, "").unwrap();
     server.await_line("the times of the revisions 3 to 3 are unknown").await;
     server.await_line("the newest objects of the backup are dated in the future").await;
     put(&server, "/a", "good").await;
     upload(&server, "");
-    let (good, contents) = (spelt(SystemTime::now()), Contents::of(&server).await);
+    let (good, contents) = (time_argument(SystemTime::now()), Contents::of(&server).await);
     put(&server, "/a", "bad").await;
     upload(&server, "");
 

@@ -23,7 +23,7 @@ async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
     let mut server = place.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
-    let lost = (place.first_line(), Contents::of(&server).await);
+    let lost = (place.first_timeline(), Contents::of(&server).await);
     server.kill();
     fs::remove_dir_all(server.data()).unwrap();
 
@@ -60,13 +60,13 @@ async fn a_check_fails_after_a_hand_over_to_a_mistyped_timeline() {
     put(&server, "a", "1").await;
     upload(&server, "");
     server.kill();
-    let line = place.first_line();
-    let mistyped = format!("{}{}", &line[..19], if line.ends_with('0') { '1' } else { '0' });
+    let timeline = place.first_timeline();
+    let mistyped = format!("{}{}", &timeline[..19], if timeline.ends_with('0') { '1' } else { '0' });
 
     place.run("hand-over", &["--line", &mistyped]).unwrap();
     check_has(&place.run("check", &[]).unwrap_err(), "has uploaded nothing");
 
-    place.run("hand-over", &["--line", &line]).unwrap();
+    place.run("hand-over", &["--line", &timeline]).unwrap();
     place.run("check", &[]).unwrap();
 }
 

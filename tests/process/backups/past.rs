@@ -40,7 +40,7 @@ async fn the_commands_of_the_history_read_what_only_the_backup_has() {
 }
 
 #[tokio::test]
-async fn an_undo_takes_the_backup_of_another_store_only_if_its_line_is_named() {
+async fn an_undo_takes_the_backup_of_another_store_only_if_its_timeline_is_named() {
     let place = Place::directory();
     let staging = place.start(&[]).await;
     let then = put(&staging, "/app/staging", "1").await.to_string();
@@ -64,8 +64,11 @@ async fn an_undo_takes_the_backup_of_another_store_only_if_its_line_is_named() {
         &endpoint,
     ];
     check_has(&place.output(&undo).unwrap_err(), "the backup is of another store");
-    let line = place.run("list", &[]).unwrap()[9..29].to_owned();
-    check_has(&place.output(&[&undo[..], &["--line", &line, "--delete-new"]].concat()).unwrap(), "is of another store");
+    let timeline = place.run("list", &[]).unwrap()[9..29].to_owned();
+    check_has(
+        &place.output(&[&undo[..], &["--line", &timeline, "--delete-new"]].concat()).unwrap(),
+        "is of another store",
+    );
 }
 
 #[tokio::test]
@@ -82,7 +85,7 @@ async fn an_undo_fails_if_deletions_may_lie_between_its_timeline_and_the_servers
     place.run("restore", &["--data-dir", restored.data().to_str().unwrap()]).unwrap();
     restored.start_again().await;
     let endpoint = restored.url();
-    let undo = ["undo", "--deleted", "--since", &then, "--yes", "--line", &place.first_line()].map(str::to_owned);
+    let undo = ["undo", "--deleted", "--since", &then, "--yes", "--line", &place.first_timeline()].map(str::to_owned);
     let words = undo.iter().map(String::as_str).chain(["--backup", &place.url, "--endpoints", &endpoint]);
 
     check_has(&place.output(&words.collect::<Vec<_>>()).unwrap_err(), "the undo may be incomplete");

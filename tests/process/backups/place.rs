@@ -192,7 +192,7 @@ impl Place {
     }
 
     /// The timeline that `backup list` prints first.
-    pub(super) fn first_line(&self) -> String {
+    pub(super) fn first_timeline(&self) -> String {
         self.run("list", &[]).unwrap().split_once("timeline ").unwrap().1[..20].to_owned()
     }
 

@@ -76,9 +76,9 @@ async fn rclone_behind_tls_keeps_a_backup_whole() {
     let port = free_port();
     let mut place = Place { endpoint: Some(format!("https://127.0.0.1:{port}")), ..Place::s3(port) };
     let root = place.scratch.path().to_owned();
-    let authority = Authority::new("bucket");
-    let pair = authority.server();
-    for (name, pem) in [("ca.crt", &authority.pem), ("server.crt", &pair.cert), ("server.key", &pair.key)] {
+    let ca = Authority::new("bucket");
+    let pair = ca.server();
+    for (name, pem) in [("ca.crt", &ca.pem), ("server.crt", &pair.cert), ("server.key", &pair.key)] {
         std::fs::write(root.join(name), pem).unwrap();
     }
     std::fs::create_dir_all(root.join("served/bucket")).unwrap();
@@ -135,7 +135,7 @@ async fn azurite_keeps_a_backup_whole() {
 }
 
 #[tokio::test]
-async fn age_gunzip_and_etcdutl_restore_a_full_whole() {
+async fn age_gunzip_and_etcdutl_restore_a_full_snapshot_whole() {
     let Some(tools) = tools() else { return kit::skip(NO_TOOLS) };
     for keys in ["classic", "quantum"] {
         let place = Place::directory();

@@ -8,7 +8,7 @@ use kit::support::server::Server;
 use super::place::{Contents, Place, check_has, copy, put, sample, upload};
 
 #[tokio::test]
-async fn a_moved_directory_succeeds_its_line_and_a_rolled_back_one_contests_it() {
+async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_it() {
     let place = Place::directory();
     let mut server = place.start(&[]).await;
     put(&server, "a", "1").await;
@@ -73,7 +73,7 @@ async fn a_node_without_its_directory_restores_itself_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn new_recipients_get_a_full_of_their_own() {
+async fn new_recipients_get_a_full_snapshot_of_their_own() {
     let mut place = Place::directory();
     let mut server = place.start(&[]).await;
     put(&server, "a", "1").await;
@@ -90,7 +90,7 @@ async fn new_recipients_get_a_full_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_second_restore_rises_above_the_first_and_a_line_without_its_full_is_not_passed_by() {
+async fn a_second_restore_rises_above_the_first_and_a_timeline_without_its_full_snapshot_is_not_passed_by() {
     let place = Place::directory();
     drop(place.start(&[]).await);
     let server = place.start(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]).await;
@@ -114,7 +114,7 @@ async fn a_second_restore_rises_above_the_first_and_a_line_without_its_full_is_n
 }
 
 #[tokio::test]
-async fn a_line_survives_the_move_into_member_and_restores_that_folder() {
+async fn a_timeline_survives_the_move_into_member_and_restores_that_folder() {
     let place = Place::directory();
     let mut server = place.start(&[]).await;
     upload(&server, "");

@@ -36,7 +36,7 @@ async fn object_lock_takes_every_object_and_a_prune_says_that_it_only_hides_them
 
 /// The retention policies of Google and Azure refuse a deletion.
 #[tokio::test]
-async fn a_bucket_that_refuses_deletions_is_pruned_past_a_held_object() {
+async fn a_bucket_that_refuses_deletions_is_pruned_past_a_locked_object() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&[]).await;
@@ -45,22 +45,24 @@ async fn a_bucket_that_refuses_deletions_is_pruned_past_a_held_object() {
         upload(&server, "--full");
     }
 
-    let fulls = bucket.names("/full/");
-    let hold = |held: Vec<String>| {
-        let is_held = move |target: &str| held.iter().any(|name| target.ends_with(name));
+    let full_snapshots = bucket.names("/full/");
+    let prune_with_locks = |locked: Vec<String>| {
+        let is_locked = move |target: &str| locked.iter().any(|name| target.ends_with(name));
         bucket.fail(
-            move |method, target| if method == "DELETE" && is_held(target) { Fault::Status(403) } else { Fault::None },
+            move |method, target| {
+                if method == "DELETE" && is_locked(target) { Fault::Status(403) } else { Fault::None }
+            },
         );
         check_has(&place.run("prune", &["--before", "now"]).unwrap_err(), "locked");
         (bucket.names("/full/").len(), bucket.names("/piece/").len())
     };
-    assert_eq!(hold(fulls.clone()), (4, 3), "each locked full keeps its pieces");
-    assert_eq!(hold(vec![fulls[0].clone(), fulls[2].clone()]), (3, 1));
+    assert_eq!(prune_with_locks(full_snapshots.clone()), (4, 3), "each locked full keeps its pieces");
+    assert_eq!(prune_with_locks(vec![full_snapshots[0].clone(), full_snapshots[2].clone()]), (3, 1));
     assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
 }
 
 #[tokio::test]
-async fn a_restore_outlasts_an_overloaded_bucket_broken_connections_and_an_unreadable_full() {
+async fn a_restore_outlasts_an_overloaded_bucket_broken_connections_and_an_unreadable_full_snapshot() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&[]).await;
@@ -96,7 +98,7 @@ async fn the_first_backup_of_an_empty_store_shows_that_parts_are_refused() {
 }
 
 #[tokio::test]
-async fn a_refused_part_is_logged_and_does_not_discard_a_full() {
+async fn a_refused_part_is_logged_and_does_not_discard_a_full_snapshot() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&[]).await;
@@ -114,7 +116,7 @@ async fn a_refused_part_is_logged_and_does_not_discard_a_full() {
 }
 
 #[tokio::test]
-async fn a_restore_lists_from_an_offset_and_an_undo_reads_no_later_piece() {
+async fn a_restore_lists_from_an_offset_and_an_undo_reads_no_later_incremental() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let server = place.start(&["--history-retention=0"]).await;
@@ -141,7 +143,7 @@ async fn a_restore_lists_from_an_offset_and_an_undo_reads_no_later_piece() {
 }
 
 #[tokio::test]
-async fn no_piece_follows_a_full_of_other_recipients() {
+async fn no_incremental_follows_a_full_snapshot_of_other_recipients() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let mut server = place.start(&[]).await;

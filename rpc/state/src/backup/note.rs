@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use archive::{LineKey, LineParent};
+use archive::{TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
 use storage::data_dir::Entry;
 
@@ -17,21 +17,23 @@ use storage::data_dir::Entry;
 #[serde(rename_all = "snake_case")]
 pub enum LineNote {
     /// The directory goes on with this line. A copy of the directory has another inode, and does not.
-    Writes { line: LineKey, inode: u64 },
+    Writes { line: TimelineKey, inode: u64 },
     /// The directory has left this line.
-    Left(archive::LineId),
+    Left(archive::TimelineId),
     /// The directory was restored from this line.
-    Restored(LineParent),
+    Restored(TimelineParent),
     /// The directory is a copy of one that wrote this line. The file says `Writes`.
     #[serde(skip)]
-    Copied(LineKey),
+    Copied(TimelineKey),
 }
 
 /// `None` if the file is missing or damaged.
 pub fn read(dir: &Path) -> Option<LineNote> {
     match stored(dir)? {
-        LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
-        note => Some(note),
+        LineNote::Writes { line: timeline, inode } if inode != fs::metadata(dir).ok()?.ino() => {
+            Some(LineNote::Copied(timeline))
+        }
+        record => Some(record),
     }
 }
 
@@ -43,29 +45,31 @@ fn stored(dir: &Path) -> Option<LineNote> {
 pub fn follow_move(dir: &Path) -> io::Result<()> {
     let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
     match stored(dir) {
-        Some(LineNote::Writes { line, inode }) if fs::metadata(former).is_ok_and(|former| former.ino() == inode) => {
-            keep_line(dir, &line)
+        Some(LineNote::Writes { line: timeline, inode })
+            if fs::metadata(former).is_ok_and(|former| former.ino() == inode) =>
+        {
+            keep_timeline(dir, &timeline)
         }
         _ => Ok(()),
     }
 }
 
-pub fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
-    write(dir, &LineNote::Writes { line: line.clone(), inode: fs::metadata(dir)?.ino() })
+pub fn keep_timeline(dir: &Path, timeline: &TimelineKey) -> io::Result<()> {
+    write(dir, &LineNote::Writes { line: timeline.clone(), inode: fs::metadata(dir)?.ino() })
 }
 
 /// Makes the next start begin a new line.
 pub fn leave_line(dir: &Path) -> Result<(), storage::Error> {
-    let Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) = read(dir) else { return Ok(()) };
-    let written = write(dir, &LineNote::Left(line.id));
+    let Some(LineNote::Writes { line: timeline, .. } | LineNote::Copied(timeline)) = read(dir) else { return Ok(()) };
+    let written = write(dir, &LineNote::Left(timeline.id));
     written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
 }
 
 /// A crash leaves the old note or the new one. Only the owner may read it, because it has a secret.
-pub fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
+pub fn write(dir: &Path, record: &LineNote) -> io::Result<()> {
     let unfinished = Entry::BackupLineDraft.path(dir);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
-    file.write_all(&serde_json::to_vec(note)?)?;
+    file.write_all(&serde_json::to_vec(record)?)?;
     file.sync_all()?;
     fs::rename(&unfinished, Entry::BackupLine.path(dir))?;
     fs::File::open(dir)?.sync_all()
@@ -88,8 +92,8 @@ mod tests {
 
         for text in [writes, restored] {
             fs::write(dir.path().join("backup-line"), text).expect("it is writable");
-            let note = stored(dir.path()).expect("a note");
-            assert_eq!(serde_json::to_string(&note).expect("JSON"), text);
+            let record = stored(dir.path()).expect("a note");
+            assert_eq!(serde_json::to_string(&record).expect("JSON"), text);
         }
     }
 }

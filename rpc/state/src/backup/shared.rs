@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, LineKey};
+use archive::{ArchiveError, TimelineKey};
 use storage::{MemberId, Revision};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -12,13 +12,13 @@ use tracing::{error, info, warn};
 use super::{BackupExtent, BackupReport, BackupSettings, BackupStatus};
 
 /// How long a request for the removal of compacted versions waits for the bucket.
-const GIVE_WAY_AFTER: Duration = Duration::from_secs(30);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two lines about a failure that lasts.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup of one process; clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct BackupDesk(watch::Sender<DeskState>);
+pub struct BackupDesk(watch::Sender<BackupState>);
 
 /// A kind of work that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,29 +32,29 @@ pub enum BackupTask {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tickets {
     pub any: u64,
-    pub full: u64,
+    pub full_snapshot: u64,
 }
 
 #[derive(Debug, Default)]
-pub struct DeskState {
+pub struct BackupState {
     /// `None` while the server has no backup.
     settings: Option<BackupSettings>,
     /// The store had a backup, has none now, and the operator has not confirmed that.
     pub is_stopped: bool,
     /// The newest line that this member knows.
-    pub line: Option<LineKey>,
+    pub timeline: Option<TimelineKey>,
     pub is_writer: bool,
     pub extent: BackupExtent,
     /// When the bucket last had every change.
     pub covered_at: Option<Instant>,
     /// The lowest revision that the writer keeps stored, for pieces or for a full.
-    pub held: Option<Revision>,
+    pub pinned: Option<Revision>,
     /// The writer must end a hold or a full that lies below this revision.
     pub must_release: Revision,
     pub asked: Tickets,
     pub done: Tickets,
     /// Rises when failed work should be tried again at once.
-    pub nudges: u64,
+    pub retry_requests: u64,
     pub written: BTreeMap<BackupTask, u64>,
     pub failed: BTreeMap<BackupTask, u64>,
     pub bytes: u64,
@@ -63,14 +63,14 @@ pub struct DeskState {
     /// Set while another store owns or contests the prefix: the time of the last line in the log.
     pub conflict: Option<Instant>,
     /// A leader with other settings has written, perhaps for other recipients.
-    pub owes_full: bool,
+    pub needs_full_snapshot: bool,
     /// The tasks that fail at present, each with the time of its last line in the log.
     failing: BTreeMap<BackupTask, Instant>,
     /// The members that are known to have other settings.
     differing: BTreeSet<MemberId>,
 }
 
-impl DeskState {
+impl BackupState {
     fn lag(&self) -> Duration {
         self.covered_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
@@ -81,11 +81,11 @@ impl DeskState {
 }
 
 impl BackupDesk {
-    pub fn read<T>(&self, read: impl FnOnce(&DeskState) -> T) -> T {
+    pub fn read<T>(&self, read: impl FnOnce(&BackupState) -> T) -> T {
         read(&self.0.borrow())
     }
 
-    pub fn change(&self, change: impl FnOnce(&mut DeskState)) {
+    pub fn change(&self, change: impl FnOnce(&mut BackupState)) {
         self.0.send_modify(change);
     }
 
@@ -109,7 +109,7 @@ impl BackupDesk {
     pub fn set_writer(&self, is_writer: bool) {
         self.change(|state| {
             state.is_writer = is_writer;
-            state.held = None;
+            state.pinned = None;
             state.conflict = None;
             state.failing.clear();
             state.extent.failure = None;
@@ -155,24 +155,27 @@ impl BackupDesk {
             is_news &= !(task == BackupTask::Listing && state.conflict.is_some());
         });
         if is_news {
-            let lag_seconds = self.read(DeskState::lag).as_secs();
+            let lag_seconds = self.read(BackupState::lag).as_secs();
             warn!(?task, %error, lag_seconds, "the backup fails; the server goes on, and tries again");
         }
     }
 
     /// Has all changes uploaded at once, and waits for it. Returns the bucket's revision, or one line.
-    pub async fn upload_now(&self, full: bool) -> Result<Revision, String> {
+    pub async fn upload_now(&self, with_full_snapshot: bool) -> Result<Revision, String> {
         let mut ticket = Tickets::default();
         let mut failures = 0;
         self.change(|state| {
             state.asked.any += 1;
-            state.asked.full += u64::from(full);
-            state.nudges += 1;
-            ticket = Tickets { full: if full { state.asked.full } else { 0 }, ..state.asked };
+            state.asked.full_snapshot += u64::from(with_full_snapshot);
+            state.retry_requests += 1;
+            ticket = Tickets {
+                full_snapshot: if with_full_snapshot { state.asked.full_snapshot } else { 0 },
+                ..state.asked
+            };
             failures = state.failures();
         });
-        let outcome = |state: &DeskState| match &state.extent.failure {
-            _ if state.done.any >= ticket.any && state.done.full >= ticket.full => {
+        let outcome = |state: &BackupState| match &state.extent.failure {
+            _ if state.done.any >= ticket.any && state.done.full_snapshot >= ticket.full_snapshot => {
                 Some(Ok(Revision(state.extent.revision)))
             }
             _ if state.settings.is_none() => {
@@ -189,17 +192,17 @@ impl BackupDesk {
     /// Waits until the backup no longer keeps versions below a compacted revision. If the bucket does not take them in
     /// time, the backup gets a hole. Dropping the future cancels nothing.
     pub async fn give_way(&self, compacted: Revision) {
-        let is_released = move |state: &DeskState| state.held.is_none_or(|held| held >= compacted);
+        let is_released = move |state: &BackupState| state.pinned.is_none_or(|pinned| pinned >= compacted);
         if self.read(is_released) {
             return;
         }
-        let desk = self.clone();
+        let shared = self.clone();
         let release = async move {
-            let mut changes = desk.0.subscribe();
-            desk.change(|state| state.nudges += 1);
-            if timeout(GIVE_WAY_AFTER, changes.wait_for(is_released)).await.is_err() {
-                desk.change(|state| state.must_release = state.must_release.max(compacted));
-                drop(timeout(GIVE_WAY_AFTER, changes.wait_for(is_released)).await);
+            let mut changes = shared.0.subscribe();
+            shared.change(|state| state.retry_requests += 1);
+            if timeout(RELEASE_TIMEOUT, changes.wait_for(is_released)).await.is_err() {
+                shared.change(|state| state.must_release = state.must_release.max(compacted));
+                drop(timeout(RELEASE_TIMEOUT, changes.wait_for(is_released)).await);
             }
         };
         drop(tokio::spawn(release).await);
@@ -208,7 +211,7 @@ impl BackupDesk {
     pub fn report(&self) -> BackupReport {
         self.read(|state| BackupReport {
             fingerprint: state.settings.as_ref().map(|settings| settings.fingerprint),
-            line: state.line.clone(),
+            line: state.timeline.clone(),
             written: state.is_writer.then(|| (state.extent.clone(), state.lag())),
         })
     }
@@ -221,10 +224,10 @@ impl BackupDesk {
                 state.differing.remove(&member);
             } else {
                 is_news = state.differing.insert(member);
-                state.owes_full |= report.written.is_some() && !state.is_writer;
+                state.needs_full_snapshot |= report.written.is_some() && !state.is_writer;
             }
-            if report.line.as_ref().map(|line| line.id) > state.line.as_ref().map(|line| line.id) {
-                state.line = report.line;
+            if report.line.as_ref().map(|timeline| timeline.id) > state.timeline.as_ref().map(|timeline| timeline.id) {
+                state.timeline = report.line;
             }
             if let Some((extent, lag)) = report.written.filter(|_| !state.is_writer) {
                 state.extent = extent;

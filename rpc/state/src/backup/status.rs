@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use archive::LineKey;
+use archive::TimelineKey;
 use serde::{Deserialize, Serialize};
 
 /// The backup is late if its lag exceeds the interval by this much.
@@ -43,7 +43,7 @@ impl BackupStatus {
 pub struct BackupReport {
     /// `None` if the member has no backup.
     pub fingerprint: Option<u32>,
-    pub line: Option<LineKey>,
+    pub line: Option<TimelineKey>,
     /// The extent and the lag, if this member writes.
     pub written: Option<(BackupExtent, Duration)>,
 }

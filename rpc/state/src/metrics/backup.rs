@@ -5,15 +5,15 @@ use prometheus::proto::MetricFamily;
 use super::family::{Labels, counter, counters, gauge};
 use crate::backup::{BackupDesk, BackupStatus, BackupTask};
 
-pub(super) fn families(desk: &BackupDesk) -> Vec<MetricFamily> {
-    let Some(BackupStatus { interval, lag, extent }) = desk.status() else {
+pub(super) fn families(shared: &BackupDesk) -> Vec<MetricFamily> {
+    let Some(BackupStatus { interval, lag, extent }) = shared.status() else {
         let help = "1 if the store had a continuous backup, and runs without --backup-to and --no-backup.";
         return Vec::from_iter(
-            desk.read(|state| state.is_stopped).then(|| gauge("sternpost_backup_stopped", help, 1.0)),
+            shared.read(|state| state.is_stopped).then(|| gauge("sternpost_backup_stopped", help, 1.0)),
         );
     };
     let time = |name: &str, help: &str, time_ms: u64| gauge(name, help, time_ms as f64 / 1000.0);
-    desk.read(|state| {
+    shared.read(|state| {
         let done = |task| state.written.get(&task).copied().unwrap_or(0);
         let failed = |task| state.failed.get(&task).copied().unwrap_or(0);
         let objects: [(Labels<'_>, u64); 4] = [

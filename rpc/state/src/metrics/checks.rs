@@ -34,13 +34,13 @@ impl Checks {
     }
 
     /// Counts a request for `/health`.
-    pub fn health(&self, well: bool) {
-        if well { self.success.inc() } else { self.failures.inc() }
+    pub fn health(&self, is_healthy: bool) {
+        if is_healthy { self.success.inc() } else { self.failures.inc() }
     }
 
     /// Counts the result of a check; `page` has no leading slash.
-    pub fn check(&self, page: &str, name: &str, well: bool) {
-        self.last.with_label_values(&[name, page]).set(i64::from(well));
-        self.all.with_label_values(&[name, if well { "success" } else { "error" }, page]).inc();
+    pub fn check(&self, page: &str, name: &str, is_healthy: bool) {
+        self.last.with_label_values(&[name, page]).set(i64::from(is_healthy));
+        self.all.with_label_values(&[name, if is_healthy { "success" } else { "error" }, page]).inc();
     }
 }

@@ -27,8 +27,8 @@ impl ConflictCounts {
         let labels = [resource_of(key), escaped_line(client.to_string())];
 
         let mut counts = self.0.lock();
-        let has_room = counts.len() < SERIES_MAX || counts.contains_key(&labels);
-        *counts.entry(if has_room { labels } else { OTHERS.map(str::to_owned) }).or_default() += 1;
+        let has_capacity = counts.len() < SERIES_MAX || counts.contains_key(&labels);
+        *counts.entry(if has_capacity { labels } else { OTHERS.map(str::to_owned) }).or_default() += 1;
     }
 
     /// Everybody may read the page, so a store with RBAC names neither keys nor users.

@@ -6,13 +6,13 @@ use storage::{AlarmKind, DataLimit, Keyspace, Metrics, Status};
 use super::family::{counter, gauge, gauges, histogram};
 
 /// The families under etcd's names.
-pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
+pub(super) fn families(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
     let alarms: Vec<(&str, String)> =
         status.alarms.iter().map(|alarm| (word(alarm.kind), hex(alarm.member.0))).collect();
     let alarms: Vec<_> = alarms.iter().map(|(kind, member)| [("alarm_type", *kind), ("server_id", member)]).collect();
-    let mut families = requests(told);
-    families.extend(leases_and_watches(told));
-    families.extend(disk(status, told));
+    let mut families = requests(stats);
+    families.extend(leases_and_watches(stats));
+    families.extend(disk(status, stats));
     families.push(gauges(
         "etcd_debugging_server_alarms",
         "Alarms that are raised.",
@@ -56,39 +56,39 @@ pub(super) fn hex(id: u64) -> String {
     format!("{id:x}")
 }
 
-fn requests(told: &Metrics) -> Vec<MetricFamily> {
+fn requests(stats: &Metrics) -> Vec<MetricFamily> {
     vec![
-        counter("etcd_mvcc_range_total", "Ranges read, those of transactions included.", told.ranges),
-        counter("etcd_mvcc_put_total", "Keys put.", told.puts),
-        counter("etcd_mvcc_delete_total", "Deletions asked for, whatever number of keys each met.", told.deletes),
-        counter("etcd_mvcc_txn_total", "Transactions of more than one operation.", told.txns),
-        gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put.", told.put_bytes),
-        gauge("etcd_server_proposals_pending", "Commands that wait for the log.", told.queued_commands),
-        counter("etcd_server_proposals_failed_total", "Commands that could not be brought into the log.", told.failed),
-        counter("etcd_server_slow_apply_total", "Frames that took more than 100 ms to apply.", told.slow_applies),
+        counter("etcd_mvcc_range_total", "Ranges read, those of transactions included.", stats.ranges),
+        counter("etcd_mvcc_put_total", "Keys put.", stats.puts),
+        counter("etcd_mvcc_delete_total", "Deletions asked for, whatever number of keys each met.", stats.deletes),
+        counter("etcd_mvcc_txn_total", "Transactions of more than one operation.", stats.txns),
+        gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put.", stats.put_bytes),
+        gauge("etcd_server_proposals_pending", "Commands that wait for the log.", stats.queued_commands),
+        counter("etcd_server_proposals_failed_total", "Commands that could not be brought into the log.", stats.failed),
+        counter("etcd_server_slow_apply_total", "Frames that took more than 100 ms to apply.", stats.slow_applies),
     ]
 }
 
-fn leases_and_watches(told: &Metrics) -> Vec<MetricFamily> {
-    let watches = &told.watches;
+fn leases_and_watches(stats: &Metrics) -> Vec<MetricFamily> {
+    let watches = &stats.watches;
     vec![
-        counter("etcd_debugging_lease_granted_total", "Leases granted.", told.leases_granted),
-        counter("etcd_debugging_lease_revoked_total", "Leases that ended, revoked or expired.", told.leases_revoked),
-        counter("etcd_debugging_lease_renewed_total", "Keep-alives that found their lease.", told.leases_renewed),
-        counter("etcd_debugging_server_lease_expired_total", "Leases that expired.", told.leases_expired),
-        histogram("etcd_debugging_lease_ttl_total", "TTLs of leases granted, in seconds.", &told.lease_ttl),
+        counter("etcd_debugging_lease_granted_total", "Leases granted.", stats.leases_granted),
+        counter("etcd_debugging_lease_revoked_total", "Leases that ended, revoked or expired.", stats.leases_revoked),
+        counter("etcd_debugging_lease_renewed_total", "Keep-alives that found their lease.", stats.leases_renewed),
+        counter("etcd_debugging_server_lease_expired_total", "Leases that expired.", stats.leases_expired),
+        histogram("etcd_debugging_lease_ttl_total", "TTLs of leases granted, in seconds.", &stats.lease_ttl),
         gauge("etcd_debugging_mvcc_watch_stream_total", "Streams of watches.", watches.streams),
         gauge("etcd_debugging_mvcc_watcher_total", "Watches.", watches.watches),
         gauge("etcd_debugging_mvcc_slow_watcher_total", "Watches that read what is stored.", watches.behind),
         gauge("etcd_debugging_mvcc_pending_events_total", "Events that wait to be sent.", watches.events_queued),
-        counter("etcd_debugging_mvcc_events_total", "Events sent.", told.events_delivered),
+        counter("etcd_debugging_mvcc_events_total", "Events sent.", stats.events_delivered),
     ]
 }
 
-fn disk(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
+fn disk(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
     let compacted = status.compacted.0.max(0);
     let applied = status.applied.0;
-    let dropped = told.dropped_by_flush + told.dropped_by_sweep;
+    let dropped = stats.dropped_by_flush + stats.dropped_by_sweep;
     vec![
         gauge("etcd_server_proposals_committed_total", "Frames in the log, since the first start.", applied),
         gauge("etcd_server_proposals_applied_total", "Frames applied, since the first start.", applied),
@@ -104,25 +104,25 @@ fn disk(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
             "Pages in use, and about what changes on their way there will take.",
             status.used_bytes,
         ),
-        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &told.log_sync),
-        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &told.log_write),
-        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", told.log_bytes_written),
+        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &stats.log_sync),
+        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &stats.log_write),
+        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", stats.log_bytes_written),
         // Flushes are long on purpose and delay no request, so they must not trigger etcd's rule for slow commits.
         histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "Commits that requests wait for: syncs of the log.",
-            &told.log_sync,
+            &stats.log_sync,
         ),
         counter("etcd_debugging_mvcc_db_compaction_keys_total", "Versions that compaction dropped.", dropped),
         gauge(
             "etcd_debugging_mvcc_db_compaction_last",
             "When a compaction took effect, in seconds since 1970; 0: not since the start.",
-            (told.compacted_at_ms / 1000) as f64,
+            (stats.compacted_at_ms / 1000) as f64,
         ),
         histogram(
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
             "Sweeping away what a compaction made unreadable, rests included.",
-            &told.sweep_run,
+            &stats.sweep_run,
         ),
     ]
 }

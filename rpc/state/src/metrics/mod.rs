@@ -32,7 +32,7 @@ pub use durations::{Durations, Timed};
 use family::gauges;
 use key_count::KeyCount;
 pub use keyspace::data_limit;
-pub(crate) use maintenance::Chores;
+pub(crate) use maintenance::MaintenanceMetrics;
 use peers::PeerMetrics;
 pub use peers::Role;
 pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
@@ -64,7 +64,7 @@ pub struct Metrics {
     /// Health checks.
     pub checks: Checks,
     /// Rewriting and scrubbing.
-    pub chores: Chores,
+    pub chores: MaintenanceMetrics,
     /// Failed compare-and-swaps.
     pub conflicts: ConflictCounts,
     /// How long requests take.
@@ -87,7 +87,7 @@ impl Metrics {
             calls: std::sync::Arc::new(Calls::new(&registry, timing)),
             certificates: std::sync::Arc::default(),
             checks: Checks::new(&registry),
-            chores: Chores::new(&registry),
+            chores: MaintenanceMetrics::new(&registry),
             conflicts: ConflictCounts::default(),
             durations: Durations::new(&registry),
             keys: KeyCount::default(),
@@ -108,15 +108,15 @@ impl Metrics {
         backup: &BackupDesk,
     ) -> String {
         let status = keyspace.status();
-        let mut told = keyspace.metrics();
+        let mut stats = keyspace.metrics();
         if keyspace.access().is_enabled() {
             // Everybody may read this page, and prefixes are parts of keys.
-            for (_, written) in std::mem::take(&mut told.written) {
-                told.written_elsewhere.changes += written.changes;
-                told.written_elsewhere.bytes += written.bytes;
+            for (_, written) in std::mem::take(&mut stats.written) {
+                stats.written_elsewhere.changes += written.changes;
+                stats.written_elsewhere.bytes += written.bytes;
             }
         }
-        told.failed += self.peers.timed_out_writes();
+        stats.failed += self.peers.timed_out_writes();
         self.peers.set_applied(status.applied.0);
         let mut families = self.registry.gather();
         let limit = data_limit(keyspace, quota_bytes);
@@ -129,15 +129,15 @@ impl Metrics {
         families.push(family::gauge(
             "etcd_disk_defrag_inflight",
             "1 while the database file is being rewritten, or waits to be.",
-            self.chores.is_rewriting(),
+            self.chores.is_defragmenting(),
         ));
-        families.extend(keyspace::families(&status, &told));
+        families.extend(keyspace::families(&status, &stats));
         families.extend(self.keys.family());
         families.extend(self.conflicts.families(keyspace.access().is_enabled()));
-        families.extend(sternpost::families(&status, &told));
+        families.extend(sternpost::families(&status, &stats));
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::flush_waits(keyspace));
-        families.extend(sternpost::history(keyspace));
+        families.extend(sternpost::kept_history(keyspace));
         families.extend(sternpost::retention(retention));
         families.extend(sternpost::requests(memory));
         families.push(family::counter(

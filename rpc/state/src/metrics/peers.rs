@@ -30,8 +30,8 @@ pub struct PeerMetrics {
     active: IntGaugeVec,
     slow_reads: IntCounterVec,
     failed_reads: IntCounterVec,
-    copying: IntGaugeVec,
-    copied_bytes: IntGaugeVec,
+    receiving_snapshot: IntGaugeVec,
+    received_snapshot_bytes: IntGaugeVec,
     differs: IntGaugeVec,
     diverged: IntGaugeVec,
     stalled: IntGaugeVec,
@@ -77,8 +77,14 @@ impl PeerMetrics {
             active: listed(registry, IntGaugeVec::new(active, &["Local", "Remote"])),
             slow_reads: own_counter("etcd_server_slow_read_indexes_total", "Reads that waited long for the leader."),
             failed_reads: own_counter("etcd_server_read_indexes_failed_total", "Reads that waited for it in vain."),
-            copying: own_gauge("sternpost_member_copying", "1 while this member fetches the state of another."),
-            copied_bytes: own_gauge("sternpost_member_copied_bytes", "Bytes of that state that have arrived."),
+            receiving_snapshot: own_gauge(
+                "sternpost_member_copying",
+                "1 while this member fetches the state of another.",
+            ),
+            received_snapshot_bytes: own_gauge(
+                "sternpost_member_copied_bytes",
+                "Bytes of that state that have arrived.",
+            ),
             differs: own_gauge("sternpost_member_differs", "1 if the state here differs from that of other members."),
             diverged: own_gauge(
                 "sternpost_member_diverged_folders",
@@ -99,8 +105,8 @@ impl PeerMetrics {
     pub fn begin_as_member(&self) {
         self.leader_changes.reset();
         for gauge in [
-            &self.copying,
-            &self.copied_bytes,
+            &self.receiving_snapshot,
+            &self.received_snapshot_bytes,
             &self.differs,
             &self.diverged,
             &self.stalled,
@@ -159,8 +165,10 @@ impl PeerMetrics {
 
     /// The bytes of another member's state that have arrived; `None` when the copy has ended.
     pub fn set_copying(&self, bytes: Option<u64>) {
-        self.copying.with_label_values(NO_LABELS).set(bytes.is_some().into());
-        self.copied_bytes.with_label_values(NO_LABELS).set(bytes.unwrap_or(0).try_into().unwrap_or(i64::MAX));
+        self.receiving_snapshot.with_label_values(NO_LABELS).set(bytes.is_some().into());
+        self.received_snapshot_bytes
+            .with_label_values(NO_LABELS)
+            .set(bytes.unwrap_or(0).try_into().unwrap_or(i64::MAX));
     }
 
     pub fn set_differs(&self, differs: bool) {

@@ -91,7 +91,7 @@ impl SpaceMetrics {
     }
 
     /// Counts and logs a loss. The limit works as it is set, so only a loss for a write is a warning.
-    pub fn lost_history(&self, loss: &HistoryLoss) {
+    pub fn record_history_loss(&self, loss: &HistoryLoss) {
         let [limit, write] = CAUSES;
         let [replaced, deleted] = VERSIONS;
         let cause = if loss.cause == LossCause::Limit { limit } else { write };
@@ -137,7 +137,7 @@ impl SpaceMetrics {
     }
 
     /// Notes that a client has defragmented the store, and so expects a smaller one.
-    pub fn note_defragmentation(&self) {
+    pub fn record_defragmentation(&self) {
         self.was_defragmented.store(true, Ordering::Relaxed);
     }
 
@@ -167,14 +167,14 @@ impl FullStore {
                 )
             }
             FullCause::LiveData(LargestPrefix { prefix, keys, bytes }) if may_see_keys => {
-                let place = if prefix.is_empty() {
+                let location = if prefix.is_empty() {
                     "outside any folder".to_owned()
                 } else {
                     format!("in {}", escaped_line(prefix))
                 };
                 let amount = size::text(*bytes as f64);
                 format!(
-                    "live data fills the {limit}; the largest part is {place} ({amount}, {keys} keys); \
+                    "live data fills the {limit}; the largest part is {location} ({amount}, {keys} keys); \
                      delete keys there and run `sternpost compact`, or {enlarge}"
                 )
             }

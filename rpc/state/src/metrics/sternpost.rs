@@ -8,11 +8,11 @@ use storage::{DataLimit, KeyRange, Keyspace, Metrics, Revision, Status};
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
 
 /// The families under our own name.
-pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
-    let mut families = memory(told);
-    families.extend(base(status, told));
-    families.extend(sweep(status, told));
-    families.extend(written(told));
+pub(super) fn families(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+    let mut families = memory(stats);
+    families.extend(base(status, stats));
+    families.extend(sweep(status, stats));
+    families.extend(written(stats));
     families
 }
 
@@ -24,16 +24,16 @@ pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
 }
 
 /// The extent of the history, and the bytes that compression saves.
-pub(super) fn history(keyspace: &Keyspace) -> [MetricFamily; 6] {
+pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     let view = keyspace.uneven_history();
     let (bytes, bytes_max) = view.bytes();
     let everything = KeyRange::all();
     let quiet = view.gaps(&everything).filter(|gap| gap.range == everything).map(|gap| gap.begins);
-    let floors: [(Labels<'_>, Revision); 2] =
+    let oldest_retained: [(Labels<'_>, Revision); 2] =
         [(&[("keys", "all")], view.even_floor()), (&[("keys", "quiet")], quiet.fold(view.floor(), Revision::max))];
     // A time that cannot be read is left out.
-    let reaches = floors.into_iter().filter_map(|(labels, floor)| {
-        let since_ms = view.time_since(floor).ok()?.unwrap_or(u64::MAX);
+    let reaches = oldest_retained.into_iter().filter_map(|(labels, revision)| {
+        let since_ms = view.time_since(revision).ok()?.unwrap_or(u64::MAX);
         Some((labels, keyspace.wall_ms().saturating_sub(since_ms) / 1000))
     });
     [
@@ -71,8 +71,8 @@ pub(super) fn flush_waits(keyspace: &Keyspace) -> [MetricFamily; 2] {
     ]
 }
 
-fn memory(told: &Metrics) -> Vec<MetricFamily> {
-    let parts = [("active", told.recent_active), ("flushing", told.recent_frozen)];
+fn memory(stats: &Metrics) -> Vec<MetricFamily> {
+    let parts = [("active", stats.recent_active), ("flushing", stats.recent_frozen)];
     let labels = parts.map(|(part, _)| [("part", part)]);
     let of = |number: fn(storage::RecentPart) -> u64| {
         labels.iter().zip(parts).map(move |(labels, (_, part))| (labels.as_slice(), number(part)))
@@ -84,13 +84,13 @@ fn memory(told: &Metrics) -> Vec<MetricFamily> {
             of(|part| part.bytes),
         ),
         gauges("sternpost_recent_changes", "Changes that are not yet in the database file.", of(|part| part.changes)),
-        gauge("sternpost_queue_commands", "Commands that wait for the log.", told.queued_commands),
-        gauge("sternpost_queue_bytes", "Bytes of commands that wait for the log.", told.queued_bytes),
-        histogram("sternpost_frame_apply_duration_seconds", "Applying a frame of the log.", &told.apply),
+        gauge("sternpost_queue_commands", "Commands that wait for the log.", stats.queued_commands),
+        gauge("sternpost_queue_bytes", "Bytes of commands that wait for the log.", stats.queued_bytes),
+        histogram("sternpost_frame_apply_duration_seconds", "Applying a frame of the log.", &stats.apply),
     ]
 }
 
-fn base(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
+fn base(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
     let log_bytes = status.size_bytes.saturating_sub(status.base_bytes);
     vec![
         gauge("sternpost_base_bytes", "Disk that the database file takes.", status.base_bytes),
@@ -100,27 +100,27 @@ fn base(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
             status.base_bytes_if_rewritten,
         ),
         gauge("sternpost_log_bytes", "Disk that the log takes.", log_bytes),
-        histogram("sternpost_flush_duration_seconds", "Bringing changes to the database file.", &told.flush),
-        counter("sternpost_flush_changes_total", "Changes brought to the database file.", told.changes_flushed),
+        histogram("sternpost_flush_duration_seconds", "Bringing changes to the database file.", &stats.flush),
+        counter("sternpost_flush_changes_total", "Changes brought to the database file.", stats.changes_flushed),
         counter(
             "sternpost_flush_versions_dropped_total",
             "Unreadable versions that flushes dropped on the way.",
-            told.dropped_by_flush,
+            stats.dropped_by_flush,
         ),
     ]
 }
 
-fn sweep(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
-    let last = told.last_sweep;
+fn sweep(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+    let last = stats.last_sweep;
     let ended = last.map_or(0.0, |last| last.ended_ms as f64 / 1000.0);
     let took = last.map_or(0.0, |last| last.took.as_secs_f64());
     vec![
-        histogram("sternpost_sweep_step_duration_seconds", "Steps of the sweep.", &told.sweep_step),
-        counter("sternpost_sweep_rows_total", "Rows of history that the sweep visited.", told.rows_swept),
+        histogram("sternpost_sweep_step_duration_seconds", "Steps of the sweep.", &stats.sweep_step),
+        counter("sternpost_sweep_rows_total", "Rows of history that the sweep visited.", stats.rows_swept),
         counter(
             "sternpost_sweep_versions_dropped_total",
             "Unreadable versions that the sweep dropped.",
-            told.dropped_by_sweep,
+            stats.dropped_by_sweep,
         ),
         gauge("sternpost_sweep_revision", "What was written up to here was visited by the sweep.", status.swept.0),
         gauge("sternpost_sweep_last_run_timestamp_seconds", "When a sweep last ended; 0: not since the start.", ended),
@@ -185,9 +185,9 @@ pub(super) fn retention(progress: &Progress) -> Vec<MetricFamily> {
 /// Prefixes end with a slash, so this label cannot collide with one.
 const OTHER: &str = "other";
 
-fn written(told: &Metrics) -> Vec<MetricFamily> {
-    let named = told.written.iter().map(|(prefix, written)| ([("prefix", prefix.as_str())], *written));
-    let all: Vec<_> = named.chain([([("prefix", OTHER)], told.written_elsewhere)]).collect();
+fn written(stats: &Metrics) -> Vec<MetricFamily> {
+    let named = stats.written.iter().map(|(prefix, written)| ([("prefix", prefix.as_str())], *written));
+    let all: Vec<_> = named.chain([([("prefix", OTHER)], stats.written_elsewhere)]).collect();
     let of = |number: fn(storage::Written) -> u64| {
         all.iter().map(move |(labels, written)| (labels.as_slice() as Labels<'_>, number(*written)))
     };

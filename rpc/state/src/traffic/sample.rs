@@ -80,8 +80,8 @@ impl RequestSample {
         if seconds.running.kept.len() < KEPT_MAX {
             return seconds.running.kept.push(describe());
         }
-        let place = seconds.random_place();
-        if let Some(replaced) = seconds.running.kept.get_mut(place) {
+        let index = seconds.random_index();
+        if let Some(replaced) = seconds.running.kept.get_mut(index) {
             *replaced = describe();
         }
     }
@@ -111,7 +111,7 @@ impl Seconds {
     }
 
     /// A number below the requests of the running second, from the high bits of a linear congruential generator.
-    fn random_place(&mut self) -> usize {
+    fn random_index(&mut self) -> usize {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from((u128::from(self.random) * u128::from(self.running.seen)) >> 64).unwrap_or(usize::MAX)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{LineId, Piece, PieceCutter, Point, Round, StoredObject};
+use archive::{Incremental, IncrementalCutter, Point, Round, StoredObject, TimelineId};
 use rpc_net::memory::MemoryAccount;
 use rpc_state::backup::BackupTask;
 use storage::{LeaseId, Position, Revision};
@@ -15,8 +15,8 @@ use crate::backup::work::BackupWork;
 
 const UPLOADS_MAX: usize = 4;
 /// A piece takes a sixteenth of the memory for requests, within these bounds.
-const PIECE_BYTES_MIN: usize = 1 << 20;
-const PIECE_BYTES_MAX: usize = 16 << 20;
+const INCREMENTAL_BYTES_MIN: usize = 1 << 20;
+const INCREMENTAL_BYTES_MAX: usize = 16 << 20;
 /// Changes of users get rounds of their own while fewer than this many wait for the bucket.
 const OPEN_ROUNDS_MAX: usize = 64;
 /// The most ended leases whose TTLs wait for a round.
@@ -42,7 +42,7 @@ impl RoundStart {
     pub(super) fn now(work: &BackupWork) -> RoundStart {
         RoundStart {
             at: Instant::now(),
-            ticket: work.desk.read(|state| state.asked.any),
+            ticket: work.shared.read(|state| state.asked.any),
             position: work.keyspace().status().applied,
             written_bytes: work.keyspace().written_bytes(),
         }
@@ -53,7 +53,7 @@ struct OpenRound {
     round: Round,
     /// `None` if the round ends before the moment at which it began.
     start: Option<RoundStart>,
-    is_of_full: bool,
+    ends_at_full_snapshot: bool,
 }
 
 enum Queued {
@@ -65,10 +65,10 @@ enum Queued {
     RoundEnd(RoundStart),
 }
 
-pub(super) struct PieceStream {
+pub(super) struct IncrementalStream {
     work: Arc<BackupWork>,
-    line: LineId,
-    cutter: PieceCutter,
+    timeline: TimelineId,
+    cutter: IncrementalCutter,
     open: VecDeque<OpenRound>,
     /// The last round that began.
     last_begun: Option<Round>,
@@ -83,18 +83,23 @@ pub(super) struct PieceStream {
     written_bytes: u64,
     delays_compaction: bool,
     /// True once the bucket has a full that the pieces join.
-    pub(super) has_full: bool,
+    pub(super) has_full_snapshot: bool,
     /// The bucket has all pieces up to this revision, and all of this round.
     pub(super) confirmed: Revision,
     pub(super) confirmed_round: Option<RoundStart>,
 }
 
-impl PieceStream {
+impl IncrementalStream {
     /// Goes on from a point that the bucket has.
-    pub(super) fn resumed(work: &Arc<BackupWork>, line: LineId, cutter: PieceCutter, point: Point) -> PieceStream {
-        PieceStream {
+    pub(super) fn resumed(
+        work: &Arc<BackupWork>,
+        timeline: TimelineId,
+        cutter: IncrementalCutter,
+        point: Point,
+    ) -> IncrementalStream {
+        IncrementalStream {
             work: Arc::clone(work),
-            line,
+            timeline,
             cutter,
             open: VecDeque::new(),
             last_begun: None,
@@ -104,19 +109,24 @@ impl PieceStream {
             last_cut: None,
             written_bytes: work.keyspace().written_bytes(),
             delays_compaction: false,
-            has_full: true,
+            has_full_snapshot: true,
             confirmed: point.revision,
             confirmed_round: None,
         }
     }
 
     /// Begins at a full that is not in the bucket yet.
-    pub(super) fn after_full(work: &Arc<BackupWork>, line: LineId, mut cutter: PieceCutter, end: Point) -> PieceStream {
+    pub(super) fn after_full_snapshot(
+        work: &Arc<BackupWork>,
+        timeline: TimelineId,
+        mut cutter: IncrementalCutter,
+        end: Point,
+    ) -> IncrementalStream {
         cutter.note_full(&Round::at(end, work.keyspace()));
-        PieceStream { has_full: false, ..PieceStream::resumed(work, line, cutter, end) }
+        IncrementalStream { has_full_snapshot: false, ..IncrementalStream::resumed(work, timeline, cutter, end) }
     }
 
-    pub(super) fn held(&self) -> Revision {
+    pub(super) fn pinned(&self) -> Revision {
         self.cutter.hold().revision()
     }
 
@@ -145,15 +155,15 @@ impl PieceStream {
 
         let waiting = now.written_bytes - last.written_bytes;
         let is_urgent = now.at - last.at >= SHORT_SPACE_INTERVAL && limits::is_space_short(&self.work, waiting);
-        let is_large = is_urgent || waiting >= self.piece_bytes() as u64;
+        let is_large = is_urgent || waiting >= self.incremental_bytes() as u64;
         now.ticket > last.ticket || (now.position != last.position && (is_large || now.at - last.at >= interval))
     }
 
     /// A round that ends at a full lets no piece reach across it, so pruning removes all that came before.
-    pub(super) fn begin_round(&mut self, start: RoundStart, end: Point, is_of_full: bool) {
+    pub(super) fn begin_round(&mut self, start: RoundStart, end: Point, ends_at_full_snapshot: bool) {
         let round = Round::with_ended_leases(end, self.work.keyspace(), std::mem::take(&mut self.ended_leases));
         self.last_begun = Some(round.clone());
-        self.open.push_back(OpenRound { round, start: Some(start), is_of_full });
+        self.open.push_back(OpenRound { round, start: Some(start), ends_at_full_snapshot });
     }
 
     /// True if users or roles have changed since the last round, and further rounds may wait.
@@ -169,7 +179,7 @@ impl PieceStream {
         self.begin_round(start, end, false);
         if let Some((last, later)) = last.zip(self.last_begun.as_ref()) {
             let round = later.before_change_of_access(before, Arc::clone(last.access()));
-            self.open.insert(self.open.len() - 1, OpenRound { round, start: None, is_of_full: false });
+            self.open.insert(self.open.len() - 1, OpenRound { round, start: None, ends_at_full_snapshot: false });
         }
     }
 
@@ -181,7 +191,7 @@ impl PieceStream {
 
         let mut stored = self.collect()?;
         self.cut().map_err(limits::explain)?;
-        self.delays_compaction = limits::check_hold(&self.work, self.cutter.hold(), self.written_bytes)?;
+        self.delays_compaction = limits::check_pin(&self.work, self.cutter.hold(), self.written_bytes)?;
         stored.extend(self.collect()?);
         Ok(stored)
     }
@@ -204,19 +214,22 @@ impl PieceStream {
     }
 
     fn cut(&mut self) -> Result<(), storage::Error> {
-        let piece_bytes = self.piece_bytes();
-        while let Some(OpenRound { round, start, is_of_full }) = self.open.front().filter(|_| !self.is_paused) {
+        let incremental_bytes = self.incremental_bytes();
+        while let Some(OpenRound { round, start, ends_at_full_snapshot }) =
+            self.open.front().filter(|_| !self.is_paused)
+        {
             // A piece is in memory twice while it is compressed.
-            let Some(memory) = self.may_cut().then(|| limits::reserve(&self.work, 2 * piece_bytes)).flatten() else {
+            let Some(memory) = self.may_cut().then(|| limits::reserve(&self.work, 2 * incremental_bytes)).flatten()
+            else {
                 break;
             };
-            if let Some(piece) = self.cutter.next(round, self.confirmed, piece_bytes)? {
-                memory.give_back(2 * piece_bytes.saturating_sub(piece.weight()));
-                let upload = self.upload(piece, memory);
+            if let Some(incremental) = self.cutter.next(round, self.confirmed, incremental_bytes)? {
+                memory.give_back(2 * incremental_bytes.saturating_sub(incremental.weight()));
+                let upload = self.upload(incremental, memory);
                 self.queue.push_back(upload);
                 continue;
             }
-            if *is_of_full {
+            if *ends_at_full_snapshot {
                 self.cutter.note_full(round);
             }
             if let Some(start) = *start {
@@ -232,21 +245,21 @@ impl PieceStream {
         Ok(())
     }
 
-    fn upload(&self, piece: Piece, memory: MemoryAccount) -> Queued {
+    fn upload(&self, incremental: Incremental, memory: MemoryAccount) -> Queued {
         let work = Arc::clone(&self.work);
-        let line = self.line;
-        let has_no_revisions = piece.has_no_revisions();
-        let job = Job::begin(move |interest| {
+        let timeline = self.timeline;
+        let has_no_revisions = incremental.has_no_revisions();
+        let job = Job::begin(move |context| {
             let _memory = memory;
-            let sealed = piece.seal(line, work.settings.recipients.as_ref())?;
-            let object = interest.persist(&work.desk, BackupTask::Piece, || sealed.upload(&work.settings.bucket))?;
-            work.desk.succeeded(BackupTask::Piece, object.bytes);
+            let sealed = incremental.seal(timeline, work.settings.recipients.as_ref())?;
+            let object = context.retry(&work.shared, BackupTask::Piece, || sealed.upload(&work.settings.bucket))?;
+            work.shared.succeeded(BackupTask::Piece, object.bytes);
             Ok(object)
         });
         Queued::Upload { job, has_no_revisions }
     }
 
-    fn piece_bytes(&self) -> usize {
-        (self.work.memory.bytes().0 / 16).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)
+    fn incremental_bytes(&self) -> usize {
+        (self.work.memory.bytes().0 / 16).clamp(INCREMENTAL_BYTES_MIN, INCREMENTAL_BYTES_MAX)
     }
 }

@@ -16,17 +16,17 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Running work. Dropping it asks the work to end.
 pub(super) struct Job<T> {
     outcome: Receiver<Result<T, ArchiveError>>,
-    _interest: Arc<()>,
+    _wanted: Arc<()>,
 }
 
 /// Tells the work whether anybody still waits for it.
-pub(super) struct Interest(Weak<()>);
+pub(super) struct JobContext(Weak<()>);
 
 impl<T: Send + 'static> Job<T> {
     /// The end of the work wakes the calling thread.
-    pub(super) fn begin(work: impl FnOnce(&Interest) -> Result<T, ArchiveError> + Send + 'static) -> Job<T> {
-        let interest = Arc::new(());
-        let weak = Interest(Arc::downgrade(&interest));
+    pub(super) fn begin(work: impl FnOnce(&JobContext) -> Result<T, ArchiveError> + Send + 'static) -> Job<T> {
+        let context = Arc::new(());
+        let weak = JobContext(Arc::downgrade(&context));
         let (report, outcome) = mpsc::channel();
         let caller = thread::current();
         let run = move || {
@@ -35,7 +35,7 @@ impl<T: Send + 'static> Job<T> {
         };
         // A thread that cannot start drops its sender, and `outcome` reports that.
         drop(thread::Builder::new().name("backup-job".to_owned()).spawn(run));
-        Job { outcome, _interest: interest }
+        Job { outcome, _wanted: context }
     }
 
     /// `None` while the work runs.
@@ -48,26 +48,26 @@ impl<T: Send + 'static> Job<T> {
     }
 }
 
-impl Interest {
-    pub(super) fn lasts(&self) -> bool {
+impl JobContext {
+    pub(super) fn is_wanted(&self) -> bool {
         self.0.strong_count() > 0
     }
 
     /// Repeats an attempt until it succeeds, and reports each failure. Errors: `Cancelled`.
-    pub(super) fn persist<T>(
+    pub(super) fn retry<T>(
         &self,
-        desk: &BackupDesk,
+        shared: &BackupDesk,
         task: BackupTask,
         attempt: impl Fn() -> Result<T, ArchiveError>,
     ) -> Result<T, ArchiveError> {
         let mut backoff = Backoff::default();
-        while self.lasts() {
-            if !backoff.is_over(desk) {
+        while self.is_wanted() {
+            if !backoff.is_over(shared) {
                 thread::sleep(TICK);
                 continue;
             }
             match attempt() {
-                Err(error) if self.lasts() => backoff.note_failure(desk, task, &error),
+                Err(error) if self.is_wanted() => backoff.record_failure(shared, task, &error),
                 outcome => return outcome,
             }
         }
@@ -82,7 +82,7 @@ pub(super) struct Backoff {
     /// In place of `PAUSE_MAX`.
     pause_max: Option<Duration>,
     failed_at: Option<Instant>,
-    nudges: u64,
+    retry_requests: u64,
 }
 
 impl Backoff {
@@ -90,14 +90,15 @@ impl Backoff {
         self.pause_max = Some(pause_max);
     }
 
-    pub(super) fn note_failure(&mut self, desk: &BackupDesk, task: BackupTask, error: &ArchiveError) {
+    pub(super) fn record_failure(&mut self, shared: &BackupDesk, task: BackupTask, error: &ArchiveError) {
         self.pause = (self.pause * 2).min(self.pause_max.unwrap_or(PAUSE_MAX)).max(PAUSE_MIN);
         self.failed_at = Some(Instant::now());
-        self.nudges = desk.read(|state| state.nudges);
-        desk.failed(task, error);
+        self.retry_requests = shared.read(|state| state.retry_requests);
+        shared.failed(task, error);
     }
 
-    pub(super) fn is_over(&self, desk: &BackupDesk) -> bool {
-        self.failed_at.is_none_or(|at| at.elapsed() >= self.pause) || desk.read(|state| state.nudges) != self.nudges
+    pub(super) fn is_over(&self, shared: &BackupDesk) -> bool {
+        self.failed_at.is_none_or(|at| at.elapsed() >= self.pause)
+            || shared.read(|state| state.retry_requests) != self.retry_requests
     }
 }

@@ -16,8 +16,8 @@ pub(super) fn is_space_short(work: &BackupWork, waiting: u64) -> bool {
 
 /// Renews a hold. Returns true if it delays a compaction, or why it must end. `written_bytes` is the value of
 /// `Keyspace::written_bytes` at the hold's revision.
-pub(super) fn check_hold(work: &BackupWork, hold: &ChangeHold, written_bytes: u64) -> Result<bool, String> {
-    if !hold.renew().map_err(explain)? {
+pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64) -> Result<bool, String> {
+    if !pin.renew().map_err(explain)? {
         return Ok(false);
     }
     let keyspace = work.keyspace();
@@ -28,7 +28,7 @@ pub(super) fn check_hold(work: &BackupWork, hold: &ChangeHold, written_bytes: u6
     if waiting > keyspace.data_limit().bytes.saturating_sub(keyspace.status().used_bytes) {
         return Err("the changes that wait for the bucket take the room that puts need".to_owned());
     }
-    if hold.revision() < work.desk.read(|state| state.must_release) {
+    if pin.revision() < work.shared.read(|state| state.must_release) {
         return Err("a physical compaction, a defrag or forget could not wait for the bucket".to_owned());
     }
     Ok(true)
@@ -36,12 +36,12 @@ pub(super) fn check_hold(work: &BackupWork, hold: &ChangeHold, written_bytes: u6
 
 /// False if the snapshot of a full at `revision` must end for a compaction. `written_bytes` is the value of
 /// `Keyspace::written_bytes` at its start. It gives way before a hold of pieces does, whose end would be a hole.
-pub(super) fn may_full_go_on(work: &BackupWork, revision: Revision, written_bytes: u64) -> bool {
+pub(super) fn may_full_snapshot_continue(work: &BackupWork, revision: Revision, written_bytes: u64) -> bool {
     let keyspace = work.keyspace();
     let status = keyspace.status();
-    let room = keyspace.data_limit().bytes.saturating_sub(status.used_bytes);
-    let takes_room = revision < status.compacted && keyspace.written_bytes() - written_bytes > room;
-    !takes_room && revision >= work.desk.read(|state| state.must_release)
+    let free_bytes = keyspace.data_limit().bytes.saturating_sub(status.used_bytes);
+    let takes_needed_space = revision < status.compacted && keyspace.written_bytes() - written_bytes > free_bytes;
+    !takes_needed_space && revision >= work.shared.read(|state| state.must_release)
 }
 
 pub(super) fn explain(error: Error) -> String {

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, Catalog, LineId, LineObjects, LinePart};
+use archive::{ArchiveError, Catalog, TimelineId, TimelineObjects, TimelinePart};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_state::backup::BackupSettings;
@@ -33,7 +33,7 @@ use tracing::{error, info, warn};
 
 use crate::backup::work::{BackupWork, TICK};
 use start::WriterStart;
-use timeline_writer::LineWriter;
+use timeline_writer::TimelineWriter;
 
 /// The time between two exchanges with the other members.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub struct RunningBackup {
 enum Role {
     Follower,
     Starting(WriterStart),
-    Writing(Box<LineWriter>),
+    Writing(Box<TimelineWriter>),
 }
 
 impl RunningBackup {
@@ -57,24 +57,27 @@ impl RunningBackup {
     pub const LAST_PIECE: Duration = Duration::from_secs(2);
 
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
-        let desk = state.backup.clone();
+        let shared = state.backup.clone();
         if let Err(error) = note::follow_move(dir) {
             warn!(%error, "the backup takes the moved data directory for a copy");
         }
-        let note = note::read(dir);
-        let noted = if let Some(LineNote::Writes { line, .. }) = &note { Some(line) } else { None };
-        let noted = noted.inspect(|line| desk.change(|state| state.line = Some((*line).clone()))).map(|line| line.id);
+        let timeline_record = note::read(dir);
+        let saved =
+            if let Some(LineNote::Writes { line: timeline, .. }) = &timeline_record { Some(timeline) } else { None };
+        let saved = saved
+            .inspect(|timeline| shared.change(|state| state.timeline = Some((*timeline).clone())))
+            .map(|timeline| timeline.id);
         let bucket = &settings.bucket;
         info!(to = %bucket, encrypted = settings.recipients.is_some(), credentials = bucket.credentials(), "backing up");
         let work = Arc::new(BackupWork {
             node: node.clone(),
             settings: settings.clone(),
-            desk,
+            shared,
             memory: Arc::clone(&state.memory.requests),
             runtime: Handle::current(),
             dir: dir.to_owned(),
-            note,
-            noted: Mutex::new(noted),
+            timeline_record,
+            saved: Mutex::new(saved),
             candidate: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -83,30 +86,30 @@ impl RunningBackup {
         if let Err(error) = thread::Builder::new().name("backup".to_owned()).spawn(move || for_thread.run()) {
             error!(%error, "no backup is written, because its thread cannot start; restart the server");
         }
-        RunningBackup { reports: tokio::spawn(Arc::clone(&work).keep_in_touch()).abort_handle(), work }
+        RunningBackup { reports: tokio::spawn(Arc::clone(&work).exchange_reports()).abort_handle(), work }
     }
 
     /// Call it before the server hands its leadership over. Soon after a start, it waits for the admission to the prefix.
     pub async fn prepare_stop(&self) {
-        let desk = &self.work.desk;
+        let shared = &self.work.shared;
         // A new leader becomes the writer at the thread's next step.
         let deadline = Instant::now() + 5 * TICK;
-        while self.work.keyspace().keeps_time() && !desk.read(|state| state.is_writer) && Instant::now() < deadline {
+        while self.work.keyspace().keeps_time() && !shared.read(|state| state.is_writer) && Instant::now() < deadline {
             sleep(TICK / 10).await;
         }
         self.work.is_stopping.store(true, Ordering::Relaxed);
 
-        if desk.read(|state| state.is_writer && state.extent.success_ms == 0) {
+        if shared.read(|state| state.is_writer && state.extent.success_ms == 0) {
             // `finish` reports a failure.
-            drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_PIECE, desk.upload_now(false)).await);
+            drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_PIECE, shared.upload_now(false)).await);
         }
     }
 
     /// Uploads the last changes, if this server writes and the bucket is quick.
     pub async fn finish(&self) {
-        let desk = &self.work.desk;
-        if desk.read(|state| state.is_writer)
-            && !matches!(timeout(RunningBackup::LAST_PIECE, desk.upload_now(false)).await, Ok(Ok(_)))
+        let shared = &self.work.shared;
+        if shared.read(|state| state.is_writer)
+            && !matches!(timeout(RunningBackup::LAST_PIECE, shared.upload_now(false)).await, Ok(Ok(_)))
         {
             warn!("the last changes are not in the backup; the data directory has them");
         }
@@ -130,17 +133,19 @@ impl BackupWork {
         let mut role = Role::Follower;
         while !self.has_ended.load(Ordering::Relaxed) {
             role = self.step(role);
-            self.note_line();
+            self.save_timeline();
             thread::park_timeout(TICK);
         }
     }
 
     /// Stores the newest line in the data directory, unless it is there.
-    fn note_line(&self) {
-        let mut noted = self.noted.lock();
-        if let Some(line) = self.desk.read(|state| state.line.clone()).filter(|line| Some(line.id) != *noted) {
-            *noted = Some(line.id);
-            if let Err(error) = note::keep_line(&self.dir, &line) {
+    fn save_timeline(&self) {
+        let mut saved = self.saved.lock();
+        if let Some(timeline) =
+            self.shared.read(|state| state.timeline.clone()).filter(|timeline| Some(timeline.id) != *saved)
+        {
+            *saved = Some(timeline.id);
+            if let Err(error) = note::keep_timeline(&self.dir, &timeline) {
                 warn!(%error, "cannot note the line of the backup; the next start may need `sternpost backup hand-over`");
             }
         }
@@ -151,13 +156,13 @@ impl BackupWork {
         let is_stopping = self.is_stopping.load(Ordering::Relaxed);
         match role {
             Role::Follower if leads && !is_stopping => {
-                self.desk.set_writer(true);
+                self.shared.set_writer(true);
                 *self.candidate.lock() = None;
                 Role::Starting(WriterStart::new(self))
             }
             Role::Follower => Role::Follower,
             _ if !leads && !is_stopping => {
-                self.desk.set_writer(false);
+                self.shared.set_writer(false);
                 Role::Follower
             }
             Role::Starting(mut start) => {
@@ -180,31 +185,32 @@ impl BackupWork {
     }
 
     /// Lists a part of a line, without the objects that a writer has emptied. Blocks.
-    fn objects_of(&self, outline: &LineObjects, part: LinePart) -> Result<LineObjects, ArchiveError> {
+    fn objects_of(&self, outline: &TimelineObjects, part: TimelinePart) -> Result<TimelineObjects, ArchiveError> {
         let mut stored = self.settings.bucket.objects_of(outline, part)?;
         stored.drop_empty_objects();
         Ok(stored)
     }
 
-    /// Tells the operator if another store contests the prefix that this one writes `line` to.
-    fn report_conflict(&self, catalog: &Catalog, line: LineId) {
+    /// Tells the operator if another store contests the prefix that this one writes `timeline` to.
+    fn report_conflict(&self, catalog: &Catalog, timeline: TimelineId) {
         let bucket = &self.settings.bucket;
-        let advice = format!("if this store is production, run `sternpost backup hand-over {bucket} --line {line}`");
-        self.desk.set_conflict(catalog.conflict().map(|conflict| format!("{conflict}; {advice}")).as_deref());
+        let advice =
+            format!("if this store is production, run `sternpost backup hand-over {bucket} --line {timeline}`");
+        self.shared.set_conflict(catalog.conflict().map(|conflict| format!("{conflict}; {advice}")).as_deref());
     }
 
     /// Logs and counts a hole.
     fn report_hole(&self, after: Revision, why: impl std::fmt::Display) {
-        self.desk.change(|state| state.holes += 1);
+        self.shared.change(|state| state.holes += 1);
         error!(%after, %why, "the backup has a hole; it goes on with a full as soon as the bucket takes one");
     }
 
-    async fn keep_in_touch(self: Arc<Self>) {
+    async fn exchange_reports(self: Arc<Self>) {
         let mut warned = None::<Instant>;
         while let Node::Member(_) = self.node {
             self.node.exchange_backup_reports().await;
-            let is_writer = self.desk.read(|state| state.is_writer);
-            if let Some(status) = self.desk.status().filter(|status| status.is_late() && !is_writer)
+            let is_writer = self.shared.read(|state| state.is_writer);
+            if let Some(status) = self.shared.status().filter(|status| status.is_late() && !is_writer)
                 && warned.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL)
             {
                 warned = Some(Instant::now());

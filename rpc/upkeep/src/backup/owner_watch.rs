@@ -3,64 +3,64 @@
 use std::thread;
 use std::time::Duration;
 
-use archive::{ArchiveError, Claim, ClaimLog, LineId};
+use archive::{ArchiveError, Claim, ClaimLog, TimelineId};
 use tracing::{debug, warn};
 
-use super::job::Interest;
+use super::job::JobContext;
 use crate::backup::work::BackupWork;
 
 /// The time between two HEAD requests. Other stores rely on it, so it is no setting.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a listing without news, this many looks are left out. Without the right to read, each look may cause one.
-const IDLE_LOOKS: u32 = 10;
+const IDLE_POLLS: u32 = 10;
 
 pub(super) struct OwnerWatch<'a> {
     pub(super) work: &'a BackupWork,
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
     pub(super) seen: ClaimLog,
 }
 
 /// What one look has found.
 enum Finding {
     Nothing,
-    NeedlessListing,
+    UnchangedListing,
     OwnerMayHaveChanged,
 }
 
 impl OwnerWatch<'_> {
     /// Returns once the store must be admitted again.
-    pub(super) fn run(mut self, interest: &Interest) {
-        let mut pause = LOOK_INTERVAL;
+    pub(super) fn run(mut self, context: &JobContext) {
+        let mut pause = POLL_INTERVAL;
         loop {
             thread::sleep(pause);
-            if !interest.lasts() {
+            if !context.is_wanted() {
                 return;
             }
 
-            pause = match self.look(interest) {
-                Ok(Finding::Nothing) => LOOK_INTERVAL,
-                Ok(Finding::NeedlessListing) => LOOK_INTERVAL * IDLE_LOOKS,
+            pause = match self.poll(context) {
+                Ok(Finding::Nothing) => POLL_INTERVAL,
+                Ok(Finding::UnchangedListing) => POLL_INTERVAL * IDLE_POLLS,
                 Ok(Finding::OwnerMayHaveChanged) => return,
                 Err(error) => {
                     // The uploads report a bucket that fails.
                     debug!(%error, "cannot look for other stores");
-                    LOOK_INTERVAL
+                    POLL_INTERVAL
                 }
             };
         }
     }
 
-    fn look(&mut self, interest: &Interest) -> Result<Finding, ArchiveError> {
+    fn poll(&mut self, context: &JobContext) -> Result<Finding, ArchiveError> {
         let bucket = &self.work.settings.bucket;
         if !bucket.may_have_claims_after(&self.seen)? {
             return Ok(Finding::Nothing);
         }
 
         let log = bucket.claims()?;
-        let candidate = self.work.candidate.lock().as_ref().map(|line| line.id);
+        let candidate = self.work.candidate.lock().as_ref().map(|timeline| timeline.id);
         let changes_owner = |claim: Claim| match claim {
             Claim::Ask { .. } => false,
-            Claim::Refuse(line) => Some(line) == candidate,
+            Claim::Refuse(timeline) => Some(timeline) == candidate,
             Claim::Begin { .. } | Claim::Contest(_) | Claim::HandOver(_) => true,
         };
         if log.since(&self.seen).any(changes_owner) {
@@ -69,26 +69,26 @@ impl OwnerWatch<'_> {
 
         for claim in log.since(&self.seen) {
             // The store of a rival timeline may restart.
-            if let Claim::Ask { line, resumes } = claim
-                && resumes.is_none_or(|resumed| resumed == self.line)
+            if let Claim::Ask { line: timeline, resumes } = claim
+                && resumes.is_none_or(|resumed| resumed == self.timeline)
             {
-                self.refuse(&log, line, interest)?;
+                self.refuse(&log, timeline, context)?;
             }
         }
         let has_news = log != self.seen;
         self.seen = log;
-        Ok(if has_news { Finding::Nothing } else { Finding::NeedlessListing })
+        Ok(if has_news { Finding::Nothing } else { Finding::UnchangedListing })
     }
 
-    fn refuse(&self, log: &ClaimLog, line: LineId, interest: &Interest) -> Result<(), ArchiveError> {
+    fn refuse(&self, log: &ClaimLog, timeline: TimelineId, context: &JobContext) -> Result<(), ArchiveError> {
         // The question may be that of the next leader of this very cluster.
         self.work.settled_revision()?;
-        if !self.work.keyspace().keeps_time() || !interest.lasts() {
+        if !self.work.keyspace().keeps_time() || !context.is_wanted() {
             return Err(ArchiveError::Cancelled);
         }
 
-        self.work.settings.bucket.refuse(log, line)?;
-        warn!(%line, "another store writes its backup to the same place, and is refused; give it a prefix of its own");
+        self.work.settings.bucket.refuse(log, timeline)?;
+        warn!(line = %timeline, "another store writes its backup to the same place, and is refused; give it a prefix of its own");
         Ok(())
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use archive::{
-    ArchiveError, Catalog, LineKey, LineObjects, Loss, LossWatch, Point, Pruning, PruningOutcome, Resumption,
-    StoredObject,
+    ArchiveError, Catalog, Loss, LossWatch, Point, Pruning, PruningOutcome, Resumption, StoredObject, TimelineKey,
+    TimelineObjects,
 };
 use parking_lot::Mutex;
 use storage::Revision;
@@ -29,7 +29,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// One review.
 struct Review {
     work: Arc<BackupWork>,
-    line: LineKey,
+    timeline: TimelineKey,
     /// The listing must reach this revision.
     expected: Option<Revision>,
     losses: Arc<Mutex<LossWatch>>,
@@ -38,45 +38,45 @@ struct Review {
 /// The reviews of one line.
 pub(super) struct Reviews {
     work: Arc<BackupWork>,
-    line: LineKey,
+    timeline: TimelineKey,
     /// It answers false if the writer must start again.
     job: Option<Job<bool>>,
     last_begun: Instant,
     last_took: Duration,
     last_confirmed: Option<Revision>,
-    is_hastened: bool,
+    is_forced: bool,
     warned: Option<Instant>,
     losses: Arc<Mutex<LossWatch>>,
 }
 
 impl Reviews {
-    pub(super) fn new(work: &Arc<BackupWork>, line: &LineKey, stored: Option<&LineObjects>) -> Reviews {
+    pub(super) fn new(work: &Arc<BackupWork>, timeline: &TimelineKey, stored: Option<&TimelineObjects>) -> Reviews {
         Reviews {
             work: Arc::clone(work),
-            line: line.clone(),
+            timeline: timeline.clone(),
             job: None,
             last_begun: Instant::now(),
             last_took: Duration::ZERO,
             last_confirmed: None,
-            is_hastened: false,
+            is_forced: false,
             warned: None,
             losses: Arc::new(Mutex::new(stored.map(LossWatch::of).unwrap_or_default())),
         }
     }
 
     /// Notes an object that later listings must show.
-    pub(super) fn note_upload(&self, object: StoredObject) {
+    pub(super) fn record_upload(&self, object: StoredObject) {
         self.losses.lock().note_upload(object);
     }
 
     /// Notes the first full of the line, or a full after a hole that is reported already.
-    pub(super) fn note_span_start(&self, full: Point) {
-        self.losses.lock().note_span_start(full);
+    pub(super) fn record_span_start(&self, full_snapshot: Point) {
+        self.losses.lock().note_span_start(full_snapshot);
     }
 
     /// Makes the next review due, because a new full may have made older objects needless.
-    pub(super) fn hasten(&mut self) {
-        self.is_hastened = true;
+    pub(super) fn make_due(&mut self) {
+        self.is_forced = true;
     }
 
     /// `confirmed` is the revision that the bucket has taken. Returns false if the writer must start again.
@@ -85,7 +85,7 @@ impl Reviews {
             self.job = None;
             self.last_took = self.last_begun.elapsed();
             match outcome {
-                Ok(is_sound) => return is_sound,
+                Ok(may_continue) => return may_continue,
                 Err(error) if self.warned.is_some_and(|at| at.elapsed() < REMINDER_INTERVAL) => {
                     debug!(%error, "no review")
                 }
@@ -98,16 +98,16 @@ impl Reviews {
         let interval = self.work.settings.interval.saturating_mul(REVIEW_INTERVALS);
         let interval = interval.max(self.last_took * REST_FACTOR).min(REVIEW_INTERVAL_MAX);
         let pause = self.last_begun.elapsed();
-        if self.job.is_none() && confirmed.is_some() && (self.is_hastened || pause >= interval) {
+        if self.job.is_none() && confirmed.is_some() && (self.is_forced || pause >= interval) {
             let review = Review {
                 work: Arc::clone(&self.work),
-                line: self.line.clone(),
+                timeline: self.timeline.clone(),
                 expected: std::mem::replace(&mut self.last_confirmed, confirmed).filter(|_| pause >= LISTING_LAG),
                 losses: Arc::clone(&self.losses),
             };
             self.job = Some(Job::begin(move |_| review.run()));
             self.last_begun = Instant::now();
-            self.is_hastened = false;
+            self.is_forced = false;
         }
         true
     }
@@ -117,15 +117,16 @@ impl Review {
     fn run(&self) -> Result<bool, ArchiveError> {
         let catalog = self.work.settings.bucket.outline()?.without_empty_objects();
         let since_ms = self.work.keyspace().wall_ms().saturating_sub(REVIEWED_MS);
-        let outline = catalog.line(self.line.id);
-        let stored = outline.map(|line| self.work.objects_of(line, line.part_since(since_ms))).transpose()?;
+        let outline = catalog.line(self.timeline.id);
+        let stored =
+            outline.map(|timeline| self.work.objects_of(timeline, timeline.part_since(since_ms))).transpose()?;
         let stored = stored.as_ref();
 
         let current = self.work.settled_revision()?;
-        let hold = self.work.keyspace().hold_changes();
-        let resumption = Resumption::of_objects(stored, &self.line, &hold, current)?;
-        self.report_losses(stored, hold.revision(), since_ms);
-        drop(hold);
+        let pin = self.work.keyspace().hold_changes();
+        let resumption = Resumption::of_objects(stored, &self.timeline, &pin, current)?;
+        self.report_losses(stored, pin.revision(), since_ms);
+        drop(pin);
         let reached = match resumption {
             Resumption::Diverged(_) => return Ok(false),
             Resumption::Empty => Revision(0),
@@ -138,26 +139,26 @@ impl Review {
             }
             return Ok(false);
         }
-        if !catalog.is_empty() && !catalog.ownership.admits(self.line.id) {
+        if !catalog.is_empty() && !catalog.ownership.admits(self.timeline.id) {
             return Ok(false);
         }
 
-        self.work.report_conflict(&catalog, self.line.id);
+        self.work.report_conflict(&catalog, self.timeline.id);
         self.replace_lost_upload(stored);
-        let pruned = self.prune(&catalog).inspect_err(|_| self.work.desk.change(|state| state.failed_prunings += 1));
+        let pruned = self.prune(&catalog).inspect_err(|_| self.work.shared.change(|state| state.failed_prunings += 1));
         self.publish_oldest(stored)?;
         pruned.map(|()| true)
     }
 
     /// Changes from `stored` on can be written again.
-    fn report_losses(&self, line: Option<&LineObjects>, stored: Revision, since_ms: u64) {
-        let Some((line, settled)) = line.zip(self.expected) else { return };
+    fn report_losses(&self, timeline: Option<&TimelineObjects>, stored: Revision, since_ms: u64) {
+        let Some((timeline, settled)) = timeline.zip(self.expected) else { return };
         let kept_ms = self.keep_ms().map_or(0, |keep_ms| self.work.keyspace().wall_ms().saturating_sub(keep_ms));
-        let losses = self.losses.lock().compare(line, settled, stored, kept_ms.max(since_ms));
+        let losses = self.losses.lock().compare(timeline, settled, stored, kept_ms.max(since_ms));
         for loss in losses {
             match loss {
                 Loss::Hole(hole) => {
-                    self.work.desk.change(|state| state.holes += 1);
+                    self.work.shared.change(|state| state.holes += 1);
                     error!(%hole, "the backup has a hole, because the bucket has lost an object");
                 }
                 Loss::Before(first) => {
@@ -168,11 +169,11 @@ impl Review {
     }
 
     /// The names alone do not show the loss of a piece without revisions, nor an object that is cut.
-    fn replace_lost_upload(&self, line: Option<&LineObjects>) {
-        let Some(line) = line.filter(|_| self.expected.is_some()) else { return };
-        let Some(object) = self.losses.lock().lost_upload(line) else { return };
+    fn replace_lost_upload(&self, timeline: Option<&TimelineObjects>) {
+        let Some(timeline) = timeline.filter(|_| self.expected.is_some()) else { return };
+        let Some(object) = self.losses.lock().lost_upload(timeline) else { return };
         self.work.report_hole(object.end.revision, format_args!("the bucket has lost or cut {object}"));
-        self.work.desk.change(|state| state.asked.full += 1);
+        self.work.shared.change(|state| state.asked.full_snapshot += 1);
     }
 
     fn keep_ms(&self) -> Option<u64> {
@@ -182,7 +183,7 @@ impl Review {
     fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
         let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
         let now_ms = self.work.keyspace().wall_ms();
-        let pruning = Pruning::of_owner(catalog, &self.line, now_ms, keep_ms);
+        let pruning = Pruning::of_owner(catalog, &self.timeline, now_ms, keep_ms);
 
         let PruningOutcome { report, refusal, .. } =
             pruning.carry_out_past_locks(&self.work.settings.bucket, catalog, now_ms)?;
@@ -192,15 +193,17 @@ impl Review {
         refusal.map_or(Ok(()), Err)
     }
 
-    fn publish_oldest(&self, stored: Option<&LineObjects>) -> Result<(), ArchiveError> {
+    fn publish_oldest(&self, stored: Option<&TimelineObjects>) -> Result<(), ArchiveError> {
         let Some(stored) = stored else { return Ok(()) };
         let spans = stored.spans();
         // What lies before the reviewed part was reviewed earlier.
         let first = spans.last().filter(|_| spans.len() > 1).map(|span| span.first).unwrap_or_default();
 
-        let fulls = self.work.settings.bucket.fulls(self.line.id)?;
-        if let Some(oldest) = fulls.iter().find(|full| full.bytes > 0 && full.name.end >= first) {
-            self.work.desk.change(|state| state.extent.oldest_ms = oldest.name.end.time_ms);
+        let full_snapshots = self.work.settings.bucket.fulls(self.timeline.id)?;
+        if let Some(oldest) =
+            full_snapshots.iter().find(|full_snapshot| full_snapshot.bytes > 0 && full_snapshot.name.end >= first)
+        {
+            self.work.shared.change(|state| state.extent.oldest_ms = oldest.name.end.time_ms);
         }
         Ok(())
     }

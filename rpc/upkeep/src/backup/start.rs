@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{ArchiveError, LineId, PieceCutter, Resumption};
+use archive::{ArchiveError, IncrementalCutter, Resumption, TimelineId};
 use rpc_state::backup::BackupTask;
 use storage::Error;
 use tracing::{info, warn};
 
-use super::admission::{AdmittedLine, Application, Verdict};
-use super::incremental_stream::PieceStream;
+use super::admission::{AdmissionAttempt, AdmittedTimeline, Verdict};
+use super::incremental_stream::IncrementalStream;
 use super::job::{Backoff, Job};
 use super::limits;
-use super::timeline_writer::LineWriter;
+use super::timeline_writer::TimelineWriter;
 use crate::backup::work::BackupWork;
 
 /// A store that is denied looks for a hand-over at least this often.
@@ -21,12 +21,12 @@ const DENIED_PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct WriterStart {
     work: Arc<BackupWork>,
     /// Keeps the changes that the bucket may lack; `None` once that has cost too much, or gains nothing.
-    hold: Option<storage::ChangeHold>,
+    pin: Option<storage::ChangeHold>,
     written_bytes: u64,
-    application: Option<Job<Verdict>>,
+    admission: Option<Job<Verdict>>,
     backoff: Backoff,
     /// The timeline that differs from changes which only the hold still has.
-    diverged: Option<LineId>,
+    diverged: Option<TimelineId>,
 }
 
 impl WriterStart {
@@ -34,46 +34,46 @@ impl WriterStart {
         let keyspace = work.keyspace();
         WriterStart {
             work: Arc::clone(work),
-            hold: Some(keyspace.hold_changes()),
+            pin: Some(keyspace.hold_changes()),
             written_bytes: keyspace.written_bytes(),
-            application: None,
+            admission: None,
             backoff: Backoff::default(),
             diverged: None,
         }
     }
 
     /// Returns the writer once the store is admitted.
-    pub(super) fn step(&mut self) -> Option<LineWriter> {
+    pub(super) fn step(&mut self) -> Option<TimelineWriter> {
         let work = Arc::clone(&self.work);
-        self.hold.take_if(|hold| limits::check_hold(&work, hold, self.written_bytes).is_err());
-        work.desk.change(|state| state.held = self.hold.as_ref().map(storage::ChangeHold::revision));
-        if self.application.is_none() && self.backoff.is_over(&work.desk) {
-            self.application = Some(self.apply());
+        self.pin.take_if(|pin| limits::check_pin(&work, pin, self.written_bytes).is_err());
+        work.shared.change(|state| state.pinned = self.pin.as_ref().map(storage::ChangeHold::revision));
+        if self.admission.is_none() && self.backoff.is_over(&work.shared) {
+            self.admission = Some(self.begin_admission());
         }
 
-        let verdict = self.application.as_ref()?.outcome()?;
-        self.application = None;
+        let verdict = self.admission.as_ref()?.outcome()?;
+        self.admission = None;
         let writer = verdict.and_then(|verdict| match verdict {
-            Verdict::Writes(admitted) => Ok(self.go_on(*admitted)?),
+            Verdict::Writes(admitted) => Ok(self.resume(*admitted)?),
             Verdict::Denied(why) => {
-                self.hold = None;
-                work.desk.set_conflict(Some(&why));
+                self.pin = None;
+                work.shared.set_conflict(Some(&why));
                 self.backoff.limit_to(DENIED_PAUSE_MAX.min(work.settings.interval));
                 Err(ArchiveError::Refused(why))
             }
         });
         match &writer {
-            Ok(_) => work.desk.succeeded(BackupTask::Listing, 0),
-            Err(error) => self.backoff.note_failure(&work.desk, BackupTask::Listing, error),
+            Ok(_) => work.shared.succeeded(BackupTask::Listing, 0),
+            Err(error) => self.backoff.record_failure(&work.shared, BackupTask::Listing, error),
         }
         writer.ok().flatten()
     }
 
-    fn apply(&self) -> Job<Verdict> {
+    fn begin_admission(&self) -> Job<Verdict> {
         let work = Arc::clone(&self.work);
         let diverged = self.diverged;
-        Job::begin(move |interest| {
-            let verdict = Application { work: &work, interest, diverged }.run()?;
+        Job::begin(move |context| {
+            let verdict = AdmissionAttempt { work: &work, context, diverged }.run()?;
             let to = &work.settings.bucket;
             if matches!(verdict, Verdict::Writes(_)) && to.shares_disk_with(&work.dir) {
                 warn!(%to, "the backup lies on the disk of the data directory: it takes its room, and is lost with it");
@@ -83,13 +83,13 @@ impl WriterStart {
     }
 
     /// `None` if the store must apply again.
-    fn go_on(&mut self, admitted: AdmittedLine) -> Result<Option<LineWriter>, Error> {
+    fn resume(&mut self, admitted: AdmittedTimeline) -> Result<Option<TimelineWriter>, Error> {
         let work = &self.work;
-        let line = &admitted.line;
-        let hold = self.hold.take().unwrap_or_else(|| work.keyspace().hold_changes());
-        let stream = match Resumption::of_objects(admitted.stored.as_ref(), line, &hold, admitted.current)? {
+        let timeline = &admitted.timeline;
+        let pin = self.pin.take().unwrap_or_else(|| work.keyspace().hold_changes());
+        let stream = match Resumption::of_objects(admitted.stored.as_ref(), timeline, &pin, admitted.current)? {
             Resumption::Diverged(_) => {
-                self.diverged = Some(line.id);
+                self.diverged = Some(timeline.id);
                 return Ok(None);
             }
             Resumption::Empty => None,
@@ -98,12 +98,17 @@ impl WriterStart {
                 None
             }
             Resumption::After(point) => {
-                info!(line = %line.id, after = %point.revision, "the backup goes on");
-                Some(PieceStream::resumed(work, line.id, PieceCutter::after(line.clone(), hold, point)?, point))
+                info!(line = %timeline.id, after = %point.revision, "the backup goes on");
+                Some(IncrementalStream::resumed(
+                    work,
+                    timeline.id,
+                    IncrementalCutter::after(timeline.clone(), pin, point)?,
+                    point,
+                ))
             }
         };
 
-        work.report_conflict(&admitted.catalog, line.id);
-        Ok(Some(LineWriter::new(work, admitted, stream)))
+        work.report_conflict(&admitted.catalog, timeline.id);
+        Ok(Some(TimelineWriter::new(work, admitted, stream)))
     }
 }

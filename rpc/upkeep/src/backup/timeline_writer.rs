@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{FullUpload, LineKey, Misdating, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
+use archive::{
+    FullSnapshotUpload, IncrementalCutter, Misdating, ObjectKind, Point, Recipients, StoredObject, TimelineKey,
+};
 use rpc_net::memory::MemoryAccount;
 use rpc_state::backup::{BackupExtent, BackupTask};
 use storage::Revision;
 use tracing::{error, info, warn};
 
-use super::admission::AdmittedLine;
-use super::incremental_stream::{PieceStream, RoundStart};
+use super::admission::AdmittedTimeline;
+use super::incremental_stream::{IncrementalStream, RoundStart};
 use super::job::{Backoff, Job};
 use super::limits;
 use super::owner_watch::OwnerWatch;
@@ -18,9 +20,9 @@ use super::review::Reviews;
 use crate::backup::work::BackupWork;
 
 /// The least time between a full and one that is written because the pieces outweigh it.
-const FULL_INTERVAL_MIN: Duration = Duration::from_secs(3600);
+const FULL_SNAPSHOT_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
-struct RunningFull {
+struct RunningFullSnapshot {
     job: Job<StoredObject>,
     revision: Revision,
     /// The requests for a full that it fulfils.
@@ -29,21 +31,21 @@ struct RunningFull {
 }
 
 /// The newest full in the bucket.
-struct LastFull {
+struct LastFullSnapshot {
     object: StoredObject,
     /// Its age was `age` at `seen`. So a clock that is set later does not move the next full.
     seen: Instant,
     age: Duration,
-    later_piece_bytes: u64,
+    later_incremental_bytes: u64,
 }
 
-pub(super) struct LineWriter {
+pub(super) struct TimelineWriter {
     work: Arc<BackupWork>,
-    line: LineKey,
+    timeline: TimelineKey,
     /// `None` after a hole, until the next full begins.
-    stream: Option<PieceStream>,
-    full: Option<RunningFull>,
-    last_full: Option<LastFull>,
+    stream: Option<IncrementalStream>,
+    full_snapshot: Option<RunningFullSnapshot>,
+    last_full_snapshot: Option<LastFullSnapshot>,
     backoff: Backoff,
     reviews: Reviews,
     /// It ends when the store must be admitted again.
@@ -56,23 +58,23 @@ pub(super) struct LineWriter {
     was_ahead: bool,
 }
 
-impl LineWriter {
-    pub(super) fn new(work: &Arc<BackupWork>, admitted: AdmittedLine, stream: Option<PieceStream>) -> Self {
-        let AdmittedLine { line, catalog, stored, .. } = admitted;
+impl TimelineWriter {
+    pub(super) fn new(work: &Arc<BackupWork>, admitted: AdmittedTimeline, stream: Option<IncrementalStream>) -> Self {
+        let AdmittedTimeline { timeline, catalog, stored, .. } = admitted;
         let now_ms = work.keyspace().wall_ms();
         let stored = stored.as_ref();
         if let Some(misdating) = stored.and_then(|stored| stored.misdating(now_ms)) {
             error!(%misdating, "times in the backup are wrong; if this clock is right, give --backup-to a new prefix");
         }
-        let last_full = stored.and_then(|stored| {
+        let last_full_snapshot = stored.and_then(|stored| {
             let object = *stored.fulls().next_back()?;
-            let later = stored.pieces().filter(|piece| **piece > object);
+            let later = stored.pieces().filter(|incremental| **incremental > object);
             let age = Duration::from_millis(now_ms.saturating_sub(object.name.end.time_ms));
-            Some(LastFull {
+            Some(LastFullSnapshot {
                 object,
                 seen: Instant::now(),
                 age,
-                later_piece_bytes: later.map(|piece| piece.bytes).sum(),
+                later_incremental_bytes: later.map(|incremental| incremental.bytes).sum(),
             })
         });
         let span = stored.and_then(|stored| stored.spans().pop());
@@ -80,41 +82,43 @@ impl LineWriter {
         let unsaved = span.map(|span| span.last.revision.next()).filter(|next| *next <= work.keyspace().revision());
         let unsaved_ms = unsaved.and_then(|next| work.keyspace().history().time_of(next).ok().flatten());
         let lag = unsaved_ms.map(|time_ms| Duration::from_millis(now_ms.saturating_sub(time_ms)));
-        work.desk.change(|state| {
+        work.shared.change(|state| {
             state.covered_at = lag.and_then(|lag| Instant::now().checked_sub(lag)).or(state.covered_at);
-            state.asked.full += u64::from(std::mem::take(&mut state.owes_full));
+            state.asked.full_snapshot += u64::from(std::mem::take(&mut state.needs_full_snapshot));
             state.extent = BackupExtent {
                 oldest_ms: span.map_or(0, |span| span.first.time_ms),
                 revision: span.map_or(0, |span| span.last.revision.0),
                 success_ms: span.map_or(0, |span| span.last.time_ms),
-                full_ms: last_full.as_ref().map_or(0, |full| full.object.name.end.time_ms),
+                full_ms: last_full_snapshot.as_ref().map_or(0, |full_snapshot| full_snapshot.object.name.end.time_ms),
                 failure: state.extent.failure.take(),
             };
         });
 
-        let mut reviews = Reviews::new(work, &line, stored);
-        if catalog.line(line.id).map(|outline| outline.fulls().count()) > stored.map(|stored| stored.fulls().count()) {
+        let mut reviews = Reviews::new(work, &timeline, stored);
+        if catalog.line(timeline.id).map(|outline| outline.fulls().count())
+            > stored.map(|stored| stored.fulls().count())
+        {
             // Only a review tells how far back the backup reaches.
-            reviews.hasten();
+            reviews.make_due();
         }
         let watching = Arc::clone(work);
-        let watched = line.id;
-        let owner_watch = Job::begin(move |interest| {
-            OwnerWatch { work: &watching, line: watched, seen: catalog.claims }.run(interest);
+        let watched = timeline.id;
+        let owner_watch = Job::begin(move |context| {
+            OwnerWatch { work: &watching, timeline: watched, seen: catalog.claims }.run(context);
             Ok(())
         });
-        LineWriter {
+        TimelineWriter {
             work: Arc::clone(work),
             stream,
-            full: None,
-            last_full,
+            full_snapshot: None,
+            last_full_snapshot,
             backoff: Backoff::default(),
             reviews,
             owner_watch,
             last_seen: Point::default(),
             newest_ms: stored.and_then(|stored| stored.newest()).map_or(0, |newest| newest.time_ms),
             was_ahead: true,
-            line,
+            timeline,
         }
     }
 
@@ -123,24 +127,24 @@ impl LineWriter {
         if self.owner_watch.outcome().is_some() || self.was_clock_set_back() {
             return false;
         }
-        self.collect_full();
+        self.collect_full_snapshot();
 
         let now = RoundStart::now(&self.work);
         self.end_round_at_change_of_access(now);
         // Pieces must have the recipients of the full before them, since their names do not tell.
-        let awaits_full = self.has_other_recipients();
-        if awaits_full || self.stream.as_ref().is_none_or(PieceStream::is_between_rounds) {
-            self.begin_due_work(now, awaits_full);
+        let awaits_full_snapshot = self.has_other_recipients();
+        if awaits_full_snapshot || self.stream.as_ref().is_none_or(IncrementalStream::is_between_rounds) {
+            self.begin_due_work(now, awaits_full_snapshot);
         }
 
-        self.step_stream(awaits_full);
+        self.step_stream(awaits_full_snapshot);
         self.publish(&now);
-        self.reviews.step(self.stream.as_ref().filter(|stream| stream.has_full).map(|stream| stream.confirmed))
+        self.reviews.step(self.stream.as_ref().filter(|stream| stream.has_full_snapshot).map(|stream| stream.confirmed))
     }
 
     /// True once for each step back. The admission then decides on a new line.
     fn was_clock_set_back(&mut self) -> bool {
-        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::STEP_MS_MIN;
+        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::CLOCK_STEP_MS_MIN;
         let is_news = !std::mem::replace(&mut self.was_ahead, is_ahead) && is_ahead;
         if is_news {
             warn!("the clock was set back, so the newest objects of the backup are dated in the future");
@@ -148,13 +152,16 @@ impl LineWriter {
         is_news
     }
 
-    fn begin_due_work(&mut self, now: RoundStart, awaits_full: bool) {
-        let memory = self.is_full_due().then(|| limits::reserve(&self.work, 2 * FullUpload::PART_BYTES));
+    fn begin_due_work(&mut self, now: RoundStart, awaits_full_snapshot: bool) {
+        let memory =
+            self.is_full_snapshot_due().then(|| limits::reserve(&self.work, 2 * FullSnapshotUpload::PART_BYTES));
         if let Some(memory) = memory.flatten() {
-            if let Err(error) = self.begin_full(now, memory) {
-                self.backoff.note_failure(&self.work.desk, BackupTask::Full, &error.into());
+            if let Err(error) = self.begin_full_snapshot(now, memory) {
+                self.backoff.record_failure(&self.work.shared, BackupTask::Full, &error.into());
             }
-        } else if let Some(stream) = self.stream.as_mut().filter(|stream| !awaits_full && stream.is_round_due(&now)) {
+        } else if let Some(stream) =
+            self.stream.as_mut().filter(|stream| !awaits_full_snapshot && stream.is_round_due(&now))
+        {
             let revision = self.work.keyspace().revision();
             self.newest_ms = self.work.keyspace().wall_ms().max(self.newest_ms + 1);
             stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
@@ -179,23 +186,25 @@ impl LineWriter {
 
     fn has_other_recipients(&self) -> bool {
         let recipients = self.work.settings.recipients.as_ref().map_or(0, Recipients::fingerprint);
-        self.last_full.as_ref().is_some_and(|last| last.object.name.kind != ObjectKind::Full { recipients })
+        self.last_full_snapshot.as_ref().is_some_and(|last| last.object.name.kind != ObjectKind::Full { recipients })
     }
 
-    fn step_stream(&mut self, awaits_full: bool) {
+    fn step_stream(&mut self, awaits_full_snapshot: bool) {
         let Some(stream) = &mut self.stream else { return };
-        stream.is_paused = awaits_full;
+        stream.is_paused = awaits_full_snapshot;
         match stream.step() {
-            Ok(pieces) => {
-                pieces.iter().for_each(|piece| self.reviews.note_upload(*piece));
-                let bytes: u64 = pieces.iter().map(|piece| piece.bytes).sum();
-                self.last_full.iter_mut().for_each(|full| full.later_piece_bytes += bytes);
-                if let Some(last) = pieces.last().filter(|_| stream.has_full) {
-                    self.work.desk.change(|state| state.extent.success_ms = last.name.end.time_ms);
+            Ok(incrementals) => {
+                incrementals.iter().for_each(|incremental| self.reviews.record_upload(*incremental));
+                let bytes: u64 = incrementals.iter().map(|incremental| incremental.bytes).sum();
+                self.last_full_snapshot
+                    .iter_mut()
+                    .for_each(|full_snapshot| full_snapshot.later_incremental_bytes += bytes);
+                if let Some(last) = incrementals.last().filter(|_| stream.has_full_snapshot) {
+                    self.work.shared.change(|state| state.extent.success_ms = last.name.end.time_ms);
                 }
             }
             Err(why) => {
-                if stream.has_full {
+                if stream.has_full_snapshot {
                     self.work.report_hole(stream.confirmed, why);
                 }
                 self.stream = None;
@@ -204,10 +213,15 @@ impl LineWriter {
     }
 
     fn publish(&self, now: &RoundStart) {
-        self.work.desk.change(|state| {
-            let of_full = self.full.as_ref().map(|full| full.revision).filter(|held| *held >= state.must_release);
-            state.held = self.stream.as_ref().map(PieceStream::held).into_iter().chain(of_full).min();
-            let Some(stream) = self.stream.as_ref().filter(|stream| stream.has_full) else { return };
+        self.work.shared.change(|state| {
+            let of_full_snapshot = self
+                .full_snapshot
+                .as_ref()
+                .map(|full_snapshot| full_snapshot.revision)
+                .filter(|pinned| *pinned >= state.must_release);
+            state.pinned =
+                self.stream.as_ref().map(IncrementalStream::pinned).into_iter().chain(of_full_snapshot).min();
+            let Some(stream) = self.stream.as_ref().filter(|stream| stream.has_full_snapshot) else { return };
             state.extent.revision = stream.confirmed.0;
             if let Some(round) = stream.confirmed_round {
                 state.covered_at = Some(if stream.is_up_to_date(now) { now.at } else { round.at });
@@ -216,71 +230,75 @@ impl LineWriter {
         });
     }
 
-    fn is_full_due(&self) -> bool {
+    fn is_full_snapshot_due(&self) -> bool {
         let settings = &self.work.settings;
-        if self.full.is_some() || !self.backoff.is_over(&self.work.desk) {
+        if self.full_snapshot.is_some() || !self.backoff.is_over(&self.work.shared) {
             return false;
         }
-        let Some(last) = self.last_full.as_ref().filter(|_| self.stream.is_some()) else { return true };
+        let Some(last) = self.last_full_snapshot.as_ref().filter(|_| self.stream.is_some()) else { return true };
         let age = last.age + last.seen.elapsed();
         age >= settings.full_interval
-            || (age >= FULL_INTERVAL_MIN && last.later_piece_bytes > last.object.bytes)
+            || (age >= FULL_SNAPSHOT_INTERVAL_MIN && last.later_incremental_bytes > last.object.bytes)
             || self.has_other_recipients()
-            || self.work.desk.read(|state| state.asked.full > state.done.full)
+            || self.work.shared.read(|state| state.asked.full_snapshot > state.done.full_snapshot)
     }
 
-    fn begin_full(&mut self, start: RoundStart, memory: MemoryAccount) -> Result<(), storage::Error> {
+    fn begin_full_snapshot(&mut self, start: RoundStart, memory: MemoryAccount) -> Result<(), storage::Error> {
         let work = Arc::clone(&self.work);
-        let ticket = work.desk.read(|state| state.asked.full);
+        let ticket = work.shared.read(|state| state.asked.full_snapshot);
         let written_bytes = work.keyspace().written_bytes();
-        let hold = work.keyspace().hold_changes();
-        let full = FullUpload::begin(work.keyspace(), &self.line, self.newest_ms + 1)?;
-        let end = full.end();
+        let pin = work.keyspace().hold_changes();
+        let full_snapshot = FullSnapshotUpload::begin(work.keyspace(), &self.timeline, self.newest_ms + 1)?;
+        let end = full_snapshot.end();
         self.newest_ms = end.time_ms;
         let stream = match &mut self.stream {
             Some(stream) => stream,
             none => {
-                let cutter = PieceCutter::after(self.line.clone(), hold, end)?;
-                none.insert(PieceStream::after_full(&work, self.line.id, cutter, end))
+                let cutter = IncrementalCutter::after(self.timeline.clone(), pin, end)?;
+                none.insert(IncrementalStream::after_full_snapshot(&work, self.timeline.id, cutter, end))
             }
         };
         stream.begin_round(start, end, true);
-        let job = Job::begin(move |interest| {
+        let job = Job::begin(move |context| {
             let _memory = memory;
-            let may_go_on = || interest.lasts() && limits::may_full_go_on(&work, end.revision, written_bytes);
-            let full = full.keeping(work.settings.keep);
-            full.upload(&work.settings.bucket, work.settings.recipients.as_ref(), &may_go_on)
+            let may_continue =
+                || context.is_wanted() && limits::may_full_snapshot_continue(&work, end.revision, written_bytes);
+            let full_snapshot = full_snapshot.keeping(work.settings.keep);
+            full_snapshot.upload(&work.settings.bucket, work.settings.recipients.as_ref(), &may_continue)
         });
-        self.full = Some(RunningFull { job, revision: end.revision, ticket, begun: start.at });
+        self.full_snapshot = Some(RunningFullSnapshot { job, revision: end.revision, ticket, begun: start.at });
         Ok(())
     }
 
-    fn collect_full(&mut self) {
-        let Some(outcome) = self.full.as_ref().and_then(|full| full.job.outcome()) else { return };
-        let Some(full) = self.full.take() else { return };
+    fn collect_full_snapshot(&mut self) {
+        let Some(outcome) = self.full_snapshot.as_ref().and_then(|full_snapshot| full_snapshot.job.outcome()) else {
+            return;
+        };
+        let Some(full_snapshot) = self.full_snapshot.take() else { return };
         match outcome {
-            Ok(object) => self.take_full(&full, object),
+            Ok(object) => self.record_full_snapshot(&full_snapshot, object),
             Err(error) => {
-                self.stream.take_if(|stream| !stream.has_full);
-                self.backoff.note_failure(&self.work.desk, BackupTask::Full, &error);
+                self.stream.take_if(|stream| !stream.has_full_snapshot);
+                self.backoff.record_failure(&self.work.shared, BackupTask::Full, &error);
             }
         }
     }
 
-    fn take_full(&mut self, full: &RunningFull, object: StoredObject) {
+    fn record_full_snapshot(&mut self, full_snapshot: &RunningFullSnapshot, object: StoredObject) {
         let Point { revision, time_ms } = object.name.end;
-        let age = full.begun.elapsed();
+        let age = full_snapshot.begun.elapsed();
         info!(%revision, bytes = object.bytes, seconds = age.as_secs_f64(), "wrote a full backup");
-        let begins_span = self.stream.as_ref().is_none_or(|stream| !stream.has_full);
+        let begins_span = self.stream.as_ref().is_none_or(|stream| !stream.has_full_snapshot);
         match &mut self.stream {
-            Some(stream) => stream.has_full = true,
+            Some(stream) => stream.has_full_snapshot = true,
             None => self.work.report_hole(revision, "later changes could not wait for the upload of the full"),
         }
-        self.last_full = Some(LastFull { object, seen: Instant::now(), age, later_piece_bytes: 0 });
+        self.last_full_snapshot =
+            Some(LastFullSnapshot { object, seen: Instant::now(), age, later_incremental_bytes: 0 });
         self.backoff = Backoff::default();
-        self.work.desk.succeeded(BackupTask::Full, object.bytes);
-        self.work.desk.change(|state| {
-            state.done.full = full.ticket;
+        self.work.shared.succeeded(BackupTask::Full, object.bytes);
+        self.work.shared.change(|state| {
+            state.done.full_snapshot = full_snapshot.ticket;
             state.extent.full_ms = time_ms;
             state.extent.success_ms = state.extent.success_ms.max(time_ms);
             if begins_span {
@@ -288,9 +306,9 @@ impl LineWriter {
             }
         });
         if begins_span {
-            self.reviews.note_span_start(object.name.end);
+            self.reviews.record_span_start(object.name.end);
         }
-        self.reviews.note_upload(object);
-        self.reviews.hasten();
+        self.reviews.record_upload(object);
+        self.reviews.make_due();
     }
 }

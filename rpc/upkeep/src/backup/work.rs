@@ -1,6 +1,6 @@
 //! What the backup's thread and its jobs share.
 
-use archive::{LineId, LineKey};
+use archive::{TimelineId, TimelineKey};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_net::memory::MemoryBudget;
@@ -19,16 +19,16 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 pub(super) struct BackupWork {
     pub(super) node: Node,
     pub(super) settings: BackupSettings,
-    pub(super) desk: BackupDesk,
+    pub(super) shared: BackupDesk,
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) runtime: Handle,
     pub(super) dir: PathBuf,
     /// What the directory knew of its past at the start.
-    pub(super) note: Option<LineNote>,
+    pub(super) timeline_record: Option<LineNote>,
     /// The line that the directory names now.
-    pub(super) noted: Mutex<Option<LineId>>,
+    pub(super) saved: Mutex<Option<TimelineId>>,
     /// The line with which this leader has asked for the prefix, until the store uses it.
-    pub(super) candidate: Mutex<Option<LineKey>>,
+    pub(super) candidate: Mutex<Option<TimelineKey>>,
     /// The server stops, so a writer goes on even if it no longer leads.
     pub(super) is_stopping: AtomicBool,
     pub(super) has_ended: AtomicBool,

@@ -66,7 +66,7 @@ impl Bump {
     }
 
     fn amount_at(self, end: Point, highest: Revision, now_ms: u64) -> Result<i64, ArchiveError> {
-        let needed = steps_above(end.revision, highest);
+        let needed = increments_above(end.revision, highest);
         let above_all = above_all(end, highest, now_ms);
 
         match self {
@@ -102,7 +102,7 @@ impl Bump {
 }
 
 /// The least multiple of the step that leads well above `highest`.
-fn steps_above(end: Revision, highest: Revision) -> i64 {
+fn increments_above(end: Revision, highest: Revision) -> i64 {
     ((highest.0 - end.0).max(0) + BUMP / 2 + BUMP - 1) / BUMP * BUMP
 }
 
@@ -119,7 +119,7 @@ fn above_all(end: Point, highest: Revision, now_ms: u64) -> i64 {
         let offset = (lead / OFFSET_UNIT + 1).saturating_mul(OFFSET_UNIT).max(COMMON_OFFSET);
         offset - end.revision.0 + latest
     } else if end.revision.0 >= saved || highest.0 >= now {
-        steps_above(end.revision, highest) + (now - saved)
+        increments_above(end.revision, highest) + (now - saved)
     } else {
         now - end.revision.0
     }

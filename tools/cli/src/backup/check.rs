@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use storage::Environment;
 
-use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
+use archive::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
 use clap::Args;
 use rpc_state::units::duration;
 use tools_history_client::when::{self, When};
 
-use super::source::{BackupSource, LINE_HELP, ProgressLines, explain};
+use super::source::{BackupSource, ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, moment, now_ms, size, with_forms};
 use crate::error::CommandError;
 
@@ -22,8 +22,8 @@ const ATTEMPTS_MAX: usize = 3;
 pub(crate) struct CheckArgs {
     #[command(flatten)]
     bucket: BucketArgs,
-    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, help = LINE_HELP)]
-    line: Option<LineId>,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>, help = TIMELINE_HELP)]
+    line: Option<TimelineId>,
     #[arg(long, value_name = "WHEN", value_parser = when::parse, help = SINCE, long_help = with_forms(SINCE))]
     since: Option<When>,
     /// Fail if the current timeline has no newer object; 0 allows any age
@@ -52,7 +52,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<String, CommandError> {
 /// `None` if the listing was outdated before the end.
 fn attempt(
     source: &BackupSource,
-    chosen: Option<LineId>,
+    chosen: Option<TimelineId>,
     since_ms: u64,
     max_age: Duration,
 ) -> Result<Option<String>, CommandError> {
@@ -63,19 +63,22 @@ fn attempt(
     faults.extend(idle_owners.map(|owner| {
         format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
     }));
-    let is_checked =
-        |line: &&LineObjects| catalog.ownership.is_current(line.id) && chosen.is_none_or(|id| id == line.id);
-    faults.extend(catalog.lines().filter(is_checked).filter_map(|line| staleness(line, max_age)));
+    let is_checked = |timeline: &&TimelineObjects| {
+        catalog.ownership.is_current(timeline.id) && chosen.is_none_or(|id| id == timeline.id)
+    };
+    faults.extend(catalog.lines().filter(is_checked).filter_map(|timeline| staleness(timeline, max_age)));
     print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
 
-    let is_needed = |line: &&LineObjects| match chosen {
-        Some(chosen) => chosen == line.id,
-        None => catalog.ownership.is_current(line.id) || line.newest().is_some_and(|end| end.time_ms >= since_ms),
+    let is_needed = |timeline: &&TimelineObjects| match chosen {
+        Some(chosen) => chosen == timeline.id,
+        None => {
+            catalog.ownership.is_current(timeline.id) || timeline.newest().is_some_and(|end| end.time_ms >= since_ms)
+        }
     };
     let mut restores = 0;
-    for line in catalog.lines().filter(is_needed) {
-        let LineCheck { report, is_outdated, .. } = check_line(source, &catalog, line)?;
-        if is_outdated && report.faults.is_empty() && catalog.ownership.is_current(line.id) {
+    for timeline in catalog.lines().filter(is_needed) {
+        let TimelineCheck { report, is_outdated, .. } = check_timeline(source, &catalog, timeline)?;
+        if is_outdated && report.faults.is_empty() && catalog.ownership.is_current(timeline.id) {
             return Ok(None);
         }
         restores += usize::from(report.restored.is_some());
@@ -90,8 +93,8 @@ fn attempt(
 }
 
 /// The fault of a timeline that nobody writes any more.
-fn staleness(line: &LineObjects, max_age: Duration) -> Option<String> {
-    let end = line.newest().filter(|_| !max_age.is_zero())?;
+fn staleness(timeline: &TimelineObjects, max_age: Duration) -> Option<String> {
+    let end = timeline.newest().filter(|_| !max_age.is_zero())?;
     (Duration::from_millis(now_ms().saturating_sub(end.time_ms)) > max_age).then(|| {
         format!(
             "the backup has stopped: its newest object is {} old, of {end}; check the server's --backup-to and its log, \
@@ -101,23 +104,28 @@ fn staleness(line: &LineObjects, max_age: Duration) -> Option<String> {
     })
 }
 
-fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<LineCheck, CommandError> {
+fn check_timeline(
+    source: &BackupSource,
+    catalog: &Catalog,
+    timeline: &TimelineObjects,
+) -> Result<TimelineCheck, CommandError> {
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
-    let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
-    let checked = archive::check_line(&reader, catalog, line, &Environment::system(), &mut |step| progress.show(step));
+    let mut progress = ProgressLines::expecting(timeline.objects.iter().map(|object| object.bytes).sum());
+    let checked =
+        archive::check_line(&reader, catalog, timeline, &Environment::system(), &mut |event| progress.show(event));
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;
     let misdating =
-        catalog.misdating(line, now_ms()).filter(|misdating| !misdating.is_corrected_at(archive::Moment::Newest));
+        catalog.misdating(timeline, now_ms()).filter(|misdating| !misdating.is_corrected_at(archive::Moment::Newest));
     report.faults.extend(misdating.map(|misdating| misdating.to_string()));
 
     let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
     let summary = format!(
         "timeline {}: read {} objects; compared {} full snapshots with their incremental backups; {}",
-        line.id,
-        line.objects.len(),
+        timeline.id,
+        timeline.objects.len(),
         report.compared_fulls,
         restored.as_deref().unwrap_or("restored nothing")
     );

@@ -13,7 +13,7 @@ mod source;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use archive::{Catalog, LineId, Moment, RestoreRequest};
+use archive::{Catalog, Moment, RestoreRequest, TimelineId};
 use clap::{Args, Subcommand};
 use rpc_wire::status;
 use storage::Revision;
@@ -121,10 +121,11 @@ fn moment_from(when: When, present_ms: u64) -> Result<Moment, CommandError> {
 }
 
 /// Refuses a time that cannot be found, because the clock of a writer was ahead.
-fn check_dating(catalog: &Catalog, line: Option<LineId>, at: Moment) -> Result<(), CommandError> {
-    let lines = RestoreRequest { line, ..RestoreRequest::default() }.lines(catalog);
-    let mut misdatings = lines.filter_map(|stored| catalog.misdating(stored, now_ms()));
-    match misdatings.find(|misdating| misdating.obscures(at) && (line.is_some() || !misdating.is_corrected_at(at))) {
+fn check_dating(catalog: &Catalog, timeline: Option<TimelineId>, at: Moment) -> Result<(), CommandError> {
+    let timelines = RestoreRequest { line: timeline, ..RestoreRequest::default() }.lines(catalog);
+    let mut misdatings = timelines.filter_map(|stored| catalog.misdating(stored, now_ms()));
+    match misdatings.find(|misdating| misdating.obscures(at) && (timeline.is_some() || !misdating.is_corrected_at(at)))
+    {
         Some(misdating) => Err(format!(
             "{misdating}; that time may lie there, or later but before the next full snapshot; \
              give a revision in place of the time, or another --line"

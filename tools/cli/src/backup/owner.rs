@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use archive::{ArchiveError, Bucket, Catalog, LineId};
+use archive::{ArchiveError, Bucket, Catalog, TimelineId};
 use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
 use tools_history_client::ApiClient;
 
@@ -17,13 +17,13 @@ pub(super) async fn cluster_of(live: &ApiClient) -> Option<String> {
 pub(super) fn foreign_cluster(
     bucket: &Bucket,
     catalog: &Catalog,
-    line: LineId,
+    timeline: TimelineId,
     cluster: &str,
 ) -> Result<Option<String>, ArchiveError> {
-    let Some((owner, _)) = bucket.origin_of(line)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
-    let mut family = BTreeSet::from([line]);
+    let Some((owner, _)) = bucket.origin_of(timeline)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
+    let mut family = BTreeSet::from([timeline]);
     // A line sorts after its parent.
-    for later in catalog.lines().filter(|later| later.id > line) {
+    for later in catalog.lines().filter(|later| later.id > timeline) {
         if let Some((writer, Some(parent))) = bucket.origin_of(later.id)?
             && family.contains(&parent.line)
         {

@@ -1,12 +1,12 @@
 //! `--backup` of `history`, `show`, `diff` and `undo`: takes the past from a backup, restored into a temporary directory.
 
-use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestorePlan, RestoreRequest};
+use archive::{ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TimelineId, TimelinePart};
 use clap::Args;
 use storage::{Environment, Keyspace, Options};
 use tools_history_client::when::{self, When};
 use tools_history_client::{ApiClient, KubeRegistry, Splice, pb};
 
-use super::source::{BackupSource, LINE_HELP, ProgressLines, SourceFlags, explain};
+use super::source::{BackupSource, ProgressLines, SourceFlags, TIMELINE_HELP, explain};
 use super::{check_dating, moment_from, now_ms, owner};
 use crate::error::CommandError;
 
@@ -16,8 +16,8 @@ pub(crate) struct PastFlags {
     /// Take the past from the backup at this URL
     #[arg(long, value_name = "URL")]
     pub(crate) backup: Option<String>,
-    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, requires = "backup", help = LINE_HELP)]
-    line: Option<LineId>,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>, requires = "backup", help = TIMELINE_HELP)]
+    line: Option<TimelineId>,
     #[command(flatten)]
     source: SourceFlags,
 }
@@ -57,15 +57,15 @@ pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: ApiClient) -> 
         open(&BackupSource::open(&url, &flags.source)?, &need, flags.line, cluster.as_deref(), present_ms)
     });
     let RestoredPast { client, end, is_whole } = opened.await.map_err(|error| error.to_string())??;
-    let hole_end = present.floor.filter(|floor| is_whole && floor.revision > end.revision + 1);
-    if let Some(floor) = hole_end {
-        let [end, floor] = [end, floor].map(when::moment);
+    let hole_end = present.floor.filter(|oldest_retained| is_whole && oldest_retained.revision > end.revision + 1);
+    if let Some(oldest_retained) = hole_end {
+        let [end, oldest_retained] = [end, oldest_retained].map(when::moment);
         eprintln!(
-            "sternpost: this timeline of the backup ends at {end}, and the server's history begins only at {floor}; \
+            "sternpost: this timeline of the backup ends at {end}, and the server's history begins only at {oldest_retained}; \
              `sternpost backup list` shows later timelines, and --line chooses one"
         );
     }
-    let hole_end = hole_end.map(|floor| floor.revision);
+    let hole_end = hole_end.map(|oldest_retained| oldest_retained.revision);
     Ok(JoinedPast { client: Splice::client(client, end, live, present_ms), hole_end })
 }
 
@@ -81,24 +81,24 @@ struct RestoredPast {
 fn open(
     source: &BackupSource,
     need: &PastNeed,
-    line: Option<LineId>,
+    timeline: Option<TimelineId>,
     cluster: Option<&str>,
     present_ms: u64,
 ) -> Result<RestoredPast, CommandError> {
     let catalog = source.catalog()?;
-    let choice = choice(source, &catalog, need, line, present_ms)?;
+    let choice = choice(source, &catalog, need, timeline, present_ms)?;
     let plan = RestorePlan::of(&source.bucket, &catalog, &choice).map_err(explain)?;
 
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::default();
     let download =
-        reader.download_planned(&catalog, &plan, &|key| is_wanted(need, key), &mut |step| progress.show(step));
+        reader.download_planned(&catalog, &plan, &|key| is_wanted(need, key), &mut |event| progress.show(event));
     drop(progress);
     let download = download.map_err(explain)?;
-    download.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
+    download.notes.iter().for_each(|remark| eprintln!("sternpost: {remark}"));
     if let Some(cluster) = cluster {
-        check_owner(source, &catalog, download.line, cluster, need.is_undo && line.is_none())?;
+        check_owner(source, &catalog, download.line, cluster, need.is_undo && timeline.is_none())?;
     }
 
     // Only the server knows what came after the end of the current timeline.
@@ -115,25 +115,25 @@ fn open(
 fn check_owner(
     source: &BackupSource,
     catalog: &Catalog,
-    line: LineId,
+    timeline: TimelineId,
     cluster: &str,
     must_be_own: bool,
 ) -> Result<(), CommandError> {
-    let Some(owner) = owner::foreign_cluster(&source.bucket, catalog, line, cluster).map_err(explain)? else {
+    let Some(owner) = owner::foreign_cluster(&source.bucket, catalog, timeline, cluster).map_err(explain)? else {
         return Ok(());
     };
     let owner = objects::escaped_line(owner);
     let warning = format!("the backup is of another store: of cluster {owner}, and the server is of cluster {cluster}");
     if must_be_own {
-        return Err(format!("{warning}; check the URL, or give --line {line} to write its keys here").into());
+        return Err(format!("{warning}; check the URL, or give --line {timeline} to write its keys here").into());
     }
     eprintln!("sternpost: {warning}");
     Ok(())
 }
 
 fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
-    let place = reader.temporary_directory()?;
-    let dir = place.path().join("data");
+    let temp_dir = reader.temporary_directory()?;
+    let dir = temp_dir.path().join("data");
     let environment = Environment::system();
     let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
     options.ballast_bytes = 0;
@@ -164,21 +164,22 @@ fn choice(
     source: &BackupSource,
     catalog: &Catalog,
     need: &PastNeed,
-    line: Option<LineId>,
+    timeline: Option<TimelineId>,
     present_ms: u64,
 ) -> Result<RestoreRequest, CommandError> {
     let given = need.since.iter().chain(&need.moments).map(|when| moment_from(*when, present_ms));
     let mut moments = given.collect::<Result<Vec<_>, _>>()?;
-    moments.iter().try_for_each(|at| check_dating(catalog, line, *at))?;
+    moments.iter().try_for_each(|at| check_dating(catalog, timeline, *at))?;
 
-    let of_line = RestoreRequest { line, ..RestoreRequest::default() };
-    let fulls = || of_line.lines(catalog).flat_map(|line| line.fulls());
-    let fulls_before = |moment: &Moment| fulls().filter(|full| moment.includes(full.name.end)).count();
-    let earliest = moments.iter().copied().min_by_key(fulls_before);
+    let of_timeline = RestoreRequest { line: timeline, ..RestoreRequest::default() };
+    let full_snapshots = || of_timeline.lines(catalog).flat_map(|timeline| timeline.fulls());
+    let full_snapshots_before =
+        |moment: &Moment| full_snapshots().filter(|full_snapshot| moment.includes(full_snapshot.name.end)).count();
+    let earliest = moments.iter().copied().min_by_key(full_snapshots_before);
     let lists_changes = need.since.is_some() || earliest.is_none();
-    let at = match earliest.filter(|earliest| need.since.is_none() || fulls_before(earliest) > 0) {
+    let at = match earliest.filter(|earliest| need.since.is_none() || full_snapshots_before(earliest) > 0) {
         Some(earliest) => earliest,
-        None => beginning(source, catalog, &of_line).map_err(explain)?,
+        None => beginning(source, catalog, &of_timeline).map_err(explain)?,
     };
 
     // The server has the present.
@@ -190,17 +191,17 @@ fn choice(
         [Moment::Revision(one), Moment::Revision(other)] => Moment::Revision(one.max(other)),
         _ => Moment::Newest,
     };
-    Ok(RestoreRequest { at, later: Some(last), ..of_line })
+    Ok(RestoreRequest { at, later: Some(last), ..of_timeline })
 }
 
 /// The oldest full after the last hole of the last timeline.
-fn beginning(source: &BackupSource, catalog: &Catalog, of_line: &RestoreRequest) -> Result<Moment, ArchiveError> {
-    let mut lines = of_line.lines(catalog).filter(|line| line.fulls().next().is_some());
-    let Some(last) = lines.next_back() else { return Ok(Moment::Newest) };
-    let mut spans = source.bucket.objects_of(last, LinePart::default())?.spans();
+fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequest) -> Result<Moment, ArchiveError> {
+    let mut timelines = of_timeline.lines(catalog).filter(|timeline| timeline.fulls().next().is_some());
+    let Some(last) = timelines.next_back() else { return Ok(Moment::Newest) };
+    let mut spans = source.bucket.objects_of(last, TimelinePart::default())?.spans();
 
     let first = spans.pop().map(|span| span.first.time_ms);
-    if !spans.is_empty() || lines.next().is_some() {
+    if !spans.is_empty() || timelines.next().is_some() {
         eprintln!(
             "sternpost: earlier timelines and what lies before a hole are left out; \
              `sternpost backup list` shows them, and --line and --since choose one"

@@ -1,6 +1,6 @@
 //! `sternpost backup prune`: deletes what only earlier moments need, and says what the bucket keeps of it.
 
-use archive::{ArchiveError, Bucket, Catalog, LineId, Moment, Pruning, PruningOutcome, Retention};
+use archive::{ArchiveError, Bucket, Catalog, Moment, Pruning, PruningOutcome, Retention, TimelineId};
 use clap::Args;
 use tools_history_client::when::{self, When};
 
@@ -17,8 +17,8 @@ pub(crate) struct PruneArgs {
     #[arg(long, value_name = "WHEN", value_parser = when::parse, help = BEFORE, long_help = with_forms(BEFORE))]
     before: When,
     /// The timeline whose newest full snapshot stays, if two stores contest the prefix
-    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>)]
-    line: Option<LineId>,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>)]
+    line: Option<TimelineId>,
     /// Only print what would be removed
     #[arg(long)]
     dry_run: bool,
@@ -35,8 +35,8 @@ pub(super) fn run(args: &PruneArgs) -> Result<String, CommandError> {
     let pruning = Pruning::before(&catalog, args.line, before_ms).map_err(source::explain)?;
     if args.dry_run {
         let needless = pruning.needless(&source.bucket.complete(catalog, 0).map_err(source::explain)?);
-        let lines = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
-        return Ok(format!("{lines}dry run: would remove {} objects", needless.len()));
+        let paths = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
+        return Ok(format!("{paths}dry run: would remove {} objects", needless.len()));
     }
 
     let retention = retention(&source.bucket, &catalog, &pruning).map_err(source::explain)?;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, LineId, LineParent, Moment, Progress, Reader, RestorePlan,
-    RestoreReport, RestoreRequest,
+    ArchiveError, Bucket, Catalog, Download, Identities, Moment, Progress, Reader, RestorePlan, RestoreReport,
+    RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
 use rpc_state::backup::note::{self, LineNote};
@@ -15,7 +15,7 @@ use storage::fs::RealFs;
 use tools_history_client::when::{self, When};
 
 use super::bump::{BUMP, Bump, limit_warning};
-use super::source::{LINE_HELP, ProgressLines, explain};
+use super::source::{ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, check_dating, moment, scratch, with_forms};
 use crate::error::CommandError;
 use crate::member_flags::{self, MemberFlags};
@@ -37,8 +37,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "WHEN", value_parser = when::parse, help = AT, long_help = with_forms(AT))]
     #[arg(default_value = "now")]
     at: When,
-    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<LineId>, help = LINE_HELP)]
-    line: Option<LineId>,
+    #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>, help = TIMELINE_HELP)]
+    line: Option<TimelineId>,
     /// Directory for temporary files [default: the volume of DIR, or $TMPDIR if that is tight]
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
@@ -59,24 +59,24 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let source = args.bucket.open()?;
     let begun = Instant::now();
     let member = args.member.seat()?;
-    let RestoreArgs { at, line, until_damage, .. } = *args;
+    let RestoreArgs { at, line: timeline, until_damage, .. } = *args;
     if member.is_some() && matches!(at, When::AgoMs(1..)) {
         return Err("all members must restore the same state: give --at a revision, or a date and a time".into());
     }
-    let choice = RestoreRequest { at: moment(at)?, line, until_damage, later: None };
+    let choice = RestoreRequest { at: moment(at)?, line: timeline, until_damage, later: None };
     let dir = &new_directory::place(&args.data_dir);
     let bump = Bump::of_flags(args.bump_revision, args.no_bump, member.is_some());
     let scratch = args.temp_dir.as_deref();
     let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
-    eprintln!("restoring {}", spelt(choice.at));
+    eprintln!("restoring {}", describe(choice.at));
     let catalog = source.catalog()?;
-    if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, line, choice.at), choice.at) {
+    if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, timeline, choice.at), choice.at) {
         // An outline lacks the pieces between two fulls, which tell when the clock jumped.
         let complete = source.bucket.complete(catalog.clone(), time_ms).map_err(|error| error.to_string())?;
-        check_dating(&complete, line, choice.at)?;
+        check_dating(&complete, timeline, choice.at)?;
     }
     let mut progress = ProgressLines::default();
-    let restored = restore.run(&catalog, &choice, &mut |step| progress.show(step));
+    let restored = restore.run(&catalog, &choice, &mut |event| progress.show(event));
     drop(progress);
     let (download, RestoreReport { revision, compacted, leases, import }) = restored.map_err(|error| match error {
         ArchiveError::Damaged { .. } if !choice.until_damage => {
@@ -87,7 +87,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     eprintln!("the restored state is that of {}, {} ago", download.end(), age(download.end().time_ms));
     eprintln!("sternpost: {RESTART_CONTROLLERS}");
     let advice = bump.advice(download.end(), catalog.highest_revision());
-    download.notes.iter().chain(&advice).for_each(|note| eprintln!("sternpost: {note}"));
+    download.notes.iter().chain(&advice).for_each(|remark| eprintln!("sternpost: {remark}"));
     let bump = revision.0 - download.end().revision.0;
     if member.is_some() && matches!(at, When::AgoMs(0)) {
         let bump_flag = if bump == 0 { "--no-bump".to_owned() } else { format!("--bump-revision {bump}") };
@@ -112,7 +112,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
 }
 
 /// The moment as the command has understood it.
-fn spelt(at: Moment) -> String {
+fn describe(at: Moment) -> String {
     match at {
         Moment::Newest => "the newest state".to_owned(),
         Moment::Revision(revision) => format!("revision {revision}"),
@@ -140,7 +140,7 @@ impl DirectoryRestore<'_> {
     ) -> Result<(Download, RestoreReport), ArchiveError> {
         self.check_directory()?;
         let plan = RestorePlan::of(self.bucket, catalog, choice)?;
-        let scratch = scratch::place(self.dir, self.scratch, &plan)?;
+        let scratch = scratch::choose_directory(self.dir, self.scratch, &plan)?;
         let reader = Reader { bucket: self.bucket, identities: self.identities, scratch: &scratch };
         let mut download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
 
@@ -149,7 +149,7 @@ impl DirectoryRestore<'_> {
         let warning = limit_warning(download.end().revision, report.revision);
         download.notes.extend(warning);
         // Without the note, the store would be a stranger to its own backup.
-        let parent = LineParent { line: download.line, revision: download.end().revision };
+        let parent = TimelineParent { line: download.line, revision: download.end().revision };
         note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
             ArchiveError::Refused(format!(
                 "cannot write into {}: {error}; remove it, and restore again",

@@ -10,7 +10,7 @@ use super::size;
 use crate::error::CommandError;
 use crate::progress::ProgressLine;
 
-pub(super) const LINE_HELP: &str = "A timeline, as `sternpost backup list` prints it";
+pub(super) const TIMELINE_HELP: &str = "A timeline, as `sternpost backup list` prints it";
 
 // The flags beside the URL. They have the names and the variables of the server's.
 #[derive(Args, Clone)]
@@ -91,12 +91,12 @@ impl ProgressLines {
     pub(super) fn show(&mut self, progress: Progress<'_>) {
         let kib = |bytes: u64| usize::try_from(bytes >> 10).unwrap_or(usize::MAX);
         match progress {
-            Progress::Begins { full, bytes } => {
+            Progress::Begins { full: full_snapshot, bytes } => {
                 *self = ProgressLines::expecting(bytes);
                 eprintln!(
                     "downloading {}: the full snapshot of {}, and its incremental backups",
                     size(bytes),
-                    full.end
+                    full_snapshot.end
                 );
             }
             Progress::Downloaded(bytes) => {
