@@ -1,4 +1,4 @@
-//! What a bucket holds, from the names of its objects alone.
+//! What a bucket contains, from the names of its objects alone.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,16 +20,16 @@ pub struct StoredObject {
     pub bytes: u64,
 }
 
-/// A part of a line of which every moment can be restored.
+/// A part of a timeline of which every moment can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Its oldest full.
+    /// Its oldest full snapshot.
     pub first: Point,
     /// Its newest object.
     pub last: Point,
 }
 
-/// A part of a line that cannot be restored.
+/// A part of a timeline that cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hole {
     /// The last point before the hole.
@@ -38,73 +38,75 @@ pub struct Hole {
     pub after: Point,
 }
 
-/// The objects of one line.
+/// The objects of one timeline.
 #[derive(Clone, Debug)]
 pub struct TimelineObjects {
-    /// The line.
+    /// The timeline.
     pub id: TimelineId,
-    /// Fulls and pieces, in the order of their names. A piece comes before the full that it leads to.
+    /// Full snapshots and incrementals, in the order of their names. An incremental that ends at the same point as a
+    /// full snapshot comes first.
     pub objects: Vec<StoredObject>,
 }
 
-/// All lines below a prefix.
+/// All timelines below a prefix.
 ///
-/// An outline has all fulls, but only the pieces after the newest one. Its spans and holes before that mean nothing.
+/// An outline has all full snapshots, but only the incrementals after the newest one. So its spans and holes before
+/// that snapshot are meaningless.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     pub(crate) timelines: BTreeMap<TimelineId, TimelineObjects>,
     /// The time of the last upload by the bucket's own clock.
     pub(crate) written_ms: u64,
-    /// How long each line is to be kept, if there are several and its description tells.
+    /// The retention of each timeline whose description states one. It is read only if there are several timelines.
     pub(crate) keeps_ms: BTreeMap<TimelineId, u64>,
     /// False for an outline.
     pub(crate) is_complete: bool,
     /// The claims.
     pub claims: ClaimLog,
-    /// What follows from the claims and the lines.
+    /// What follows from the claims and the timelines.
     pub ownership: Ownership,
 }
 
 impl Catalog {
-    /// The highest name of a line, whether it has objects or only a claim.
+    /// The highest id of any timeline, whether it has objects or only a claim.
     pub fn newest_id(&self) -> Option<TimelineId> {
         let claimed = self.claims.names.iter().filter_map(|name| name.claim.timeline());
         self.timelines.keys().copied().chain(claimed).max()
     }
 
-    /// The end of the newest object of a line.
+    /// The end of the newest object of a timeline.
     pub(crate) fn end_of(&self, id: TimelineId) -> Option<Point> {
         self.line(id)?.newest()
     }
 
-    /// The lines, oldest first.
+    /// The timelines, oldest first.
     pub fn lines(&self) -> impl DoubleEndedIterator<Item = &TimelineObjects> {
         self.timelines.values()
     }
 
-    /// One line.
+    /// One timeline.
     pub fn line(&self, id: TimelineId) -> Option<&TimelineObjects> {
         self.timelines.get(&id)
     }
 
-    /// True if there is neither a full nor a piece.
+    /// True if there is neither a full snapshot nor an incremental.
     pub fn is_empty(&self) -> bool {
         self.lines().all(|timeline| timeline.objects.is_empty())
     }
 
-    /// The highest revision of any line.
+    /// The highest revision of any timeline.
     pub fn highest_revision(&self) -> Revision {
         self.lines().filter_map(TimelineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
     }
 
-    /// Leaves out the objects without a byte. A writer empties a cut object that it may not delete.
+    /// Leaves out the empty objects. A writer empties a truncated object if it may not delete it.
     pub fn without_empty_objects(mut self) -> Catalog {
         self.timelines.values_mut().for_each(TimelineObjects::drop_empty_objects);
         self
     }
 
-    /// True for a line with pieces and no full. A line that is older than every full does not count, because an
-    /// interrupted pruning leaves such a one.
+    /// True for a timeline that has incrementals but no full snapshot. A timeline that is older than every full
+    /// snapshot does not count, because an interrupted pruning leaves such remains.
     pub(crate) fn lacks_full_snapshot_of(&self, timeline: &TimelineObjects) -> bool {
         let oldest_full_snapshot_ms = self
             .lines()
@@ -141,12 +143,12 @@ impl TimelineObjects {
         }
     }
 
-    /// The fulls, oldest first.
+    /// The full snapshots, oldest first.
     pub fn fulls(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| object.name.is_full())
     }
 
-    /// The pieces, oldest first.
+    /// The incrementals, oldest first.
     pub fn pieces(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| !object.name.is_full())
     }
@@ -178,7 +180,8 @@ impl TimelineObjects {
         pairs.map(|(earlier, later)| Hole { before: earlier.last, after: later.first }).collect()
     }
 
-    /// The pieces after the last span. The pieces that would join them are lost, or their uploads did not finish.
+    /// The incrementals after the last span. Those that would connect them to it are lost, or their uploads did not
+    /// finish.
     pub fn stray_pieces(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         let last = self.spans().pop().map(|span| span.last).unwrap_or_default();
         self.pieces().filter(move |incremental| incremental.name.end > last)

@@ -7,7 +7,7 @@ use std::{fmt, io};
 pub enum ArchiveError {
     /// The bucket did not answer, or refused. A later attempt may succeed.
     Bucket(String),
-    /// An object is missing, cut or changed.
+    /// An object is corrupt: it is missing, truncated or changed.
     Damaged {
         /// The object, with its revisions.
         object: String,
@@ -16,7 +16,7 @@ pub enum ArchiveError {
     },
     /// None of the identities opens this object.
     WrongIdentity(String),
-    /// The settings or the request cannot be carried out.
+    /// The settings or the request are invalid, or cannot be satisfied.
     Refused(String),
     /// The keyspace or a local file failed.
     Storage(storage::Error),
@@ -33,12 +33,13 @@ impl ArchiveError {
         ArchiveError::Storage(storage::Error::io(doing.into(), error))
     }
 
-    /// The cause of a failed read of an object. The bucket's errors pass the decoders unchanged; all others are theirs.
+    /// The cause of a failed read of an object. A bucket's error passes through the decoders unchanged. Any other error
+    /// comes from a decoder, and so means corruption.
     pub(crate) fn of_reading(object: impl fmt::Display, error: io::Error) -> ArchiveError {
         error.downcast().unwrap_or_else(|error| ArchiveError::corrupt(object, error))
     }
 
-    /// Two stores wrote different changes into one line, and `object` does not join `revision` before it.
+    /// Two stores wrote different changes into one timeline, so `object` does not continue the `revision` before it.
     pub(crate) fn forked(object: impl fmt::Display, revision: storage::Revision) -> ArchiveError {
         let why = format!(
             "two stores wrote one timeline, and it is of another past than revision {revision} before it; \

@@ -1,4 +1,5 @@
-//! Finds the objects that were dated by a clock that was ahead. The times of a line never go back, so all later ones are too.
+//! Finds the objects that were dated by a clock that was ahead. The times of a timeline never decrease, so all later
+//! objects are misdated too.
 
 use std::fmt;
 
@@ -13,7 +14,7 @@ use crate::reading::choice::Moment;
 /// Two clocks may differ by so much.
 const CLOCK_SKEW_MAX_MS: u64 = 600_000;
 
-/// The part of a line that a clock has dated while it was ahead.
+/// The part of a timeline that a clock has dated while it was ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misdating {
     timeline: TimelineId,
@@ -21,7 +22,7 @@ pub struct Misdating {
     last_correct: Point,
     first: Point,
     last: Revision,
-    /// From this time on, the next line has the right times.
+    /// From this time on, the next timeline has the right times.
     corrected_ms: Option<u64>,
 }
 
@@ -41,7 +42,8 @@ impl TimelineObjects {
         Some(Misdating { timeline: self.id, last_correct, first, last: newest.revision, corrected_ms: None })
     }
 
-    /// The last object before the clock jumped ahead, which has left a gap as long as the line's lead on `now_ms`.
+    /// The last object before the clock jumped ahead. The jump shows as a gap between two objects that is at least as
+    /// long as the newest object's lead on `now_ms`.
     fn before_jump(&self, now_ms: u64) -> Option<Point> {
         let lead_ms = self.newest()?.time_ms.saturating_sub(now_ms);
         let ends = || self.objects.iter().map(|object| object.name.end);
@@ -52,7 +54,8 @@ impl TimelineObjects {
 }
 
 impl Catalog {
-    /// As [`TimelineObjects::misdating`]. It also finds a part whose times have passed, by the line that has continued it.
+    /// As [`TimelineObjects::misdating`]. It also finds a part whose wrong times are no longer in the future, by
+    /// comparing them with the timeline that has continued it.
     #[doc(hidden)]
     pub fn misdating(&self, timeline: &TimelineObjects, now_ms: u64) -> Option<Misdating> {
         let corrected = || {
@@ -65,8 +68,8 @@ impl Catalog {
         corrected().or_else(|| timeline.misdating(now_ms))
     }
 
-    /// True if a line is ahead of its writer's clock, and that clock is the right one. A line that began too early could
-    /// have its parent pruned.
+    /// True if a timeline is ahead of its writer's clock, and that clock is right. The second condition matters: a new
+    /// timeline that is dated too early could have its parent pruned.
     #[doc(hidden)]
     pub fn needs_new_timeline(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
         let does_bucket_agree = self.written_ms <= now_ms + Misdating::CLOCK_STEP_MS_MIN / 2;
@@ -77,11 +80,11 @@ impl Catalog {
 }
 
 impl Misdating {
-    /// A clock that is set back by less begins no new line.
+    /// A smaller backward step of the clock begins no new timeline.
     #[doc(hidden)]
     pub const CLOCK_STEP_MS_MIN: u64 = 60_000;
 
-    /// True if a later line has this moment with its right time.
+    /// True if a later timeline has this moment with its right time.
     #[doc(hidden)]
     pub fn is_corrected_at(&self, moment: Moment) -> bool {
         self.corrected_ms.is_some_and(|time_ms| moment.includes(Point { revision: self.last, time_ms }))

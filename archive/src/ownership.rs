@@ -3,7 +3,8 @@
 //! Every store and every reader derives the same answer from the claims. No clock takes part, except for the timelines
 //! of releases that write no claims.
 //!
-//! A `begin` names the last revision of its predecessor. If that has a later one, both timelines are current.
+//! A `begin` claim names the last revision of its predecessor. If the predecessor has a later revision, both timelines
+//! are current.
 //!
 //! Version 0.3.0 writes no claims. Its timeline succeeds the one before it, unless that one continued meanwhile. If it
 //! has no parent and starts at a lower revision, it is a rival.
@@ -54,9 +55,9 @@ pub enum StoreOrigin {
 /// What a store may do with a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It goes on with its timeline.
+    /// It continues its timeline.
     Resume,
-    /// It goes on with its timeline, and contests the one that has succeeded it meanwhile.
+    /// It continues its timeline, and contests the one that has succeeded it meanwhile.
     Return,
     /// It begins a timeline that becomes the current one.
     Succeed,
@@ -109,7 +110,7 @@ impl Ownership {
         ownership
     }
 
-    /// Judges a timeline without a claim by its parent and its first object.
+    /// Decides whether a timeline without a claim is a successor or a rival, by its parent and its first object.
     fn take_unclaimed(&mut self, catalog: &Catalog, timeline: &TimelineObjects) {
         let Some(first) = timeline.objects.first().map(|object| object.name.end) else { return };
         let parent = self.parents.get(&timeline.id).copied();
@@ -157,7 +158,7 @@ impl Ownership {
         self.contest(timeline);
     }
 
-    /// Ends a conflict. The losers were never production, so no moment is restored from them unasked.
+    /// Ends a conflict. The losers were never production, so a restore reads them only if the user names them.
     fn drop_rivals_of(&mut self, winner: TimelineId) {
         if self.current.len() > 1 {
             let family: BTreeSet<TimelineId> = self.ancestors(winner).chain([winner]).collect();
@@ -210,7 +211,7 @@ impl Ownership {
 }
 
 impl Catalog {
-    /// True if a store without any past may take the prefix.
+    /// True if a store that has never had a backup may take the prefix.
     pub fn takes_new_store(&self) -> bool {
         self.is_empty() || self.ownership.awaits_new_store
     }

@@ -19,11 +19,11 @@ use crate::writing::resumption::Resumption;
 pub struct RestoreChoice {
     /// The moment.
     pub at: Moment,
-    /// `None` means the line that was current at the moment.
+    /// `None` means the timeline that was current at the moment.
     pub line: Option<TimelineId>,
-    /// Accept an earlier state if a hole or a damaged object lies before the moment.
+    /// Accept an earlier state if a hole or a corrupt object lies before the moment.
     pub until_damage: bool,
-    /// Also take the pieces after the moment, to the end of its span.
+    /// Also take the incrementals after the moment, to the end of its span.
     pub with_later: bool,
 }
 
@@ -54,7 +54,7 @@ impl Reader<'_> {
     }
 }
 
-/// The report of [`check_line`].
+/// Checks a timeline as [`check_line`] does, and returns only the report.
 pub fn check(
     reader: &Reader<'_>,
     catalog: &Catalog,
@@ -91,7 +91,7 @@ impl Resumption {
 }
 
 impl Round {
-    /// Notes the leases, users and roles of a keyspace that has just reached `end`.
+    /// Captures the leases, users and roles of a keyspace that has just reached `end`.
     pub fn at(end: Point, keyspace: &Keyspace) -> Round {
         Round::with_ended_leases(end, keyspace, Default::default())
     }

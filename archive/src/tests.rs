@@ -40,7 +40,7 @@ fn catalog(names: &[ObjectName]) -> Catalog {
     claimed(names, &[], &[])
 }
 
-/// Each line of `children` has line 1 as its parent, at revision 2. All claims are newer than line 1 alone.
+/// Each timeline of `children` has timeline 1 as its parent, at revision 2. Each claim names timeline 1 as the newest.
 fn claimed(names: &[ObjectName], children: &[u32], claims: &[Claim]) -> Catalog {
     let mut catalog = Catalog { written_ms: 1000, ..Catalog::default() };
     names.iter().for_each(|name| catalog.timeline_mut(name.line).objects.push(StoredObject { name: *name, bytes: 1 }));
@@ -382,7 +382,7 @@ fn no_setting_makes_the_opening_of_a_bucket_panic() {
 
 #[test]
 fn a_time_that_the_current_timeline_has_pruned_is_not_taken_from_an_abandoned_one() {
-    // The line 500 began at 500 ms, and has pruned all before 900 ms.
+    // The timeline 500 began at 500 ms, and has pruned all before 900 ms.
     let catalog =
         claimed(&[full_snapshot(1, 100), incremental(2, 2, 200), of_timeline(500, full_snapshot(9, 900))], &[500], &[]);
 

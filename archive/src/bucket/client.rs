@@ -350,7 +350,7 @@ impl Read for StreamReader {
     }
 }
 
-/// Reports a failed read as the bucket's, and not as damage of the object.
+/// Reports a failed read as a failure of the bucket, and not as corruption of the object.
 struct FileReader {
     url: String,
     file: std::fs::File,

@@ -1,4 +1,4 @@
-//! The chores of a directory that serves as a bucket.
+//! Creates, checks and cleans a directory that serves as a bucket.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::error::ArchiveError;
 use crate::format::name;
 
-/// A file lies this many folders below the folder of all lines.
+/// A file lies this many folders below the folder of all timelines.
 const DEPTH: usize = 2;
 
 #[derive(Clone, Debug)]
@@ -31,8 +31,8 @@ impl BucketDirectory {
         self.0.ancestors().find_map(device).is_some_and(|own| Some(own) == device(dir))
     }
 
-    /// Removes empty folders, and unfinished uploads that were last written before a time. The next call makes up for
-    /// a failure.
+    /// Removes empty folders, and unfinished uploads that were last written before `before_ms`. It ignores failures,
+    /// because the next call tries again.
     pub(super) fn remove_leftovers(&self, before_ms: u64) {
         remove_below(&self.0.join(name::root()), DEPTH, before_ms);
     }

@@ -29,7 +29,7 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The form that `async_trait` gives to a method.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Counts the failures that may pass by themselves. The library's errors do not tell them from refusals.
+/// Counts the transient failures. The library's errors do not distinguish them from refusals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outages {
     count: Arc<AtomicU64>,

@@ -1,4 +1,4 @@
-//! Lists the timelines of a prefix, and as few of their pieces as the caller needs.
+//! Lists the timelines of a prefix, and as few of their incrementals as the caller needs.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,7 +17,7 @@ use crate::ownership::Ownership;
 const LISTED_MAX: usize = 12_000_000;
 const DESCRIPTION_BYTES_MAX: u64 = 64 << 10;
 
-/// A part of a timeline. Each bound is a full and belongs to the part; `None` leaves that side open.
+/// A part of a timeline. Each bound is a full snapshot and is inclusive; `None` leaves that side open.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TimelinePart {
     /// The oldest object.
@@ -34,7 +34,8 @@ impl TimelinePart {
 }
 
 impl Bucket {
-    /// Lists the claims, all fulls, and the pieces after the newest full of each timeline. Errors: `Bucket`.
+    /// Lists an outline: the claims, all full snapshots, and the incrementals after the newest full snapshot of each
+    /// timeline. Errors: `Bucket`.
     pub fn outline(&self) -> Result<Catalog, ArchiveError> {
         let mut catalog = Catalog::default();
         for id in self.folders(&name::root())?.iter().filter_map(|folder| folder.parse::<TimelineId>().ok()) {
@@ -84,7 +85,8 @@ impl Bucket {
             Ok(ControlFlow::Continue(()))
         })?;
 
-        // A new full may lack its pieces here, and so may one that was pruned meanwhile. Neither must pass for a hole.
+        // The listing above may lack the incrementals of a new full snapshot, or of one that was pruned meanwhile. That
+        // would look like a hole, so only the full snapshots that both listings show are taken.
         let remaining = self.fulls(outline.id)?;
         objects.extend(
             outline
@@ -103,7 +105,7 @@ impl Bucket {
         Ok(catalog)
     }
 
-    /// The cluster that wrote a timeline, and its parent; `None` if `line.json` is missing, damaged or may not be read.
+    /// The cluster that wrote a timeline, and its parent; `None` if `line.json` is missing, corrupt or may not be read.
     /// Errors: `Bucket`.
     pub fn origin_of(&self, timeline: TimelineId) -> Result<Option<(String, Option<TimelineParent>)>, ArchiveError> {
         Ok(self.description_of(timeline)?.map(|description| (description.cluster, description.parent)))
@@ -120,7 +122,7 @@ impl Bucket {
         Ok(serde_json::from_slice(&bytes).ok())
     }
 
-    /// The fulls of a timeline, oldest first. Errors: `Bucket`.
+    /// The full snapshots of a timeline, oldest first. Errors: `Bucket`.
     pub fn fulls(&self, timeline: TimelineId) -> Result<Vec<StoredObject>, ArchiveError> {
         self.full_snapshots_of(timeline, &mut 0)
     }
@@ -140,7 +142,7 @@ impl Bucket {
         Ok(full_snapshots)
     }
 
-    /// Visits the pieces of a part, each with the time of its upload.
+    /// Visits the incrementals of a part, each with the time of its upload.
     pub(crate) fn each_incremental(
         &self,
         timeline: TimelineId,

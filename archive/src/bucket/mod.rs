@@ -42,7 +42,7 @@ pub struct BucketSettings {
     pub endpoint: Option<String>,
     /// The region of S3.
     pub region: Option<String>,
-    /// Further authorities for the server's certificate, in PEM.
+    /// Further CAs for the server's certificate, in PEM.
     pub ca_file: Option<PathBuf>,
     /// The environment of the process, which has the credentials.
     pub variables: Vec<(String, String)>,
@@ -52,7 +52,7 @@ pub struct BucketSettings {
 pub(crate) trait ObjectStorage: Debug + Send + Sync {
     fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError>;
     fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError>;
-    /// `None` if there is no such object. The reader's errors carry a `CallError` or an `ArchiveError`.
+    /// `None` if there is no such object. The reader's errors wrap a `CallError` or an `ArchiveError`.
     fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, CallError>;
     fn size(&self, path: &str) -> Result<ObjectSize, CallError>;
     fn retention(&self, path: &str) -> Result<Retention, CallError>;
@@ -87,7 +87,7 @@ pub(crate) struct ListedObject<'a> {
 
 pub(crate) type ListVisitor<'a> = dyn FnMut(ListedObject<'_>) -> Result<ControlFlow<()>, ArchiveError> + 'a;
 
-/// The place of a backup; clones share its connections. It prints as its URL.
+/// The bucket and prefix of a backup; clones share its connections. It prints as its URL.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     url: String,
@@ -107,7 +107,7 @@ pub(crate) fn not_built() -> ArchiveError {
 }
 
 impl Bucket {
-    /// Checks the settings and the variables, and asks nobody. Errors: `Refused`.
+    /// Checks the settings and the variables, and sends no request. Errors: `Refused`.
     #[cfg(feature = "backup")]
     pub fn open(settings: &BucketSettings) -> Result<Bucket, ArchiveError> {
         let address = address::BucketAddress::parse(&settings.url).map_err(ArchiveError::Refused)?;
@@ -172,8 +172,8 @@ impl Bucket {
         self.storage.put_in_parts(path)
     }
 
-    /// Asks for an object that was just sent, because either answer may be false: a locked bucket refuses the repetition
-    /// of an upload whose answer was lost.
+    /// Checks the size of an object after its upload, because the upload's result may be wrong either way. For example,
+    /// if the answer to an upload is lost, a locked bucket refuses the retry although it has the object.
     pub(crate) fn confirm(&self, path: &str, bytes: u64, sent: Result<(), ArchiveError>) -> Result<(), ArchiveError> {
         if sent.is_err() {
             return if self.stored_bytes(path) == Ok(Some(bytes)) { Ok(()) } else { sent };
@@ -190,8 +190,8 @@ impl Bucket {
         Err(ArchiveError::Bucket(format!("{self} has accepted {path}, but {found}")))
     }
 
-    /// Deletes a cut object, or else empties it, so that no later writer trusts its name. The caller reports the failed
-    /// upload in any case.
+    /// Deletes a truncated object, or else empties it, so that no later writer trusts its name. The caller reports the
+    /// failed upload in any case.
     fn discard(&self, path: &str) {
         if self.storage.delete(&[path.to_owned()]).iter().any(Result::is_err) {
             drop(self.storage.put(path, Bytes::new()));

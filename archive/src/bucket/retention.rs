@@ -13,7 +13,7 @@ pub enum Retention {
     None,
     /// A noncurrent version, which a lifecycle rule can expire.
     Version,
-    /// A version that Object Lock holds until this time, in milliseconds since 1970.
+    /// A version that Object Lock retains until this time, in milliseconds since 1970.
     LockedVersion(u64),
 }
 

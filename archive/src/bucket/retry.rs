@@ -1,4 +1,4 @@
-//! Repeats the calls of a reader while the bucket is unavailable, and resumes broken downloads and listings.
+//! Retries the calls of a reader while the bucket is unavailable, and resumes broken downloads and listings.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -59,8 +59,8 @@ pub(super) fn pauses() -> impl Iterator<Item = Duration> {
 }
 
 impl Bucket {
-    /// The same bucket, but each read is repeated for three minutes while the bucket is unavailable. `report` gets the
-    /// first failure of each.
+    /// The same bucket, but each read is retried for three minutes while the bucket is unavailable. `report` gets the
+    /// first failure of each read.
     pub fn patient(self, report: fn(&ArchiveError)) -> Bucket {
         Bucket { report_retry: Some(report), ..self }
     }
@@ -114,7 +114,7 @@ impl Bucket {
         })
     }
 
-    /// `None` if there is no such object. The reader's errors carry an `ArchiveError`.
+    /// `None` if there is no such object. The reader's errors wrap an `ArchiveError`.
     pub(super) fn download(&self, path: String) -> Result<Option<Box<dyn Read + Send>>, ArchiveError> {
         let Some(input) = self.with_retries(|| self.storage.get(&path, 0))? else { return Ok(None) };
         Ok(Some(Box::new(ResumingDownload { bucket: self.clone(), path, offset: 0, input: Some(input) })))

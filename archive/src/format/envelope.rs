@@ -49,6 +49,6 @@ pub(crate) fn open(
         let decrypted = identities.decrypt(input).map_err(|error| ArchiveError::of_reading(name, error))?;
         input = decrypted.ok_or_else(|| ArchiveError::WrongIdentity(name.to_string()))?;
     }
-    // This decoder reads to the end of its input, where age notices a cut.
+    // This decoder reads to the end of its input, where age detects a truncation.
     Ok(MultiGzDecoder::new(input))
 }

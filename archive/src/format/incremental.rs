@@ -1,4 +1,4 @@
-//! The contents of a piece.
+//! The contents of an incremental.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,7 +17,8 @@ pub(crate) const MARK_SPAN_MS: u64 = 1000;
 /// The TTLs of leases, in seconds.
 pub(crate) type LeaseTtls = BTreeMap<LeaseId, i64>;
 
-/// Whole revisions without a gap, with all that a restore needs beside their changes.
+/// An incremental backup: the changes of consecutive, whole revisions, with the times, leases and users that a restore
+/// needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incremental {
     /// Lets a reader compute the tag of each revision.
@@ -26,25 +27,27 @@ pub struct Incremental {
     pub(crate) end: Point,
     /// The tag of the revision before `from`.
     pub(crate) previous_tag: RevisionTag,
-    /// The bucket had confirmed all pieces up to this revision. A gap above it is an unfinished upload, and no loss.
+    /// When this incremental was cut, the bucket had confirmed all incrementals up to this revision. A gap above it is
+    /// an unfinished upload, and not a loss.
     pub(crate) confirmed: Revision,
     /// When revisions were reached, in milliseconds since 1970.
     pub(crate) marks: Vec<(u64, Revision)>,
     /// The leases that the changes name, unless they had ended already.
     pub(crate) named_leases: LeaseTtls,
-    /// `None` if the store was beyond `end` when the piece was cut.
+    /// `None` if the store was beyond `end` when the incremental was cut.
     pub(crate) tables: Option<TableChanges>,
     pub(crate) changes: Vec<Arc<Change>>,
 }
 
-/// Leases, users and roles at the end of a piece, relative to the previous piece that had them.
+/// Leases, users and roles at the end of an incremental, relative to the previous incremental that had them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableChanges {
     /// True if `granted` has all leases.
     pub(crate) is_whole: bool,
     pub(crate) granted: LeaseTtls,
     pub(crate) ended: Vec<LeaseId>,
-    /// These two show that a piece with users and roles is missing. Turning authentication on raises no revision.
+    /// This field and the next reveal that an incremental with users and roles is missing. The revision alone cannot,
+    /// because turning authentication on does not raise it.
     pub(crate) access_revision: u64,
     pub(crate) is_auth_enabled: bool,
     /// `None` if users and roles are unchanged.
@@ -89,7 +92,7 @@ impl Incremental {
 
     /// The revisions around a time for which the store has found its clock wrong.
     pub(crate) fn undated_at(&self, time_ms: u64) -> Option<(Revision, Revision)> {
-        // The piece may end within the stretch.
+        // The incremental may end within the stretch.
         let marks = [&self.marks[..], &[(self.end.time_ms, self.end.revision)]].concat();
         marks.windows(3).find_map(|marks| match *marks {
             [first, second, end]
@@ -101,8 +104,8 @@ impl Incremental {
         })
     }
 
-    /// The newest revision that was certainly reached at a time before the end of the piece. It may lack the changes of
-    /// the last second, as in the kept history.
+    /// The newest revision that was certainly reached at a time before the end of the incremental. It may lack the
+    /// changes of the last second, as in the kept history.
     pub(crate) fn reached_at(&self, time_ms: u64) -> Revision {
         let passed = self.marks.partition_point(|(mark_ms, _)| *mark_ms <= time_ms);
         let before_next = self.marks.get(passed).map_or(self.end.revision, |(_, next)| Revision(next.0 - 1));

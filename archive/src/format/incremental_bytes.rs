@@ -1,7 +1,7 @@
-//! The bytes of a piece, before compression.
+//! The bytes of an incremental, before compression.
 //!
 //! ```text
-//! piece    "STERNCHG" format:4 secret:32 from to time previous-tag confirmed
+//! object   "STERNCHG" format:4 secret:32 from to time previous-tag confirmed
 //!          list(time revision) list(lease ttl) optional(tables) list(change) CRC-32:4
 //! tables   is-whole:1 list(lease ttl) list(lease) access-revision optional(access)
 //! access   is-enabled:1 revision list(name optional(password) list(role)) list(name list(kind:4 key range-end))
@@ -53,7 +53,7 @@ impl Incremental {
         }
     }
 
-    /// As `decode`, for a piece that has the changes of some keys only.
+    /// As `decode`, for an incremental that has the changes of some keys only.
     pub(crate) fn decode_selection(mut bytes: Bytes) -> Result<Incremental, String> {
         let stored_checksum = bytes.split_off(bytes.len().saturating_sub(4));
         let checksum = crc32fast::hash(&bytes);

@@ -10,5 +10,5 @@ pub(crate) mod name;
 pub(crate) mod point;
 pub(crate) mod timeline;
 
-/// The number of the format. It names the folder of all objects, and stands in each piece.
+/// The number of the format. It names the folder of all objects, and stands in each incremental.
 pub(crate) const FORMAT: u32 = 1;

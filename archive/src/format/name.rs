@@ -12,29 +12,30 @@ use crate::format::point::Point;
 const NUMBER_MAX: i64 = i64::MAX / 2;
 const ENCRYPTED: &str = ".age";
 
-/// What an object holds.
+/// What an object contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
-    /// The changes from this revision on. It lies above the last revision if only users or leases changed.
+    /// An incremental: the changes from the revision `from` on. If only users or leases changed, `from` lies above the
+    /// object's last revision.
     Piece {
         /// The first revision.
         from: Revision,
     },
-    /// A snapshot.
+    /// A full snapshot.
     Full {
         /// The [fingerprint](crate::Recipients::fingerprint) of its recipients; 0 without encryption.
         recipients: u32,
     },
 }
 
-/// A full or a piece. Names are ordered by line, revision and time.
+/// A full snapshot or an incremental. Names are ordered by timeline, revision and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
-    /// Its line.
+    /// Its timeline.
     pub line: TimelineId,
     /// Its last revision, and a time at which the store had reached that revision.
     pub end: Point,
-    /// What it holds.
+    /// What it contains.
     pub kind: ObjectKind,
     /// The tag of its last revision.
     pub(crate) tag: RevisionTag,
@@ -42,7 +43,7 @@ pub struct ObjectName {
     pub is_encrypted: bool,
 }
 
-/// The folder of all lines, below the prefix.
+/// The folder of all timelines, below the prefix.
 pub(crate) fn root() -> String {
     format!("v{FORMAT}")
 }
@@ -59,7 +60,7 @@ pub(crate) fn incrementals_folder(timeline: TimelineId) -> String {
     format!("{}/{timeline}/piece", root())
 }
 
-/// Sorts right before the first piece that ends at a revision.
+/// Sorts right before the first incremental that ends at a revision.
 pub(crate) fn before_incrementals_to(timeline: TimelineId, revision: Revision) -> String {
     format!("{}/{:019}", incrementals_folder(timeline), revision.0)
 }
@@ -99,7 +100,7 @@ impl ObjectName {
         (name.first_revision() <= name.end.revision.next() && name.path() == path).then_some(name)
     }
 
-    /// The first revision whose changes the object brings.
+    /// The first revision whose changes the object contains.
     pub(crate) fn first_revision(&self) -> Revision {
         match self.kind {
             ObjectKind::Piece { from } => from,
@@ -107,17 +108,17 @@ impl ObjectName {
         }
     }
 
-    /// True for a snapshot.
+    /// True for a full snapshot.
     pub fn is_full(&self) -> bool {
         matches!(self.kind, ObjectKind::Full { .. })
     }
 
-    /// True for a piece that has only users or leases.
+    /// True for an incremental that has only users or leases.
     pub(crate) fn has_no_revisions(&self) -> bool {
         self.first_revision() > self.end.revision
     }
 
-    /// True for a piece that leads on from a point without a gap.
+    /// True for an incremental that continues from `point` without a gap.
     pub(crate) fn continues(&self, point: Point) -> bool {
         !self.is_full() && self.first_revision() <= point.revision.next() && self.end > point
     }

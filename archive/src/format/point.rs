@@ -1,4 +1,4 @@
-//! A place in the history of a store.
+//! A point in the life of a store: a revision with a time.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

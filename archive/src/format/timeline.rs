@@ -1,7 +1,7 @@
-//! Names a line, and tags its revisions.
+//! Names a timeline, and tags its revisions.
 //!
-//! The secret of a line stays on the servers and inside its pieces. So a server can check the name of an object against
-//! its own data, while a name tells the bucket nothing about a value.
+//! The secret of a timeline is known only to the servers, and is stored inside its incrementals. So a server can check
+//! the name of an object against its own data, while a name tells the bucket nothing about a value.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -12,7 +12,7 @@ use storage::{Change, Entropy, Revision};
 
 use super::incremental_bytes::push_change;
 
-/// The name of a line. Later lines sort later.
+/// The name of a timeline. Later timelines sort later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct TimelineId {
@@ -25,19 +25,19 @@ const TIME_DIGITS: usize = 12;
 const RANDOM_DIGITS: usize = 8;
 const TIME_MS_MAX: u64 = (1 << (4 * TIME_DIGITS)) - 1;
 
-/// The line and the revision that another line goes on from.
+/// The timeline and the revision from which another timeline continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineParent {
-    /// The earlier line.
+    /// The earlier timeline.
     pub line: TimelineId,
-    /// The restored revision, or else the store's revision when the later line began.
+    /// The restored revision, or else the store's revision when the later timeline began.
     pub revision: Revision,
 }
 
-/// Everything that a server needs to go on with a line. `Debug` hides the secret.
+/// Everything that a server needs to continue a timeline. `Debug` hides the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineKey {
-    /// The name of the line.
+    /// The name of the timeline.
     pub id: TimelineId,
     /// `None` if the store had no backup before.
     pub parent: Option<TimelineParent>,
@@ -47,7 +47,7 @@ pub struct TimelineKey {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TimelineSecret(pub(crate) [u8; 32]);
 
-/// A short hash of the changes of one revision, keyed with the secret of a line.
+/// A short hash of the changes of one revision, keyed with the secret of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RevisionTag(pub(crate) u64);
 
@@ -59,7 +59,7 @@ pub(crate) struct TimelineDescription {
     pub(crate) cluster: String,
     pub(crate) begun_ms: u64,
     pub(crate) parent: Option<TimelineParent>,
-    /// The `--backup-keep` with which the line began; `None` if its release did not note it.
+    /// The `--backup-keep` with which the timeline began; `None` if its release did not record that.
     pub(crate) keep_ms: Option<u64>,
 }
 
@@ -71,7 +71,7 @@ impl TimelineId {
 }
 
 impl TimelineKey {
-    /// A new line, which sorts after `newest` whatever the clock says.
+    /// A new timeline, which sorts after `newest` whatever the clock says.
     pub fn begin(
         now_ms: u64,
         newest: Option<TimelineId>,

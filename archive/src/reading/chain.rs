@@ -1,4 +1,4 @@
-//! Joins pieces to a full, and follows leases, users and roles along them.
+//! Joins incrementals to a full snapshot, and follows leases, users and roles along them.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::format::name::ObjectName;
 use crate::format::point::Point;
 use crate::format::timeline::RevisionTag;
 
-/// The state beside the keys, at the end of the pieces that were joined so far.
+/// All state except the keys, at the end of the incrementals that were joined so far.
 #[derive(Clone, Debug)]
 pub(super) struct Chain {
     pub(super) end: Point,
@@ -37,13 +37,13 @@ impl Chain {
         }
     }
 
-    /// False if another store wrote the piece.
+    /// False if another store wrote the incremental.
     pub(super) fn is_continued_by(&self, incremental: &Incremental) -> bool {
         incremental.tag_of(self.end.revision) == self.tag
     }
 
-    /// Joins a piece that continues the chain, as far as it lies before `goal`. Takes all other changes out of the
-    /// piece. Errors: `Damaged`, or `Refused` for an undated time, with the chain unchanged.
+    /// Joins an incremental that continues the chain, as far as it lies before `goal`. Removes the changes that it does
+    /// not join from the incremental. Errors: `Damaged`, or `Refused` for an undated time; the chain is then unchanged.
     pub(super) fn join(
         &mut self,
         name: &ObjectName,
@@ -92,7 +92,8 @@ impl Chain {
             if tables.is_whole {
                 self.leases.clear();
             }
-            // The leases that a round names live at its end, even if the piece with their grant is lost.
+            // A lease that a change of this round names counts as live unless it is listed as ended, even if the
+            // incremental with its grant is lost.
             self.leases.append(&mut self.other_leases);
             tables.ended.iter().for_each(|id| _ = self.leases.remove(id));
             self.leases.append(&mut tables.granted);
@@ -101,8 +102,11 @@ impl Chain {
         Ok(())
     }
 
-    /// A deposed leader may upload its last piece after its successor's, and must not bring deleted users back. Its piece
-    /// has no new revision. So older users count only once a new revision names them, as that of a rolled-back store does.
+    /// Takes the users and roles of an incremental, unless they are stale.
+    ///
+    /// A deposed leader may upload its last incremental after its successor's, and that must not bring deleted users
+    /// back. Such an incremental has no new revision. So older users are taken only once they come with a new revision,
+    /// as they do from a store that was rolled back.
     fn follow_access(&mut self, tables: TableChanges, has_new_revision: bool) {
         let older = self.older_access.take().filter(|older| tables.compare_access(older).is_eq());
         let Some(named) = tables.access.clone().or(older) else { return };

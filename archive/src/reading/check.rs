@@ -17,18 +17,18 @@ use crate::format::timeline::TimelineId;
 
 const SCAN_KEYS: usize = 1024;
 
-/// The findings about one line.
+/// The findings about one timeline.
 #[derive(Clone, Debug, Default)]
 pub struct CheckReport {
-    /// One line for each damaged object, hole or difference.
+    /// One message for each corrupt object, hole or mismatch.
     pub faults: Vec<String>,
-    /// The fulls that were compared with the pieces that lead to them.
+    /// The full snapshots that were compared with the incrementals that lead to them.
     pub compared_fulls: usize,
     /// The end of the trial restore, and its number of keys; `None` if it failed.
     pub restored: Option<(Point, u64)>,
 }
 
-/// The findings about one line, and the circumstances of its trial restore.
+/// The findings about one timeline, and the circumstances of its trial restore.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct TimelineCheck {
@@ -84,8 +84,9 @@ impl KeySums {
     }
 }
 
-/// Reads every object of a line. Each full must equal the full before it with the pieces between them. The newest state
-/// is then restored into a temporary directory, verified and compared. Errors: `Bucket`, `Storage`, `Refused`.
+/// Checks a timeline by reading every object. Each full snapshot must equal the previous one plus the incrementals
+/// between them. The newest state is then restored into a temporary directory, verified and compared. Errors: `Bucket`,
+/// `Storage`, `Refused`.
 pub fn check_line(
     reader: &Reader<'_>,
     catalog: &Catalog,
@@ -137,7 +138,7 @@ impl PrunedPart<'_> {
             self.oldest_full_snapshot =
                 self.reader.bucket.fulls(name.line)?.first().map(|full_snapshot| full_snapshot.name);
         }
-        // A server prunes all of a line only if that line is no longer current.
+        // A server prunes all of a timeline only if that timeline is no longer current.
         let had_full_snapshot = self.catalog.line(name.line).is_some_and(|timeline| timeline.fulls().next().is_some());
         Ok(self
             .oldest_full_snapshot
@@ -149,7 +150,7 @@ impl PrunedPart<'_> {
 struct TimelineWalk {
     report: CheckReport,
     restore_bytes: (u64, u64),
-    /// The state after the objects so far; `None` before the first sound full.
+    /// The state after the objects so far; `None` before the first intact full snapshot.
     state: Option<(Chain, KeySums)>,
 }
 

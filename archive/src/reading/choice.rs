@@ -1,4 +1,4 @@
-//! Finds the line and the span that have a moment, from the names in the bucket.
+//! Finds the timeline and the span that have a moment, from the names in the bucket.
 
 use storage::Revision;
 
@@ -8,7 +8,7 @@ use crate::error::ArchiveError;
 use crate::format::point::{Point, format_time};
 use crate::format::timeline::TimelineId;
 
-/// A restore lists the pieces of this many fulls, so that an earlier one can stand in.
+/// A restore lists the incrementals of this many full snapshots, so that it can fall back to an earlier one.
 const FULL_SNAPSHOTS_TRIED_MAX: usize = 4;
 
 /// A moment of the past.
@@ -28,9 +28,9 @@ pub enum Moment {
 pub struct RestoreRequest {
     /// The moment.
     pub at: Moment,
-    /// `None` means the line that was current at the moment.
+    /// `None` means the timeline that was current at the moment.
     pub line: Option<TimelineId>,
-    /// Accept an earlier state if a hole or a damaged object lies before the moment.
+    /// Accept an earlier state if a hole or a corrupt object lies before the moment.
     pub until_damage: bool,
     /// Also take the changes after `at`, up to this moment or the end of the span.
     pub later: Option<Moment>,
@@ -41,11 +41,11 @@ pub struct RestoreRequest {
 pub(super) struct Route<'a> {
     pub(super) timeline: &'a TimelineObjects,
     pub(super) span: Span,
-    /// The fulls to begin with, the best first.
+    /// The full snapshots to begin with, the best first.
     pub(super) full_snapshots: Vec<StoredObject>,
     /// Where to stop. It lies within the span.
     pub(super) goal: Moment,
-    /// True if the moment lies at or after the end of the line's last span.
+    /// True if the moment lies at or after the end of the timeline's last span.
     pub(super) is_open_ended: bool,
     pub(super) notes: Vec<String>,
 }
@@ -64,14 +64,15 @@ impl Moment {
         self.includes(point) && self != Moment::Revision(point.revision) && self != Moment::Time(point.time_ms)
     }
 
-    /// True if a line has a full before this moment, and has reached it if it is a revision.
+    /// True if a timeline has a full snapshot at or before this moment. If the moment is a revision, the timeline must
+    /// also have reached it.
     fn is_in(self, timeline: &TimelineObjects) -> bool {
         let reaches = |revision| timeline.newest().is_some_and(|newest| newest.revision >= revision);
         timeline.fulls().any(|full_snapshot| self.includes(full_snapshot.name.end))
             && if let Moment::Revision(revision) = self { reaches(revision) } else { true }
     }
 
-    /// The time of a line's last object up to this moment.
+    /// The time of a timeline's last object up to this moment.
     fn last_time_in(self, timeline: &TimelineObjects) -> Option<u64> {
         timeline.objects.iter().map(|object| object.name.end).rfind(|end| self.includes(*end)).map(|end| end.time_ms)
     }
@@ -86,7 +87,7 @@ impl Moment {
 }
 
 impl RestoreRequest {
-    /// The part of a line that the restore may read, from its outline.
+    /// The part of a timeline that the restore may read, from its outline.
     pub(super) fn part_of(&self, outline: &TimelineObjects) -> TimelinePart {
         let earlier = outline.fulls().rev().filter(|full_snapshot| self.at.includes(full_snapshot.name.end));
         let is_beyond = |full_snapshot: &&StoredObject| {
@@ -156,10 +157,10 @@ impl RestoreRequest {
         })
     }
 
-    /// Errors: `Refused` if no line has the moment, or if only the user can know which line is meant.
+    /// Errors: `Refused` if no timeline has the moment, or if only the user can know which timeline is meant.
     pub(crate) fn choose_timeline<'a>(&self, catalog: &'a Catalog) -> Result<&'a TimelineObjects, ArchiveError> {
         let timeline = self.lines(catalog).rfind(|timeline| self.at.is_in(timeline));
-        // A moment at which only the earliest of the rivals had a backup is that one's.
+        // If only the earliest rival had a backup at the moment, the choice is clear.
         let is_contested =
             |timeline: &TimelineObjects| catalog.ownership.owners().skip(1).any(|rival| rival == timeline.id);
         if let Some(conflict) = catalog.conflict().filter(|_| self.line.is_none())
@@ -182,8 +183,8 @@ impl RestoreRequest {
         }
     }
 
-    /// Refuses a time after the end of a line, if a later line had begun by then. That one was production, and is pruned
-    /// or has no full yet.
+    /// Refuses a time after the end of a timeline, if a later timeline had begun by then. The later one was production
+    /// at that time, but it is pruned or has no full snapshot yet.
     fn check_not_abandoned(&self, catalog: &Catalog, timeline: &TimelineObjects) -> Result<(), ArchiveError> {
         let (Moment::Time(time_ms), None) = (self.at, self.line) else { return Ok(()) };
         let Some(end) = timeline.newest().filter(|end| self.at.is_after(*end)) else { return Ok(()) };
@@ -201,7 +202,8 @@ impl RestoreRequest {
         }
     }
 
-    /// True if a successor of the chosen line has changes before the moment, although it has no full for them.
+    /// True if a successor of the chosen timeline has changes before the moment, although it has no full snapshot for
+    /// them.
     fn lacks_full_snapshot_in(&self, successor: &TimelineObjects, chosen: &TimelineObjects) -> bool {
         match self.at {
             Moment::Newest => !successor.objects.is_empty(),
@@ -210,7 +212,7 @@ impl RestoreRequest {
         }
     }
 
-    /// The lines that count, in the order in which they became current.
+    /// The timelines that the restore may use, in the order in which they became current.
     pub fn timelines<'a>(
         &self,
         catalog: &'a Catalog,

@@ -31,11 +31,11 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// How far a long call has come.
 #[derive(Clone, Copy, Debug)]
 pub enum Progress<'a> {
-    /// The download of a full and its pieces begins.
+    /// The download of a full snapshot and its incrementals begins.
     Begins {
-        /// The full.
+        /// The full snapshot.
         full: &'a ObjectName,
-        /// The size of the full and the pieces.
+        /// The size of the full snapshot and the incrementals.
         bytes: u64,
     },
     /// So many bytes more have arrived.
@@ -55,18 +55,18 @@ pub struct Reader<'a> {
     pub scratch: &'a Path,
 }
 
-/// A checked full, and the changes from there to a moment.
+/// A checked full snapshot, and the changes from there to a moment.
 #[derive(Debug)]
 pub struct Download {
-    /// The line.
+    /// The timeline.
     pub line: TimelineId,
-    /// What the user should know: damage that was passed by, or an earlier end than was asked for.
+    /// What the user should know: corruption that the restore has bypassed, or an earlier end than was asked for.
     pub notes: Vec<String>,
-    /// True if the line goes on after the last moment that was asked for.
+    /// True if the timeline continues after the last moment that was asked for.
     pub has_later: bool,
     pub(super) snapshot: SnapshotFile,
     pub(super) chain: Chain,
-    /// The joined pieces, one after the other, and the length of each.
+    /// The joined incrementals, one after the other, and the length of each.
     spool: PackedFile,
     spooled_lens: Vec<usize>,
 }
@@ -76,15 +76,15 @@ pub struct Download {
 pub struct RestorePlan {
     choice: RestoreRequest,
     timeline: TimelineObjects,
-    /// The size of the full and its pieces. The temporary files take about as much.
+    /// The size of the full snapshot and its incrementals. The temporary files take about as much.
     pub bytes: u64,
-    /// The size of the full.
+    /// The size of the full snapshot.
     pub full_bytes: u64,
 }
 
 impl RestorePlan {
-    /// Chooses the line, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the moment;
-    /// `Bucket`.
+    /// Chooses the timeline, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the
+    /// moment; `Bucket`.
     pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreRequest) -> Result<RestorePlan, ArchiveError> {
         let outline = choice.choose_timeline(catalog)?;
         let timeline =
@@ -97,7 +97,7 @@ impl RestorePlan {
     }
 }
 
-/// A download whose pieces are still being joined.
+/// A download whose incrementals are still being joined.
 struct Joining<'a> {
     notes: Vec<String>,
     snapshot: SnapshotFile,
@@ -140,8 +140,9 @@ impl Download {
 }
 
 impl Reader<'_> {
-    /// Keeps the later changes of those keys only that `is_wanted` accepts.
-    /// Errors: `Refused` if `scratch` lacks space; `Damaged`, `WrongIdentity`, `Bucket`, `Storage`.
+    /// Downloads and checks the objects of a plan. Of the changes after the full snapshot, it keeps only those whose
+    /// keys `is_wanted` accepts. Errors: `Refused` if `scratch` lacks space; `Damaged`, `WrongIdentity`, `Bucket`,
+    /// `Storage`.
     pub fn download_planned(
         &self,
         catalog: &Catalog,
@@ -156,7 +157,7 @@ impl Reader<'_> {
 
         let mut corruption = self.join_incrementals(&mut joining, &route, progress)?;
         if corruption.is_some() && joining.chain.end < route.span.first {
-            // The fallback lies before a hole, so the full after the hole is the cause.
+            // The fallback snapshot lies before a hole, so the real cause is the failed snapshot after the hole.
             corruption = skipped_error.or(corruption);
         }
         if corruption.is_none() && route.is_open_ended {
@@ -186,7 +187,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Also returns the error of the best full, if another one stands in for it.
+    /// Also returns the error of the preferred full snapshot, if an earlier one replaces it.
     fn first_intact_full_snapshot<'a>(
         &self,
         route: &Route<'_>,
@@ -216,7 +217,7 @@ impl Reader<'_> {
         Err(first_error.expect("a route has a full"))
     }
 
-    /// Downloads a full, and checks all of it.
+    /// Downloads a full snapshot, and checks all of it.
     pub(super) fn full_snapshot(
         &self,
         name: &ObjectName,
@@ -242,7 +243,7 @@ impl Reader<'_> {
         Ok(snapshot)
     }
 
-    /// Returns the damage that keeps the chain from the goal, if there is any.
+    /// Returns the corruption that keeps the chain from reaching the goal, if there is any.
     fn join_incrementals(
         &self,
         joining: &mut Joining<'_>,
@@ -267,10 +268,11 @@ impl Reader<'_> {
                     if !route.goal.includes(name.end) || route.goal == Moment::Revision(name.end.revision) {
                         return Ok(None);
                     }
-                    // Pieces of two writers may overlap.
+                    // Incrementals of two writers may overlap.
                     failed.take_if(|(failed, _)| failed.end.revision <= name.end.revision);
                 }
-                // After a fork, the pieces that were joined may be of either store, so none of them can be trusted.
+                // After a fork, the incrementals that were joined may be of either store, so none of them can be
+                // trusted.
                 Err(error) if is_fork || !error.concerns_one_object() => return Err(error),
                 Err(error) if name.has_no_revisions() => return Ok(Some(error)),
                 Err(error) => drop(failed.get_or_insert((name, error))),
@@ -284,7 +286,8 @@ impl Reader<'_> {
         Ok((!is_reached).then(|| failed.map_or_else(|| route.gap_after(chain.end), |(_, error)| error)))
     }
 
-    /// Tells a piece that was lost from one whose upload the server's end has cut off.
+    /// Checks the gap before the stray incrementals. It is corruption if the bucket had confirmed a missing
+    /// incremental. Otherwise the server ended during that upload, and the user only gets a remark.
     fn check_stray_incrementals(
         &self,
         joining: &mut Joining<'_>,
@@ -306,7 +309,7 @@ impl Reader<'_> {
 
     fn warn_of_later_users(&self, joining: &mut Joining<'_>, catalog: &Catalog, timeline: TimelineId) {
         let Some(outline) = catalog.line(timeline) else { return };
-        // An outline lacks the piece that leads to its newest full.
+        // An outline lacks the incremental that leads to its newest full snapshot.
         let recent_part = TimelinePart { first: outline.fulls().nth_back(1).copied(), last: None };
         let ends_in_full_snapshot =
             outline.objects.last().is_some_and(|last| last.name.is_full() && last.name.end > joining.chain.end);
@@ -344,7 +347,7 @@ impl Reader<'_> {
 }
 
 impl Route<'_> {
-    /// The size of a full and of the pieces from there to the goal.
+    /// The size of a full snapshot and of the incrementals from there to the goal.
     fn bytes_from(&self, full_snapshot: &StoredObject) -> u64 {
         self.incrementals_after(full_snapshot.name.end)
             .iter()
@@ -365,7 +368,8 @@ impl Route<'_> {
         Ok(())
     }
 
-    /// The pieces from a point to the goal. Of those that end after the goal, the first few may have a part of it.
+    /// The incrementals from a point to the goal. That includes the first few that end after the goal, because they may
+    /// contain earlier changes.
     fn incrementals_after(&self, point: Point) -> Vec<&StoredObject> {
         let mut incrementals: Vec<_> = self
             .timeline

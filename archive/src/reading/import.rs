@@ -9,8 +9,8 @@ use storage::{Change, ChangeKind, Environment, Import, ImportedLease, LeaseId, O
 use super::download::{Download, Progress};
 use crate::error::ArchiveError;
 
-/// The TTL of a lease that a key names, but that had ended before the key's piece was cut. Without a lease the key
-/// would stay for ever.
+/// The TTL of a lease that a key names, but that had ended before the key's incremental was cut. Without a lease the
+/// key would stay for ever.
 const UNKNOWN_LEASE_TTL: i64 = 1;
 
 /// A short stand-in for a key.
@@ -69,7 +69,8 @@ impl Download {
         Ok(RestoreReport { revision, compacted, leases: leases.len(), import: import.finish(revision, &leases)? })
     }
 
-    /// Makes a directory for reading the history of some keys. It has no users and no leases. Errors: `Storage`.
+    /// Makes a directory in which the old versions of some keys can be read. It has no users and no leases. Errors:
+    /// `Storage`.
     pub fn restore_history(
         &self,
         dir: &Path,

@@ -1,4 +1,4 @@
-//! Downloads pieces several at a time, because a day has thousands of small ones.
+//! Downloads incrementals several at a time, because a day has thousands of small ones.
 
 use std::collections::VecDeque;
 use std::io::{Cursor, Read};
@@ -12,13 +12,13 @@ use crate::format::incremental::Incremental;
 use crate::format::keys::Identities;
 use crate::format::name::ObjectName;
 
-/// A batch ends at this many pieces, or at this size.
+/// A batch ends at this many incrementals, or at this size.
 const BATCH_INCREMENTALS: usize = 16;
 const BATCH_BYTES: u64 = 32 << 20;
-/// No piece is larger, before or after compression. Only the deletion of millions of keys at once comes near it.
+/// No incremental is larger, before or after compression. Only the deletion of millions of keys at once comes near it.
 const INCREMENTAL_BYTES_MAX: u64 = 2 << 30;
 
-/// The pieces of a list, in its order.
+/// The incrementals of a list, in its order.
 pub(super) struct IncrementalDownloads<'a> {
     bucket: &'a Bucket,
     identities: &'a Identities,

@@ -1,4 +1,4 @@
-//! Cuts the changes of a keyspace into pieces.
+//! Cuts the changes of a keyspace into incrementals.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::format::incremental::{Incremental, LeaseTtls, MARK_SPAN_MS, TableChan
 use crate::format::point::Point;
 use crate::format::timeline::{RevisionTag, TimelineKey};
 
-/// The changes that are read through one view of the keyspace.
+/// The bytes of changes that are read through one view of the keyspace.
 const READ_BYTES: usize = 1 << 20;
 
-/// The state of a keyspace at one moment, which one piece or several will reach.
+/// The state of a keyspace at one moment. One incremental or several bring the backup up to that state.
 #[derive(Clone, Debug)]
 pub struct Round {
     /// The revision and the time.
@@ -26,15 +26,15 @@ pub struct Round {
 }
 
 impl Round {
-    /// Notes the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that were
-    /// taken from the keyspace since the round before.
+    /// Captures the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that
+    /// the caller has taken from the keyspace since the previous round.
     pub fn with_ended_leases(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
         let leases = keyspace.lease_ttls();
         ended_leases.append(&mut keyspace.take_ended_lease_ttls());
         Round { end, leases: Arc::new(leases), ended_leases: Arc::new(ended_leases), access: keyspace.access() }
     }
 
-    /// The round up to a point just before this one, at which the users and roles were still others.
+    /// A round that ends at `end`, just before this one, and has the users and roles from before their change.
     pub fn before_change_of_access(&self, end: Point, access: Arc<Access>) -> Round {
         let leases = self.ended_leases.iter().chain(self.leases.iter()).map(|(id, ttl)| (*id, *ttl)).collect();
         Round { end, leases: Arc::new(leases), ended_leases: Arc::default(), access }
@@ -46,43 +46,45 @@ impl Round {
     }
 }
 
-/// Makes the pieces of a line, one after the other. Its hold keeps the changes that are in no piece yet.
+/// Makes the incrementals of a timeline, one after the other. It pins the changes that are in no incremental yet, so
+/// that no compaction deletes them.
 #[derive(Debug)]
 pub struct IncrementalCutter {
     timeline: TimelineKey,
     pin: ChangeHold,
-    /// The end of the last piece, and its tag.
+    /// The end of the last incremental, and its tag.
     cut: Point,
     tag: RevisionTag,
     /// The last round that was cut to its end.
     last_round: Option<Round>,
-    /// The next piece with tables has them whole.
+    /// The next incremental with tables must contain them whole, and not only their changes.
     repeats_tables: bool,
 }
 
 impl IncrementalCutter {
-    /// Goes on after a point that the hold keeps. Errors: `Compacted`, `Io`, `Corrupt`.
+    /// Continues after `point`, whose revision must be pinned. Errors: `Compacted`, `Io`, `Corrupt`.
     pub fn after(timeline: TimelineKey, mut pin: ChangeHold, point: Point) -> Result<IncrementalCutter, Error> {
         let tag = stored_tag(&timeline, &pin, point.revision)?;
         pin.advance(point.revision)?;
         Ok(IncrementalCutter { timeline, pin, cut: point, tag, last_round: None, repeats_tables: true })
     }
 
-    /// The hold, which its owner must renew.
+    /// The pin on the changes that are in no incremental yet. The cutter's owner must renew it.
     pub fn hold(&self) -> &ChangeHold {
         &self.pin
     }
 
-    /// Notes that a full has this round. A reader that begins there has no earlier piece, so the next one has all tables.
+    /// Records that a full snapshot ends with this round. A restore that begins there reads no earlier incremental, so
+    /// the next one contains all tables.
     pub fn note_full(&mut self, round: &Round) {
         self.last_round = Some(round.clone());
         self.repeats_tables = true;
     }
 
-    /// The next piece towards a round, with about `bytes_max` of changes; `None` once the round is reached. `confirmed`
-    /// is the revision up to which the bucket has all pieces.
+    /// The next incremental towards a round, with about `bytes_max` of changes; `None` once the round is reached.
+    /// `confirmed` is the revision up to which the bucket has all incrementals.
     ///
-    /// Errors: `Compacted` if the hold has ended; `Io`, `Corrupt`. No further piece can be cut then.
+    /// Errors: `Compacted` if the pin has ended; `Io`, `Corrupt`. No further incremental can be cut then.
     pub fn next(&mut self, round: &Round, confirmed: Revision, bytes_max: usize) -> Result<Option<Incremental>, Error> {
         let is_known = |last: &Round| last.leases == round.leases && last.access == round.access;
         if self.cut.revision >= round.end.revision && self.last_round.as_ref().is_some_and(is_known) {

@@ -1,4 +1,4 @@
-//! Streams a snapshot into the bucket, without a temporary file.
+//! Streams a full snapshot into the bucket, without a temporary file.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const PARTS_MAX: u64 = 9_000;
 /// Well below the 30 s after which an unread snapshot ends.
 const SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(18);
 
-/// A snapshot that has begun, and waits for its upload.
+/// A full snapshot that has begun, and waits for its upload.
 #[derive(Debug)]
 pub struct FullSnapshotUpload {
     timeline: TimelineKey,
@@ -36,7 +36,7 @@ impl FullSnapshotUpload {
     /// The size of a part, unless the snapshot needs larger ones. An upload keeps two parts in memory.
     pub const PART_BYTES: usize = 8 << 20;
 
-    /// Begins a snapshot. Its time is the keyspace's, or else `earliest_ms`. Errors: `Io`, `Corrupt`.
+    /// Begins a full snapshot. Its time is the keyspace's, but at least `earliest_ms`. Errors: `Io`, `Corrupt`.
     pub fn begin(
         keyspace: &Keyspace,
         timeline: &TimelineKey,
@@ -56,7 +56,7 @@ impl FullSnapshotUpload {
         })
     }
 
-    /// Notes in a new line's description how long its objects are to be kept. Without this, that is for ever.
+    /// Sets the retention that the description of a new timeline records. The default is for ever.
     pub fn keeping(self, keep: Option<Duration>) -> FullSnapshotUpload {
         FullSnapshotUpload { keep, ..self }
     }
@@ -66,7 +66,7 @@ impl FullSnapshotUpload {
         self.end
     }
 
-    /// Writes the description of the line, and the snapshot. Errors: `Storage`; `Bucket`, also once `may_continue`
+    /// Writes the description of the timeline, and the snapshot. Errors: `Storage`; `Bucket`, also once `may_continue`
     /// answers false. That releases the snapshot at once, even while the upload waits for the bucket.
     pub fn upload(
         self,

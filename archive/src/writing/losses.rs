@@ -1,4 +1,4 @@
-//! Compares the listings of a line, and finds the moments that the bucket has lost in between.
+//! Compares the listings of a timeline, and finds the moments that the bucket has lost in between.
 
 use storage::Revision;
 
@@ -15,22 +15,24 @@ pub enum Loss {
     Before(Point),
 }
 
-/// What a writer knows of the holes, the beginning and the newest objects of its line.
+/// What a writer knows of the holes, the beginning and the newest objects of its timeline.
 #[derive(Debug, Default)]
 pub struct LossWatch {
     first: Option<Point>,
-    /// The first listing began here, so holes up to this point are not news.
+    /// The first listing began here, so holes up to this point are not reported.
     known_from: Point,
     holes: Vec<Hole>,
-    /// The fulls after holes that the writer has reported itself, until a listing shows them.
+    /// The full snapshots that follow holes which the writer has already reported. Each stays here until a listing
+    /// shows it.
     span_starts: Vec<Point>,
-    /// The newest full and the objects after it: those that a listing must show, and those that it may still lack.
+    /// The newest full snapshot and the objects after it. A listing must show the settled ones, and may still lack the
+    /// fresh ones.
     settled_uploads: Vec<StoredObject>,
     fresh_uploads: Vec<StoredObject>,
 }
 
 impl LossWatch {
-    /// Takes the holes that a line has now as known.
+    /// Takes the holes that a timeline has now as known.
     pub fn of(timeline: &TimelineObjects) -> LossWatch {
         let newest_full_snapshot = timeline.fulls().next_back();
         LossWatch {
@@ -47,7 +49,7 @@ impl LossWatch {
         }
     }
 
-    /// Notes an object that the bucket has taken.
+    /// Records an object that the bucket has accepted.
     pub fn note_upload(&mut self, object: StoredObject) {
         if object.name.is_full() {
             self.forget_uploads_before(object.name);
@@ -55,8 +57,8 @@ impl LossWatch {
         self.fresh_uploads.push(object);
     }
 
-    /// An object that the newest state needs, and that is missing or has another size; each one once. The listing must
-    /// have all that was uploaded before the previous call.
+    /// Returns an object that the newest state needs, but that is missing or has another size. It returns no object
+    /// twice. The listing must have all that was uploaded before the previous call.
     pub fn lost_upload(&mut self, timeline: &TimelineObjects) -> Option<ObjectName> {
         if let Some(full_snapshot) = timeline.fulls().next_back() {
             self.forget_uploads_before(full_snapshot.name);
@@ -73,7 +75,7 @@ impl LossWatch {
         self.fresh_uploads.retain(|object| object.name >= full_snapshot);
     }
 
-    /// Notes a full that no piece leads to.
+    /// Records a full snapshot that begins a span: no incremental leads to it.
     pub fn note_span_start(&mut self, full_snapshot: Point) {
         self.first.get_or_insert(full_snapshot);
         self.span_starts.push(full_snapshot);

@@ -12,7 +12,7 @@ use storage::{ChangeHold, Revision};
 
 use crate::format::timeline::{RevisionTag, TimelineKey};
 
-/// The tag of a revision that the hold keeps.
+/// The tag of a pinned revision.
 fn stored_tag(timeline: &TimelineKey, pin: &ChangeHold, revision: Revision) -> Result<RevisionTag, storage::Error> {
     Ok(timeline.secret.tag(revision, &pin.changes(revision, revision, usize::MAX)?))
 }

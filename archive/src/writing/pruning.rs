@@ -18,17 +18,17 @@ const BATCH_OBJECTS: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub struct Pruning {
     before_ms: u64,
-    /// This line keeps `full_snapshots_min` fulls and their pieces, whatever the time.
+    /// This timeline keeps `full_snapshots_min` full snapshots and their incrementals, however old they are.
     main_timeline: TimelineId,
     full_snapshots_min: usize,
     others: OtherTimelines,
 }
 
-/// The other lines that are pruned.
+/// The other timelines that are pruned.
 #[derive(Clone, Copy, Debug)]
 enum OtherTimelines {
     All,
-    /// This parent of the main line and its ancestors, once the main line has superseded them.
+    /// This parent of the main timeline and its ancestors, once the main timeline has superseded them.
     Ancestors {
         parent: Option<TimelineId>,
         now_ms: u64,
@@ -39,7 +39,7 @@ enum OtherTimelines {
 /// What was removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruningReport {
-    /// Fulls and pieces.
+    /// Full snapshots and incrementals.
     pub objects: usize,
     /// Their size.
     pub bytes: u64,
@@ -56,9 +56,11 @@ pub struct PruningOutcome {
 }
 
 impl Pruning {
-    /// The rule of a server. The bucket's clock must agree that an object is old, and two fulls of its own line stay.
-    /// An ancestor goes once the own line covers both `keep_ms` and the ancestor's own time to keep, and nobody contests
-    /// it. No other line is touched.
+    /// The rule of a server. The bucket's clock must agree that an object is old, and two full snapshots of the
+    /// server's own timeline stay.
+    ///
+    /// An ancestor is pruned once the own timeline covers both `keep_ms` and the ancestor's retention, and no other
+    /// store contests the prefix. No other timeline is touched.
     pub fn of_owner(catalog: &Catalog, timeline: &TimelineKey, now_ms: u64, keep_ms: u64) -> Pruning {
         Pruning::of_descendant(catalog, timeline.id, timeline.parent.map(|parent| parent.line), now_ms, keep_ms)
     }
@@ -76,8 +78,8 @@ impl Pruning {
         Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_timeline: timeline, full_snapshots_min: 2, others }
     }
 
-    /// The rule of an operator. The newest full of `timeline` stays, or else that of the line which a restore takes.
-    /// Errors: `Refused` if there is no such line.
+    /// The rule of an operator. The newest full snapshot of `timeline` stays; the default is the timeline that a
+    /// restore would choose. Errors: `Refused` if there is no such timeline.
     pub fn before(catalog: &Catalog, timeline: Option<TimelineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
         let main_timeline = RestoreRequest { line: timeline, ..RestoreRequest::default() }.choose_timeline(catalog)?.id;
         Ok(Pruning { before_ms, main_timeline, full_snapshots_min: 1, others: OtherTimelines::All })
@@ -95,12 +97,12 @@ impl Pruning {
 
         let ancestors = parent.into_iter().flat_map(|id| [id].into_iter().chain(catalog.ownership.ancestors(id)));
         let mut others: Vec<_> = ancestors.filter(is_superseded).collect();
-        // The oldest first, because a line names its parent.
+        // The oldest first, because a timeline names its parent.
         others.reverse();
         others
     }
 
-    /// The objects to remove from a complete catalog, fulls first.
+    /// The objects to remove from a complete catalog, full snapshots first.
     pub fn needless(&self, catalog: &Catalog) -> Vec<StoredObject> {
         let cuts = self.cuts(catalog).into_iter();
         let before_cuts =
@@ -110,7 +112,7 @@ impl Pruning {
         needless
     }
 
-    /// Each line that loses objects, with the oldest full that it keeps; `None` if it keeps nothing.
+    /// Each timeline that loses objects, with the oldest full snapshot that it keeps; `None` if it keeps nothing.
     fn cuts<'a>(&self, catalog: &'a Catalog) -> Vec<(&'a TimelineObjects, Option<StoredObject>)> {
         let Some(main) =
             catalog.line(self.main_timeline).filter(|main| main.fulls().count() >= self.full_snapshots_min)
@@ -121,7 +123,7 @@ impl Pruning {
 
         let mut cuts = Vec::new();
         for timeline in self.other_timelines(catalog).into_iter().filter_map(|id| catalog.line(id)) {
-            // A line without objects may be that of a store whose first full is under way.
+            // A timeline without objects may be that of a store whose first full snapshot is under way.
             let is_starting = timeline.objects.is_empty() && timeline.id > main.id;
             if !is_starting && timeline.objects.iter().all(|object| is_old(&object)) {
                 cuts.push((timeline, None));
@@ -145,7 +147,7 @@ impl Pruning {
             removal.cut(timeline, kept)?;
         }
 
-        // The next pruning makes up for a failure, and locked claims are harmless.
+        // A failure is ignored: the next pruning tries again, and locked claims are harmless.
         let claims = catalog.claims.prunable_paths();
         drop(bucket.delete(claims.get(..BATCH_OBJECTS).unwrap_or(&claims)));
         bucket.remove_leftovers(now_ms.saturating_sub(ABANDONED_MS));
@@ -164,7 +166,7 @@ struct Removal<'a> {
 }
 
 impl Removal<'_> {
-    /// Removes the fulls first, so that an interruption leaves no full without its pieces.
+    /// Removes the full snapshots first, so that an interruption leaves no full snapshot without its incrementals.
     fn cut(&mut self, timeline: &TimelineObjects, kept: Option<StoredObject>) -> Result<(), ArchiveError> {
         let full_snapshots: Vec<_> =
             timeline.fulls().filter(|full_snapshot| is_before(full_snapshot, kept)).copied().collect();
@@ -174,7 +176,8 @@ impl Removal<'_> {
             gone = nth * BATCH_OBJECTS + last + 1;
         }
 
-        // Locked fulls keep their pieces. A single one that is held for longer than a later full does not.
+        // Locked full snapshots keep their incrementals. The exception is one that stays locked although a later one
+        // was deleted.
         let part = TimelinePart { first: None, last: full_snapshots.get(gone).copied().or(kept) };
         let mut batch = Vec::new();
         self.bucket.each_incremental(timeline.id, part, usize::MAX, &mut |incremental, _| {
@@ -190,7 +193,7 @@ impl Removal<'_> {
         Ok(())
     }
 
-    /// Returns the place of the last object that is gone.
+    /// Returns the index of the last object that was deleted.
     fn delete(&mut self, objects: &[StoredObject]) -> Option<usize> {
         let paths: Vec<_> = objects.iter().map(|object| object.name.path()).collect();
         let mut last = None;

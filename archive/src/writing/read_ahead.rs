@@ -72,7 +72,7 @@ pub(crate) fn with_read_ahead<T>(
                 }
             }
         };
-        // Without this thread a full still succeeds if the bucket is quick.
+        // Without this thread a full snapshot still succeeds if the bucket is quick.
         drop(thread::Builder::new().name("backup-ahead".to_owned()).spawn_scoped(scope, watch));
         consume(&|| reader().next())
     })

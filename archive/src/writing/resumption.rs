@@ -1,4 +1,4 @@
-//! Decides how a server goes on with a line, from the names in the bucket and its own data.
+//! Decides how a server continues a timeline, from the names in the bucket and its own data.
 
 use storage::{ChangeHold, Error, Revision};
 
@@ -11,16 +11,17 @@ use crate::format::timeline::TimelineKey;
 /// The newest objects whose tags are compared with the data.
 const COMPARED_MAX: usize = 8;
 
-/// How a line goes on.
+/// How a timeline continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resumption {
-    /// The line has no full yet.
+    /// The timeline has no full snapshot yet.
     Empty,
-    /// Pieces go on from this point.
+    /// Incrementals continue from this point.
     After(Point),
-    /// The changes after this point are compacted, so only a full can follow.
+    /// The changes after this point are compacted, so only a full snapshot can follow.
     Hole(Point),
-    /// This object is of another past: the data directory was copied or rolled back. A new line must begin.
+    /// This object disagrees with the store's data: the data directory was copied or rolled back. A new timeline must
+    /// begin.
     Diverged(ObjectName),
 }
 

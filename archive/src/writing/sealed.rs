@@ -1,4 +1,4 @@
-//! A piece that is ready for its upload.
+//! An incremental that is ready for its upload.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::format::name::ObjectName;
 use crate::format::point::Point;
 use crate::format::timeline::TimelineId;
 
-/// A compressed and encrypted piece.
+/// A compressed and encrypted incremental.
 #[derive(Debug)]
 pub struct SealedIncremental {
     name: ObjectName,
@@ -20,7 +20,7 @@ pub struct SealedIncremental {
 }
 
 impl Incremental {
-    /// The end of the piece.
+    /// The end of the incremental.
     pub fn end(&self) -> Point {
         self.end
     }
@@ -30,7 +30,7 @@ impl Incremental {
         self.changes.is_empty()
     }
 
-    /// Compresses and encrypts the piece. Errors: `Storage`.
+    /// Compresses and encrypts the incremental. Errors: `Storage`.
     pub fn seal(
         self,
         timeline: TimelineId,
@@ -45,7 +45,7 @@ impl Incremental {
 }
 
 impl SealedIncremental {
-    /// Writes the piece. A repetition is harmless. Errors: `Bucket`.
+    /// Writes the incremental. A repetition is harmless. Errors: `Bucket`.
     pub fn upload(&self, bucket: &Bucket) -> Result<StoredObject, ArchiveError> {
         bucket.put(&self.name.path(), self.bytes.clone())?;
         Ok(StoredObject { name: self.name, bytes: self.bytes.len() as u64 })

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info};
 
-/// The pause between two looks at the verdict.
+/// The pause between two polls of the verdict.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Logs each change of the verdict until `stop` turns true.

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info};
 
-/// The pause between two looks.
+/// The pause between two polls.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs until `stop` turns true. It reads nothing that a thread may hold while it waits for the disk.
+/// Runs until `stop` turns true. It takes no lock that another thread may hold while it waits for the disk.
 pub async fn run(node: Node, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut was_stalled = false;
     let mut was_refused = false;

@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use crate::largest_prefix::PrefixWalk;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A store that is full for fewer looks in a row may still help itself, unless it refuses puts.
+/// A store that is full at fewer checks in a row may still free space by itself, unless it refuses puts.
 const CHECKS_MIN: u32 = 10;
 /// The keys are counted again after this time.
 const RECOUNT_AFTER: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ pub async fn run(keyspace: Keyspace, early: EarlyCompaction, metrics: Arc<Metric
     }
 }
 
-/// Looks at the store once a second, and at once if a refused write asks for its cause.
+/// Checks the store once a second, and at once if a refused write asks for its cause.
 async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) {
     let mut questions = metrics.space.questions();
     let mut answered = 0;
@@ -51,7 +51,7 @@ async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) 
     }
 }
 
-/// What is known since the store last had room.
+/// What is known since the store last had space.
 #[derive(Default)]
 struct Fullness {
     checks: u32,

@@ -10,7 +10,7 @@ use tracing::info;
 const COUNT_TIME: Duration = Duration::from_secs(60);
 /// An apiserver compacts every five minutes, and expects no smaller store.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(3600);
-/// Kept history is worth a line from this share of the bytes in use on, and from this size.
+/// Kept history is logged from this share of the bytes in use on, and from this size.
 const SHARE: u64 = 20;
 const BYTES_MIN: u64 = 64 << 10;
 

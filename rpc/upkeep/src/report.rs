@@ -1,4 +1,4 @@
-//! Polls the keyspace for events that belong in the log: the store itself never logs.
+//! Polls the keyspace for events that should be logged: the store itself never logs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,16 +13,17 @@ use tracing::{error, warn};
 
 use crate::kept_history::KeptHistoryNotice;
 
-/// The pause between two looks at alarms and compactions.
+/// The pause between two polls of alarms and compactions.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Syncs are checked at every fourth look, because reading the metrics visits every stream of watches.
+/// Fsyncs are checked at every fourth poll, because reading the metrics visits every stream of watches.
 const POLLS_PER_SYNC_CHECK: usize = 4;
-/// etcd's threshold for a slow sync.
+/// etcd's threshold for a slow fsync.
 const SLOW_SYNC_SECONDS: f64 = 1.0;
 /// Writes that wait so long for flushes between two checks are logged.
 const SLOW_FLUSH_WAIT: Duration = Duration::from_millis(500);
 
-/// Logs alarms, compactions, kept and lost history, slow writes and syncs, and waits for flushes until `stop` turns true.
+/// Logs alarms, compactions, kept history and its losses, slow writes and fsyncs, and waits for flushes. Runs until
+/// `stop` turns true.
 pub async fn run(
     keyspace: Keyspace,
     quota_bytes: i64,

@@ -1,4 +1,4 @@
-//! Rewrites the database file on request, and logs and counts every rewrite.
+//! Defragments the database file on request, and logs and counts every defragmentation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use storage::{Error, Keyspace, Shrunk};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// Rewrites the file and logs the result. Dropping the future does not cancel the rewrite.
+/// Defragments the file and logs the result. Dropping the future does not cancel the defragmentation.
 pub async fn rewrite(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'static str) -> Result<Shrunk, Error> {
     let keyspace = keyspace.clone();
     let metrics = Arc::clone(metrics);

@@ -1,4 +1,4 @@
-//! The scrub: slowly reads all stored data once per interval and logs any damage.
+//! The scrub: slowly reads all stored data once per interval, and logs any corruption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
             Ok(false) | Err(Error::Stopped | Error::CorruptAlarm) => return,
             // That loss has its own advice.
             Err(_) if keyspace.server().directory_loss().is_some() => return,
-            // This damage has ended the writes, or the keyspace.
-            Err(error) => return error!(%error, "the scrub met damage; {AFTER_CORRUPTION_WHILE_RUNNING}"),
+            // This corruption has ended the writes, or the keyspace.
+            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE_WHILE_RUNNING}"),
         }
     }
 }

@@ -161,7 +161,7 @@ async fn a_crash_at_each_request_of_writing_pruning_and_restoring_does_no_harm()
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let mut server = place.start(&["--backup-keep=1ms"]).await;
-    // At the long size a full has several parts.
+    // At the long size a full snapshot has several parts.
     for nth in 0..size(1, 20, 20) {
         put(&server, &format!("large{nth}"), noise(&mut rng, size(100, 1 << 20, 1 << 20))).await;
     }

@@ -15,7 +15,7 @@ pub(crate) enum Fault {
     None,
     /// It is refused with this status.
     Status(u16),
-    /// It is carried out, and the connection breaks.
+    /// It is executed, and the connection breaks.
     LostAnswer,
     /// It waits until the rule answers something else.
     Stall,

@@ -164,7 +164,7 @@ async fn the_interval_and_an_orderly_stop_upload_unasked_and_an_idle_server_writ
     let contents = Contents::of(&server).await;
     server.terminate();
     assert!(server.wait().await.success());
-    // On a busy machine the last piece may miss its time, and the server must then say so.
+    // On a busy machine the last incremental may miss its time, and the server must then say so.
     assert!(place.restored(&[]).await == contents || server.log().contains("the last changes are not in the backup"));
 }
 
@@ -174,7 +174,7 @@ async fn a_stop_right_after_a_start_uploads_the_last_changes() {
     let mut server = place.start(&[]).await;
     server.kill();
 
-    // On a busy machine the last piece may miss its time, but not at every stop.
+    // On a busy machine the last incremental may miss its time, but not at every stop.
     for attempt in 0..3 {
         server.start_again().await;
         put(&server, "a", attempt.to_string()).await;

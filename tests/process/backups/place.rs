@@ -1,4 +1,4 @@
-//! The place of a backup, with the flags and commands that reach it.
+//! The destination of a backup, with the flags and commands that reach it.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -87,7 +87,7 @@ pub(super) fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
 }
 
-/// Copies a data directory as a snapshot of its disk does, which keeps the inode that the directory has noted.
+/// Copies a data directory as a snapshot of its disk does: the inode in `backup-line` matches the copy.
 pub(super) fn clone_volume(from: &Path, to: &Path) {
     copy(from, to);
     let [old, new] = [from, to].map(|dir| format!("\"inode\":{}", std::fs::metadata(dir).unwrap().ino()));
@@ -116,7 +116,7 @@ impl Place {
         Place { url: "s3://bucket/prod".to_owned(), endpoint, ..Place::directory() }
     }
 
-    /// Gives a server the flags and variables for this place. Its data stays small.
+    /// Gives a server the flags and variables for this destination. Its data stays small.
     pub(crate) fn attach(&self, server: &mut Server) {
         server.give(&["--backup-to", &self.url, "--backup-recipients", &sample("classic.pub")]);
         self.endpoint.iter().for_each(|endpoint| server.give(&["--backup-endpoint", endpoint]));
@@ -132,7 +132,7 @@ impl Place {
         server
     }
 
-    /// A running server whose first full is in the bucket.
+    /// A running server whose first full snapshot is in the bucket.
     pub(super) async fn start(&self, flags: &[&str]) -> Server {
         let mut server = self.prepare(flags);
         server.start_again().await;
@@ -140,7 +140,7 @@ impl Place {
         server
     }
 
-    /// The program with the variables and the flags of this place.
+    /// The program with the variables and the flags of this destination.
     pub(super) fn command(&self, words: &[&str]) -> Command {
         let mut command = sternpost("");
         command.args(words).envs(VARIABLES).env("TMPDIR", self.scratch.path()).args(["--identity", &self.identity]);

@@ -40,7 +40,8 @@ impl Drop for BucketServer {
     }
 }
 
-/// Pieces, a full in several parts, a restart, a check, pruning and a restore. Returns the outcome of the pruning.
+/// Incrementals, a full snapshot in several parts, a restart, a check, pruning and a restore. Returns the outcome of
+/// the pruning.
 async fn check_whole_life(place: &Place) -> Result<String, String> {
     let mut rng = Rng::new(seed());
     let mut server = place.prepare(&[]);

@@ -1,4 +1,4 @@
-//! Copies, restores and new keys: when a line goes on, and when another begins.
+//! Copies, restores and new keys: when a timeline continues, and when another begins.
 
 use std::fs;
 

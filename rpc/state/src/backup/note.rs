@@ -1,7 +1,10 @@
-//! The file `backup-line` in the data directory, which names the line of the backup and has its secret.
+//! The file `backup-line` in the data directory, which names the timeline of the backup and has its secret.
 //!
-//! The line is no part of the log, so releases without a backup run beside this one and ignore the file. A directory
-//! without the file is a stranger to any prefix that has a backup.
+//! The timeline is not in the WAL, so releases without a backup can run beside this one, and ignore the file. A
+//! directory without the file is a stranger to any prefix that has a backup.
+//!
+//! The file has no format number, and a release takes a file that it cannot read for a missing one. So a changed format
+//! needs a new file name.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -12,22 +15,22 @@ use archive::{TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
 use storage::data_dir::Entry;
 
-/// What a start knows of the past of its directory.
+/// How a data directory relates to a timeline.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LineNote {
-    /// The directory goes on with this line. A copy of the directory has another inode, and does not.
+    /// The directory continues this timeline. A copy of the directory has another inode, and does not.
     Writes { line: TimelineKey, inode: u64 },
-    /// The directory has left this line.
+    /// The directory has left this timeline.
     Left(archive::TimelineId),
-    /// The directory was restored from this line.
+    /// The directory was restored from this timeline.
     Restored(TimelineParent),
-    /// The directory is a copy of one that wrote this line. The file says `Writes`.
+    /// The directory is a copy of one that wrote this timeline. The file says `Writes`.
     #[serde(skip)]
     Copied(TimelineKey),
 }
 
-/// `None` if the file is missing or damaged.
+/// `None` if the file is missing or corrupt.
 pub fn read(dir: &Path) -> Option<LineNote> {
     match stored(dir)? {
         LineNote::Writes { line: timeline, inode } if inode != fs::metadata(dir).ok()?.ino() => {
@@ -41,7 +44,8 @@ fn stored(dir: &Path) -> Option<LineNote> {
     serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
 }
 
-/// Keeps the line of a directory whose files have moved into `dir`, its folder `member`. That is no copy.
+/// Updates the recorded inode after the files have moved from their directory into `dir`, its folder `member`.
+/// Otherwise the move would look like a copy.
 pub fn follow_move(dir: &Path) -> io::Result<()> {
     let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
     match stored(dir) {
@@ -58,14 +62,15 @@ pub fn keep_timeline(dir: &Path, timeline: &TimelineKey) -> io::Result<()> {
     write(dir, &LineNote::Writes { line: timeline.clone(), inode: fs::metadata(dir)?.ino() })
 }
 
-/// Makes the next start begin a new line.
+/// Makes the next start begin a new timeline.
 pub fn leave_line(dir: &Path) -> Result<(), storage::Error> {
     let Some(LineNote::Writes { line: timeline, .. } | LineNote::Copied(timeline)) = read(dir) else { return Ok(()) };
     let written = write(dir, &LineNote::Left(timeline.id));
     written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
 }
 
-/// A crash leaves the old note or the new one. Only the owner may read it, because it has a secret.
+/// Replaces the file, so that a crash leaves the old contents or the new. Only the owner may read it, because it has a
+/// secret.
 pub fn write(dir: &Path, record: &LineNote) -> io::Result<()> {
     let unfinished = Entry::BackupLineDraft.path(dir);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
@@ -79,7 +84,7 @@ pub fn write(dir: &Path, record: &LineNote) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// A note that cannot be read counts as missing, and the store would lose its prefix.
+    /// A file that cannot be read counts as missing, and the store would lose its prefix.
     #[test]
     fn the_notes_of_0_4_0_keep_their_bytes() {
         let writes = concat!(

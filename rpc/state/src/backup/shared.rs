@@ -13,14 +13,15 @@ use super::{BackupExtent, BackupReport, BackupSettings, BackupStatus};
 
 /// How long a request for the removal of compacted versions waits for the bucket.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time between two lines about a failure that lasts.
+/// The time between two log lines about a failure that lasts.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The backup of one process; clones share it.
+/// The state of one process's backup; clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct BackupDesk(watch::Sender<BackupState>);
 
-/// A kind of work that can fail.
+/// A kind of work that can fail. The log prints the variants' names: `Piece` is the upload of an incremental, and
+/// `Full` that of a full snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupTask {
     Listing,
@@ -28,7 +29,7 @@ pub enum BackupTask {
     Full,
 }
 
-/// Counts the requests for an upload at once: all of them, and those for a full.
+/// Counts the requests for an immediate upload: all of them, and those for a full snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tickets {
     pub any: u64,
@@ -41,15 +42,15 @@ pub struct BackupState {
     settings: Option<BackupSettings>,
     /// The store had a backup, has none now, and the operator has not confirmed that.
     pub is_stopped: bool,
-    /// The newest line that this member knows.
+    /// The newest timeline that this member knows.
     pub timeline: Option<TimelineKey>,
     pub is_writer: bool,
     pub extent: BackupExtent,
     /// When the bucket last had every change.
     pub covered_at: Option<Instant>,
-    /// The lowest revision that the writer keeps stored, for pieces or for a full.
+    /// The lowest revision that the writer pins, for incrementals or for a full snapshot.
     pub pinned: Option<Revision>,
-    /// The writer must end a hold or a full that lies below this revision.
+    /// The writer must release each pin below this revision, and cancel a full snapshot below it.
     pub must_release: Revision,
     pub asked: Tickets,
     pub done: Tickets,
@@ -60,11 +61,12 @@ pub struct BackupState {
     pub bytes: u64,
     pub holes: u64,
     pub failed_prunings: u64,
-    /// Set while another store owns or contests the prefix: the time of the last line in the log.
+    /// Set while another store owns or contests the prefix: the time at which that was last logged.
     pub conflict: Option<Instant>,
-    /// A leader with other settings has written, perhaps for other recipients.
+    /// A leader with other settings has written, perhaps for other recipients, so the next writer begins with a full
+    /// snapshot.
     pub needs_full_snapshot: bool,
-    /// The tasks that fail at present, each with the time of its last line in the log.
+    /// The tasks that fail at present, each with the time at which that was last logged.
     failing: BTreeMap<BackupTask, Instant>,
     /// The members that are known to have other settings.
     differing: BTreeSet<MemberId>,
@@ -151,7 +153,7 @@ impl BackupDesk {
             if is_news {
                 state.failing.insert(task, Instant::now());
             }
-            // A denial has its own line.
+            // `set_conflict` logs a denial.
             is_news &= !(task == BackupTask::Listing && state.conflict.is_some());
         });
         if is_news {
@@ -160,7 +162,8 @@ impl BackupDesk {
         }
     }
 
-    /// Has all changes uploaded at once, and waits for it. Returns the bucket's revision, or one line.
+    /// Asks for an immediate upload of all changes, and waits for it. Returns the bucket's revision, or why the upload
+    /// failed.
     pub async fn upload_now(&self, with_full_snapshot: bool) -> Result<Revision, String> {
         let mut ticket = Tickets::default();
         let mut failures = 0;
@@ -189,7 +192,7 @@ impl BackupDesk {
         outcome(&state).expect("it was waited for")
     }
 
-    /// Waits until the backup no longer keeps versions below a compacted revision. If the bucket does not take them in
+    /// Waits until the backup no longer pins versions below a compacted revision. If the bucket does not take them in
     /// time, the backup gets a hole. Dropping the future cancels nothing.
     pub async fn give_way(&self, compacted: Revision) {
         let is_released = move |state: &BackupState| state.pinned.is_none_or(|pinned| pinned >= compacted);

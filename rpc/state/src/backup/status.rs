@@ -1,4 +1,4 @@
-//! How far the backup reaches, for the page, the metrics and other members.
+//! How far the backup reaches, for the web UI, the metrics and other members.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub struct BackupExtent {
     pub oldest_ms: u64,
     /// The newest revision that can be restored.
     pub revision: i64,
-    /// The time of the last object, and of the last full.
+    /// The time of the last object, and of the last full snapshot.
     pub success_ms: u64,
     pub full_ms: u64,
     /// Why uploads fail at present.

@@ -34,10 +34,11 @@ pub(super) fn limit_source(limit: DataLimit) -> &'static str {
     if limit.by_volume { "volume" } else { "quota" }
 }
 
-/// The size that etcd's alert rules compare with the quota, and so the bytes that the quota counts. Free pages are included only while
-/// they outweigh the data: a rewrite is then due, and the fragmentation rule must fire if none comes.
+/// The size that etcd's alert rules compare with the quota, and so the bytes that the quota counts. Free pages are
+/// included only while they outweigh the data: a defragmentation is then due, and the fragmentation rule must fire if
+/// none comes.
 fn total_size(status: &Status) -> u64 {
-    /// The server does not rewrite a busy file to gain less.
+    /// The server does not defragment a busy file to gain less.
     const TOLERATED_BYTES: u64 = 32 << 20;
     let needed = status.used_bytes.max(status.base_bytes_if_rewritten);
     let free = status.base_bytes.saturating_sub(needed);

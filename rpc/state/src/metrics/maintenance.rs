@@ -1,4 +1,4 @@
-//! Metrics of rewrites and scrubs: their counts and the results of the last run.
+//! Metrics of defragmentations and scrubs: their counts and the results of the last run.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use prometheus::core::Collector;
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
 use storage::{Error, ScrubStep, Shrunk};
 
-/// The metrics of rewrites and scrubs.
+/// The metrics of defragmentations and scrubs.
 #[derive(Debug)]
 pub struct MaintenanceMetrics {
     defrags_running: AtomicUsize,
@@ -66,17 +66,17 @@ impl MaintenanceMetrics {
         }
     }
 
-    /// True while the database file is being rewritten, or waits to be.
+    /// True while a defragmentation runs, or waits to run.
     pub(super) fn is_defragmenting(&self) -> bool {
         self.defrags_running.load(Ordering::Relaxed) > 0
     }
 
-    /// Records the start of a rewrite.
+    /// Records the start of a defragmentation.
     pub fn rewrite_begins(&self) {
         self.defrags_running.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records the result and duration of a rewrite.
+    /// Records the result and duration of a defragmentation.
     pub fn rewrite_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
         self.defrags_running.fetch_sub(1, Ordering::Relaxed);
         let word = match result {

@@ -63,7 +63,7 @@ pub struct Metrics {
     pub certificates: std::sync::Arc<LoadedCertificates>,
     /// Health checks.
     pub checks: Checks,
-    /// Rewriting and scrubbing.
+    /// Defragmentations and scrubs.
     pub chores: MaintenanceMetrics,
     /// Failed compare-and-swaps.
     pub conflicts: ConflictCounts,

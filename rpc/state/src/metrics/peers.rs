@@ -46,7 +46,7 @@ fn listed<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheu
     metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric)).expect("a valid, new name")
 }
 
-/// What the metrics say of a server's place in its cluster. A single node leads.
+/// A server's role in its cluster, as the metrics show it. A single node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Starting,
@@ -163,7 +163,7 @@ impl PeerMetrics {
         drop(self.round_trips.remove_label_values(&[hex(to.0)]));
     }
 
-    /// The bytes of another member's state that have arrived; `None` when the copy has ended.
+    /// The bytes of a snapshot transfer that have arrived; `None` when the transfer has ended.
     pub fn set_copying(&self, bytes: Option<u64>) {
         self.receiving_snapshot.with_label_values(NO_LABELS).set(bytes.is_some().into());
         self.received_snapshot_bytes
@@ -200,7 +200,7 @@ impl PeerMetrics {
         }
     }
 
-    /// Counts a write that found no majority in time.
+    /// Counts a write that reached no quorum in time.
     pub fn write_timed_out(&self) {
         self.timed_out_writes.fetch_add(1, Ordering::Relaxed);
     }

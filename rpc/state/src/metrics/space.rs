@@ -14,7 +14,7 @@ use crate::units::size;
 const CAUSES: [&str; 2] = ["limit", "write"];
 const VERSIONS: [&str; 2] = ["replaced", "deleted"];
 
-/// Early compactions, early losses of history, and the reason why the store is full.
+/// Early compactions, early losses of kept history, and the reason why the store is full.
 #[derive(Debug)]
 pub struct SpaceMetrics {
     early_compactions: IntCounter,
@@ -22,7 +22,7 @@ pub struct SpaceMetrics {
     full_store: Mutex<Option<FullStore>>,
     /// Counts the refused writes that have asked for `full_store` to be renewed.
     questions: watch::Sender<u64>,
-    /// The last of them that a finished look at the store has answered.
+    /// The last of them that a finished check of the store has answered.
     answered: watch::Sender<u64>,
     was_defragmented: AtomicBool,
 }
@@ -107,7 +107,7 @@ impl SpaceMetrics {
         }
     }
 
-    /// `None` while the store has room.
+    /// `None` while the store has space.
     pub fn full_store(&self) -> Option<FullStore> {
         self.full_store.lock().clone()
     }
@@ -116,7 +116,7 @@ impl SpaceMetrics {
         *self.full_store.lock() = full_store;
     }
 
-    /// Asks for a look at the store, and waits until `full_store` has its result.
+    /// Asks for a check of the store, and waits until `full_store` has its result.
     pub async fn ask_for_cause(&self) {
         let mut question = 0;
         self.questions.send_modify(|count| {
@@ -136,7 +136,7 @@ impl SpaceMetrics {
         self.answered.send_replace(question);
     }
 
-    /// Notes that a client has defragmented the store, and so expects a smaller one.
+    /// Records that a client has defragmented the store, and so expects a smaller one.
     pub fn record_defragmentation(&self) {
         self.was_defragmented.store(true, Ordering::Relaxed);
     }
@@ -148,7 +148,7 @@ impl SpaceMetrics {
 }
 
 impl FullStore {
-    /// The cause and the next step. Only a reader who may list all keys learns the prefix.
+    /// The cause and its remedy. Only a reader who may list all keys learns the prefix.
     pub fn advice(&self, may_see_keys: bool) -> String {
         let (limit, enlarge) =
             if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };

@@ -6,12 +6,12 @@ use tracing::{error, info, warn};
 
 use super::keyspace::{data_limit, limit_source, word};
 
-/// The state at the last look.
+/// The state at the last call.
 #[derive(Debug, Default)]
 pub struct StateLog(Mutex<Option<Status>>);
 
 impl StateLog {
-    /// Logs the changes since the last look. The first look logs the alarms that survived a restart.
+    /// Logs the changes since the last call. The first call logs the alarms that survived a restart.
     pub fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
         let mut last = self.0.lock();
         let now = keyspace.status();

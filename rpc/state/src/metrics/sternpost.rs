@@ -23,7 +23,7 @@ pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
     gauges("sternpost_data_limit_bytes", help, [(&[("limit", by)] as Labels<'_>, limit.bytes)])
 }
 
-/// The extent of the history, and the bytes that compression saves.
+/// The extent of the kept history, and the bytes that compression saves.
 pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     let view = keyspace.uneven_history();
     let (bytes, bytes_max) = view.bytes();

@@ -14,7 +14,7 @@ const PROGRAM_BYTES_MAX: usize = 48;
 pub struct TrafficClient {
     /// The user, or else the name in the certificate; empty without either.
     user: String,
-    /// `None` at a unix socket, and for the page.
+    /// `None` at a unix socket, and for the web UI.
     address: Option<IpAddr>,
     /// The first word of the header `user-agent`.
     program: String,

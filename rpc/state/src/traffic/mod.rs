@@ -1,7 +1,7 @@
 //! The requests and watches that this server serves, by key and client.
 //!
-//! Nothing is grouped here. A bounded sample keeps whole keys, so that a reader can group them in any way, and can
-//! judge each by a user's rights.
+//! The services offer each request to a bounded sample. Nothing is grouped here: the sample keeps whole keys, so that
+//! `top` can group them in any way, and can check each key against the caller's permissions.
 
 mod client;
 mod key_span;

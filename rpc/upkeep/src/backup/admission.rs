@@ -1,8 +1,8 @@
 //! Settles whether this store may write to the prefix, and on which timeline.
 //!
-//! A restart, a restore, a drill and a cloned volume all look alike from within. So the store asks in the bucket and
-//! waits. A running owner sees the question, and refuses. The first upload after a start waits that long; a new leader
-//! of a running cluster does not ask.
+//! A store cannot tell by itself whether it is a restart, a restore, a drill or a cloned volume. So it writes a
+//! question into the bucket and waits. A running owner sees the question, and refuses it. This wait delays the first
+//! upload after a start. A new leader of a running cluster does not ask.
 
 use std::thread;
 use std::time::Duration;
@@ -27,16 +27,16 @@ const LISTINGS_MAX: usize = 6;
 /// The outcome for this store.
 pub(super) enum Verdict {
     Writes(Box<AdmittedTimeline>),
-    /// The line for the operator.
+    /// The message for the operator.
     Denied(String),
 }
 
 pub(super) struct AdmittedTimeline {
     pub(super) timeline: TimelineKey,
     pub(super) catalog: Catalog,
-    /// The objects from the last full but one on.
+    /// The objects from the second newest full snapshot on.
     pub(super) stored: Option<TimelineObjects>,
-    /// No object of this store's past has a higher revision.
+    /// No object that this store has written has a higher revision.
     pub(super) current: Revision,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct AdmittedTimeline {
 pub(super) struct AdmissionAttempt<'a> {
     pub(super) work: &'a BackupWork,
     pub(super) context: &'a JobContext,
-    /// The timeline that is known to have another past than the data.
+    /// The timeline that is known to disagree with the store's data.
     pub(super) diverged: Option<archive::TimelineId>,
 }
 
@@ -83,7 +83,8 @@ impl AdmissionAttempt<'_> {
                     let question = Claim::Ask { line: fallback.id, resumes: Some(timeline.id) };
                     asked = Some(fallback);
 
-                    // Only news in the bucket need the quorum again. The other members may have stopped meanwhile.
+                    // Another assessment needs a quorum, and the other members may have stopped meanwhile. So it is
+                    // made only if the bucket has changed.
                     let later = work.settings.bucket.outline()?.without_empty_objects();
                     if is_only_change(question, catalog, &later) {
                         let Assessment { stored, current, .. } = assessment;
@@ -100,7 +101,8 @@ impl AdmissionAttempt<'_> {
                     asked = Some(self.ask(&assessment, None)?);
                 }
                 (admission @ (Admission::Succeed | Admission::Contest), own) => {
-                    // The store keeps its timeline, because the place may only look empty, as an unmounted volume does.
+                    // The store keeps its timeline, because the bucket may only seem empty, as an unmounted volume
+                    // does.
                     let kept = own.filter(|_| catalog.is_empty());
                     if kept.is_some() {
                         warn!(to = %work.settings.bucket, "the earlier backups of this store are not at this URL");
@@ -119,7 +121,7 @@ impl AdmissionAttempt<'_> {
         let work = self.work;
         let catalog = work.settings.bucket.outline()?.without_empty_objects();
         let candidate = work.candidate.lock().clone();
-        // A refusal, or a claim whose answer was lost.
+        // The bucket already has a decision on the candidate: a refusal, or our claim whose answer was lost.
         if let Some(timeline) =
             candidate.filter(|timeline| catalog.ownership.bars(timeline.id) || catalog.ownership.admits(timeline.id))
         {
@@ -203,7 +205,7 @@ impl AdmissionAttempt<'_> {
         self.adopt(timeline)
     }
 
-    /// Returns the line for the operator. The store gets a timeline, so that a hand-over can name it.
+    /// Returns the message for the operator. The store gets a timeline, so that a hand-over can name it.
     fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
         let timeline = match assessment.origin {
             StoreOrigin::Writes { line: timeline, .. } => timeline,

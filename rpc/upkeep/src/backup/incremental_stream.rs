@@ -1,4 +1,4 @@
-//! Cuts and uploads pieces that join without a gap, in rounds.
+//! Cuts and uploads incrementals that join without a gap, in rounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::limits;
 use crate::backup::work::BackupWork;
 
 const UPLOADS_MAX: usize = 4;
-/// A piece takes a sixteenth of the memory for requests, within these bounds.
+/// An incremental takes a sixteenth of the memory for requests, within these bounds.
 const INCREMENTAL_BYTES_MIN: usize = 1 << 20;
 const INCREMENTAL_BYTES_MAX: usize = 16 << 20;
-/// Changes of users get rounds of their own while fewer than this many wait for the bucket.
+/// A change of users gets rounds of its own while fewer than this many rounds wait for the bucket.
 const OPEN_ROUNDS_MAX: usize = 64;
 /// The most ended leases whose TTLs wait for a round.
 const ENDED_LEASES_MAX: usize = 1 << 18;
@@ -61,7 +61,7 @@ enum Queued {
         job: Job<StoredObject>,
         has_no_revisions: bool,
     },
-    /// All pieces of this round come before.
+    /// All incrementals of this round are earlier in the queue.
     RoundEnd(RoundStart),
 }
 
@@ -74,23 +74,23 @@ pub(super) struct IncrementalStream {
     last_begun: Option<Round>,
     /// The leases that have ended since then.
     ended_leases: BTreeMap<LeaseId, i64>,
-    /// No piece is cut meanwhile.
+    /// While this is set, no incremental is cut.
     pub(super) is_paused: bool,
     queue: VecDeque<Queued>,
     /// The last round that was cut to its end.
     last_cut: Option<RoundStart>,
-    /// The value of `Keyspace::written_bytes` when the hold last reached the store's revision.
+    /// The value of `Keyspace::written_bytes` when the pin last reached the store's revision.
     written_bytes: u64,
     delays_compaction: bool,
-    /// True once the bucket has a full that the pieces join.
+    /// True once the bucket has a full snapshot that the incrementals join.
     pub(super) has_full_snapshot: bool,
-    /// The bucket has all pieces up to this revision, and all of this round.
+    /// The bucket has all incrementals up to this revision, and all of this round.
     pub(super) confirmed: Revision,
     pub(super) confirmed_round: Option<RoundStart>,
 }
 
 impl IncrementalStream {
-    /// Goes on from a point that the bucket has.
+    /// Continues from a point that the bucket has.
     pub(super) fn resumed(
         work: &Arc<BackupWork>,
         timeline: TimelineId,
@@ -115,7 +115,7 @@ impl IncrementalStream {
         }
     }
 
-    /// Begins at a full that is not in the bucket yet.
+    /// Begins at a full snapshot that is not in the bucket yet.
     pub(super) fn after_full_snapshot(
         work: &Arc<BackupWork>,
         timeline: TimelineId,
@@ -135,7 +135,7 @@ impl IncrementalStream {
         self.open.is_empty() && self.may_cut()
     }
 
-    /// A gap in revisions would not show the loss of a piece without any, so no piece may overtake such a one.
+    /// No upload may overtake that of an incremental without revisions, because its loss would leave no visible gap.
     fn may_cut(&self) -> bool {
         let is_upload = |queued: &&Queued| matches!(queued, Queued::Upload { .. });
         self.queue.iter().filter(is_upload).count() < UPLOADS_MAX
@@ -159,7 +159,8 @@ impl IncrementalStream {
         now.ticket > last.ticket || (now.position != last.position && (is_large || now.at - last.at >= interval))
     }
 
-    /// A round that ends at a full lets no piece reach across it, so pruning removes all that came before.
+    /// A round that ends at a full snapshot keeps incrementals from reaching across it, so that pruning can remove all
+    /// earlier ones.
     pub(super) fn begin_round(&mut self, start: RoundStart, end: Point, ends_at_full_snapshot: bool) {
         let round = Round::with_ended_leases(end, self.work.keyspace(), std::mem::take(&mut self.ended_leases));
         self.last_begun = Some(round.clone());
@@ -183,7 +184,7 @@ impl IncrementalStream {
         }
     }
 
-    /// Cuts what may be cut. Returns the pieces that were confirmed, or why no further piece can join.
+    /// Cuts what may be cut. Returns the incrementals that were confirmed, or why no further incremental can join.
     pub(super) fn step(&mut self) -> Result<Vec<StoredObject>, String> {
         if self.ended_leases.len() < ENDED_LEASES_MAX {
             self.ended_leases.extend(self.work.keyspace().take_ended_lease_ttls());
@@ -218,7 +219,7 @@ impl IncrementalStream {
         while let Some(OpenRound { round, start, ends_at_full_snapshot }) =
             self.open.front().filter(|_| !self.is_paused)
         {
-            // A piece is in memory twice while it is compressed.
+            // An incremental is in memory twice while it is compressed.
             let Some(memory) = self.may_cut().then(|| limits::reserve(&self.work, 2 * incremental_bytes)).flatten()
             else {
                 break;

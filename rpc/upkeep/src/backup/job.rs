@@ -19,7 +19,7 @@ pub(super) struct Job<T> {
     _wanted: Arc<()>,
 }
 
-/// Tells the work whether anybody still waits for it.
+/// Tells a job whether anybody still waits for its outcome.
 pub(super) struct JobContext(Weak<()>);
 
 impl<T: Send + 'static> Job<T> {

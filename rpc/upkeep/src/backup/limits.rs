@@ -8,14 +8,14 @@ use crate::backup::work::BackupWork;
 /// Changes are uploaded before their time once they take this share of the free space.
 const WAITING_SHARE: u64 = 8;
 
-/// True if so many bytes should not wait for the bucket any longer: a compaction could soon end their hold.
+/// True if so many bytes should not wait for the bucket any longer: a compaction could soon end their pin.
 pub(super) fn is_space_short(work: &BackupWork, waiting: u64) -> bool {
     let space = work.keyspace().space_use();
     waiting > space.limit.bytes.saturating_sub(space.used_bytes) / WAITING_SHARE
 }
 
-/// Renews a hold. Returns true if it delays a compaction, or why it must end. `written_bytes` is the value of
-/// `Keyspace::written_bytes` at the hold's revision.
+/// Renews a pin. Returns true if it delays a compaction; the error says why it must end. `written_bytes` is the value
+/// of `Keyspace::written_bytes` at the pinned revision.
 pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64) -> Result<bool, String> {
     if !pin.renew().map_err(explain)? {
         return Ok(false);
@@ -34,8 +34,10 @@ pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64)
     Ok(true)
 }
 
-/// False if the snapshot of a full at `revision` must end for a compaction. `written_bytes` is the value of
-/// `Keyspace::written_bytes` at its start. It gives way before a hold of pieces does, whose end would be a hole.
+/// False if a full snapshot at `revision` must be cancelled for a compaction. `written_bytes` is the value of
+/// `Keyspace::written_bytes` at its start.
+///
+/// A full snapshot yields earlier than the pin of the incrementals does, because ending that pin makes a hole.
 pub(super) fn may_full_snapshot_continue(work: &BackupWork, revision: Revision, written_bytes: u64) -> bool {
     let keyspace = work.keyspace();
     let status = keyspace.status();

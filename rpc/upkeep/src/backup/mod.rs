@@ -37,7 +37,7 @@ use timeline_writer::TimelineWriter;
 
 /// The time between two exchanges with the other members.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// The time between two lines about a backup that is late on another member.
+/// The time between two log lines about a backup that is late on another member.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup of a serving node. Dropping it ends the work.
@@ -53,7 +53,7 @@ enum Role {
 }
 
 impl RunningBackup {
-    /// The time that the last piece gets.
+    /// How long a stop waits for the upload of the last incremental.
     pub const LAST_PIECE: Duration = Duration::from_secs(2);
 
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
@@ -138,7 +138,7 @@ impl BackupWork {
         }
     }
 
-    /// Stores the newest line in the data directory, unless it is there.
+    /// Stores the newest timeline in the data directory, unless it is there.
     fn save_timeline(&self) {
         let mut saved = self.saved.lock();
         if let Some(timeline) =
@@ -178,13 +178,13 @@ impl BackupWork {
         }
     }
 
-    /// A revision that no listed object of this store's past exceeds, even if another member wrote it. Blocks.
+    /// A revision that no listed object of this store exceeds, even if another member wrote the object. Blocks.
     fn settled_revision(&self) -> Result<Revision, storage::Error> {
         self.runtime.block_on(self.node.barrier())?;
         Ok(self.keyspace().revision())
     }
 
-    /// Lists a part of a line, without the objects that a writer has emptied. Blocks.
+    /// Lists a part of a timeline, without the objects that a writer has emptied. Blocks.
     fn objects_of(&self, outline: &TimelineObjects, part: TimelinePart) -> Result<TimelineObjects, ArchiveError> {
         let mut stored = self.settings.bucket.objects_of(outline, part)?;
         stored.drop_empty_objects();

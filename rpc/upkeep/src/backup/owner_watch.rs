@@ -11,7 +11,8 @@ use crate::backup::work::BackupWork;
 
 /// The time between two HEAD requests. Other stores rely on it, so it is no setting.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// After a listing without news, this many looks are left out. Without the right to read, each look may cause one.
+/// After a listing without new claims, the next poll waits this many intervals. Without the right to read, each poll
+/// may cause a listing.
 const IDLE_POLLS: u32 = 10;
 
 pub(super) struct OwnerWatch<'a> {
@@ -20,7 +21,7 @@ pub(super) struct OwnerWatch<'a> {
     pub(super) seen: ClaimLog,
 }
 
-/// What one look has found.
+/// What one poll has found.
 enum Finding {
     Nothing,
     UnchangedListing,

@@ -21,7 +21,7 @@ const REVIEW_INTERVAL_MAX: Duration = Duration::from_secs(6 * 3600);
 const REST_FACTOR: u32 = 100;
 /// A listing may lack the newest objects, so it must have only those that are older than this.
 const LISTING_LAG: Duration = Duration::from_secs(20);
-/// A review lists the pieces of this time, so that a backup without pruning does not make it ever longer.
+/// A review lists only the incrementals of this period, so that it stays short in a backup that is never pruned.
 const REVIEWED_MS: u64 = 14 * 24 * 3_600_000;
 /// The time between two warnings that a review fails.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -35,11 +35,11 @@ struct Review {
     losses: Arc<Mutex<LossWatch>>,
 }
 
-/// The reviews of one line.
+/// The reviews of one timeline.
 pub(super) struct Reviews {
     work: Arc<BackupWork>,
     timeline: TimelineKey,
-    /// It answers false if the writer must start again.
+    /// The running review. It returns false if the writer must start again.
     job: Option<Job<bool>>,
     last_begun: Instant,
     last_took: Duration,
@@ -64,17 +64,17 @@ impl Reviews {
         }
     }
 
-    /// Notes an object that later listings must show.
+    /// Records an object that later listings must show.
     pub(super) fn record_upload(&self, object: StoredObject) {
         self.losses.lock().note_upload(object);
     }
 
-    /// Notes the first full of the line, or a full after a hole that is reported already.
+    /// Records the first full snapshot of the timeline, or one after a hole that is already reported.
     pub(super) fn record_span_start(&self, full_snapshot: Point) {
         self.losses.lock().note_span_start(full_snapshot);
     }
 
-    /// Makes the next review due, because a new full may have made older objects needless.
+    /// Makes the next review due, because a new full snapshot may have made older objects needless.
     pub(super) fn make_due(&mut self) {
         self.is_forced = true;
     }
@@ -168,7 +168,8 @@ impl Review {
         }
     }
 
-    /// The names alone do not show the loss of a piece without revisions, nor an object that is cut.
+    /// Asks for a full snapshot if an upload is lost. The spans do not show the loss of an incremental without
+    /// revisions, nor a truncated object.
     fn replace_lost_upload(&self, timeline: Option<&TimelineObjects>) {
         let Some(timeline) = timeline.filter(|_| self.expected.is_some()) else { return };
         let Some(object) = self.losses.lock().lost_upload(timeline) else { return };

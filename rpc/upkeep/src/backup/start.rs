@@ -1,4 +1,4 @@
-//! A server that begins to write has itself admitted to the prefix, and finds where to go on.
+//! The start of a writer: gets the store admitted to the prefix, and finds where its timeline continues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +20,12 @@ const DENIED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) struct WriterStart {
     work: Arc<BackupWork>,
-    /// Keeps the changes that the bucket may lack; `None` once that has cost too much, or gains nothing.
+    /// Pins the changes that the bucket may lack; `None` once that has cost too much, or gains nothing.
     pin: Option<storage::ChangeHold>,
     written_bytes: u64,
     admission: Option<Job<Verdict>>,
     backoff: Backoff,
-    /// The timeline that differs from changes which only the hold still has.
+    /// The timeline that disagrees with changes which only the pin still keeps.
     diverged: Option<TimelineId>,
 }
 
@@ -82,7 +82,7 @@ impl WriterStart {
         })
     }
 
-    /// `None` if the store must apply again.
+    /// `None` if the store must be admitted again.
     fn resume(&mut self, admitted: AdmittedTimeline) -> Result<Option<TimelineWriter>, Error> {
         let work = &self.work;
         let timeline = &admitted.timeline;

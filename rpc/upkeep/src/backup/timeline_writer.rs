@@ -1,4 +1,5 @@
-//! Writes one line: decides when a round of pieces or a full begins, and publishes how far the bucket has come.
+//! Writes one timeline: decides when a round of incrementals or a full snapshot begins, and publishes how far the
+//! bucket has come.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,21 +20,21 @@ use super::owner_watch::OwnerWatch;
 use super::review::Reviews;
 use crate::backup::work::BackupWork;
 
-/// The least time between a full and one that is written because the pieces outweigh it.
+/// The least time before a full snapshot that is due only because the incrementals outweigh the previous one.
 const FULL_SNAPSHOT_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
 struct RunningFullSnapshot {
     job: Job<StoredObject>,
     revision: Revision,
-    /// The requests for a full that it fulfils.
+    /// The requests for a full snapshot that it fulfils.
     ticket: u64,
     begun: Instant,
 }
 
-/// The newest full in the bucket.
+/// The newest full snapshot in the bucket.
 struct LastFullSnapshot {
     object: StoredObject,
-    /// Its age was `age` at `seen`. So a clock that is set later does not move the next full.
+    /// Its age was `age` at `seen`. So a later step of the clock does not move the next full snapshot.
     seen: Instant,
     age: Duration,
     later_incremental_bytes: u64,
@@ -42,7 +43,7 @@ struct LastFullSnapshot {
 pub(super) struct TimelineWriter {
     work: Arc<BackupWork>,
     timeline: TimelineKey,
-    /// `None` after a hole, until the next full begins.
+    /// `None` after a hole, until the next full snapshot begins.
     stream: Option<IncrementalStream>,
     full_snapshot: Option<RunningFullSnapshot>,
     last_full_snapshot: Option<LastFullSnapshot>,
@@ -131,7 +132,8 @@ impl TimelineWriter {
 
         let now = RoundStart::now(&self.work);
         self.end_round_at_change_of_access(now);
-        // Pieces must have the recipients of the full before them, since their names do not tell.
+        // An incremental must have the recipients of the full snapshot before it, because its own name does not state
+        // them.
         let awaits_full_snapshot = self.has_other_recipients();
         if awaits_full_snapshot || self.stream.as_ref().is_none_or(IncrementalStream::is_between_rounds) {
             self.begin_due_work(now, awaits_full_snapshot);
@@ -142,7 +144,7 @@ impl TimelineWriter {
         self.reviews.step(self.stream.as_ref().filter(|stream| stream.has_full_snapshot).map(|stream| stream.confirmed))
     }
 
-    /// True once for each step back. The admission then decides on a new line.
+    /// True once for each backward step of the clock. The admission then decides whether a new timeline begins.
     fn was_clock_set_back(&mut self) -> bool {
         let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::CLOCK_STEP_MS_MIN;
         let is_news = !std::mem::replace(&mut self.was_ahead, is_ahead) && is_ahead;
@@ -168,7 +170,8 @@ impl TimelineWriter {
         }
     }
 
-    /// A restored moment has the users of the last round before it. So a round ends on each side of their change.
+    /// A restored moment has the users of the last round before it. So when users or roles change, one round ends just
+    /// before the change and one just after it.
     fn end_round_at_change_of_access(&mut self, now: RoundStart) {
         let keyspace = self.work.keyspace();
         let seen = Point { revision: keyspace.revision(), time_ms: keyspace.wall_ms() };

@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// The longest time between two looks at the keyspace and at requests.
+/// The longest time between two polls of the keyspace and of the requests for uploads.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// What the thread and its jobs share.
@@ -23,13 +23,13 @@ pub(super) struct BackupWork {
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) runtime: Handle,
     pub(super) dir: PathBuf,
-    /// What the directory knew of its past at the start.
+    /// What the file `backup-line` said at the start.
     pub(super) timeline_record: Option<LineNote>,
-    /// The line that the directory names now.
+    /// The timeline that the file names now.
     pub(super) saved: Mutex<Option<TimelineId>>,
-    /// The line with which this leader has asked for the prefix, until the store uses it.
+    /// The timeline with which this leader has asked for the prefix, until the store uses it.
     pub(super) candidate: Mutex<Option<TimelineKey>>,
-    /// The server stops, so a writer goes on even if it no longer leads.
+    /// The server is stopping, so a writer continues even if it no longer leads.
     pub(super) is_stopping: AtomicBool,
     pub(super) has_ended: AtomicBool,
 }

@@ -3,9 +3,9 @@
 //! A restore cannot see the revisions that an earlier restore has handed out, unless they reached its bucket. So a single
 //! node takes its revision from the clock, which counts faster than a store writes on average.
 //!
-//! A store that is a little ahead of the clock gets a step, and what the clock has counted since the state was saved.
-//! One that is far ahead, as after a restore by 0.5.0, gets the clock plus `COMMON_OFFSET`. All its states share that
-//! offset, so a later restore gets a higher revision, whichever of them it takes.
+//! A store that is a little ahead of the clock is raised by the fixed increment `BUMP`, plus what the clock has counted
+//! since the state was saved. One that is far ahead, as after a restore by 0.5.0, gets the clock plus `COMMON_OFFSET`.
+//! All its states share that offset, so a later restore gets a higher revision, whichever of them it takes.
 //!
 //! No offset fits every store: it must exceed the lead, and leave the revision its 14 digits. So a greater lead is rounded
 //! up. A lead shrinks with time, so two states of one store can round differently, and neither knows of the other. A restore
@@ -14,13 +14,13 @@
 use archive::{ArchiveError, Point};
 use storage::Revision;
 
-/// The step of members, which must agree without a clock. No cluster writes this many revisions between a snapshot and
-/// its loss.
+/// The fixed increment. Members use it, because they must agree without a clock. No cluster writes this many revisions
+/// between a snapshot and its loss.
 pub(crate) const BUMP: i64 = 1_000_000_000;
 /// The clock's revision counts from 2026 on. It has 14 digits until 2176.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 const REVISIONS_PER_MS: u64 = 21;
-/// A greater lead on the clock does not come from the steps of members.
+/// A greater lead on the clock does not come from the increments of members.
 const SMALL_LEAD_MAX: i64 = 10 * BUMP;
 /// With this offset, the clock has 14 digits until 2127. It covers the restores by 0.5.0 before 26 January 2027.
 const COMMON_OFFSET: i64 = 33_000_000_000_000;
@@ -28,9 +28,9 @@ const COMMON_OFFSET: i64 = 33_000_000_000_000;
 const OFFSET_UNIT: i64 = 1_000_000_000_000;
 /// The warning of a lower revision covers the states of the next two years.
 const WARNING_HORIZON_MS: u64 = 2 * 365 * 86_400_000;
-/// A restore must leave the store room to count.
+/// A restore must leave the store revisions to count with.
 const REVISION_MAX: i64 = i64::MAX / 2;
-/// The highest revisions that some clients can hold, and what those clients do.
+/// The highest revisions that some clients can represent, and what those clients do beyond them.
 const CLIENT_LIMITS: [(i64, &str); 2] = [
     (99_999_999_999_999, "14 digits: clients that round it, as Lua's JSON encoder does, miss events"),
     (2_147_483_647, "32 bits: clients and scripts that keep revisions in 32 bits fail"),
@@ -45,7 +45,8 @@ pub enum Bump {
     Exact(i64),
     /// Up to the clock's revision, or well above a known revision that is ahead of the clock.
     AboveAll,
-    /// One step, unless more is needed. A member cannot choose alone, because the bucket may look different to each.
+    /// One increment, unless more is needed. A member cannot choose alone, because each may see a different bucket
+    /// listing.
     OfMember,
 }
 
@@ -101,7 +102,7 @@ impl Bump {
     }
 }
 
-/// The least multiple of the step that leads well above `highest`.
+/// The least multiple of `BUMP` that leads well above `highest`.
 fn increments_above(end: Revision, highest: Revision) -> i64 {
     ((highest.0 - end.0).max(0) + BUMP / 2 + BUMP - 1) / BUMP * BUMP
 }
@@ -125,7 +126,7 @@ fn above_all(end: Point, highest: Revision, now_ms: u64) -> i64 {
     }
 }
 
-/// The amount for members that were restored before. Their step may have led past the clock, so this adds one.
+/// The amount for members that were restored before. Their increment may have led past the clock, so this adds another.
 fn above_restored_members(end: Point, highest: Revision, now_ms: u64) -> i64 {
     above_all(end, highest, now_ms).saturating_add(BUMP)
 }
@@ -146,7 +147,7 @@ fn clock_revision(time_ms: u64) -> i64 {
     i64::try_from(time_ms.saturating_sub(EPOCH_MS).saturating_mul(REVISIONS_PER_MS)).unwrap_or(0)
 }
 
-/// A warning if a restore has raised `end` beyond what some clients can hold.
+/// A warning if a restore has raised `end` beyond what some clients can represent.
 pub(crate) fn limit_warning(end: Revision, raised: Revision) -> Option<String> {
     let (limit, harm) = CLIENT_LIMITS.into_iter().find(|(limit, _)| end.0 <= *limit && raised.0 > *limit)?;
     let smaller = if end.0 + BUMP < limit && end.0 + BUMP < raised.0 {
@@ -184,7 +185,7 @@ mod tests {
         Bump::AboveAll.advice_at(Point { revision: Revision(end), time_ms }, Revision(end), now_ms).is_some()
     }
 
-    /// The revisions on day 0 whose leads lie around a boundary, in steps of about a day.
+    /// The revisions on day 0 whose leads lie around a boundary, at intervals of about a day.
     fn ends_around(boundary: i64) -> impl Iterator<Item = i64> {
         (-10..=10).map(move |days| clock_revision(day(0)) + boundary + days * DAILY_WRITES)
     }

@@ -1,4 +1,4 @@
-//! `sternpost backup check`: reads every object, restores into a temporary place, and compares.
+//! `sternpost backup check`: reads every object, restores into a temporary directory, and compares.
 
 use std::io::{Write, stdout};
 use std::time::Duration;

@@ -13,7 +13,8 @@ pub(super) async fn cluster_of(live: &ApiClient) -> Option<String> {
     Some(format!("{:x}", reply.header?.cluster_id))
 }
 
-/// The cluster that wrote a line, unless the line or one that descends from it is of `cluster`. Errors: `Bucket`.
+/// The cluster that wrote a timeline, unless the timeline or one that descends from it is of `cluster`. Errors:
+/// `Bucket`.
 pub(super) fn foreign_cluster(
     bucket: &Bucket,
     catalog: &Catalog,
@@ -22,7 +23,7 @@ pub(super) fn foreign_cluster(
 ) -> Result<Option<String>, ArchiveError> {
     let Some((owner, _)) = bucket.origin_of(timeline)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
     let mut family = BTreeSet::from([timeline]);
-    // A line sorts after its parent.
+    // A timeline sorts after its parent.
     for later in catalog.lines().filter(|later| later.id > timeline) {
         if let Some((writer, Some(parent))) = bucket.origin_of(later.id)?
             && family.contains(&parent.line)

@@ -34,7 +34,7 @@ pub(crate) struct PastNeed {
     pub(crate) is_undo: bool,
 }
 
-/// The history of the server, after that of a backup if one is named.
+/// The server's old versions, preceded by those of a backup if one is named.
 pub(crate) struct JoinedPast {
     pub(crate) client: ApiClient,
     /// The server's oldest revision, if changes between the backup's end and that revision are in neither.
@@ -69,7 +69,7 @@ pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: ApiClient) -> 
     Ok(JoinedPast { client: Splice::client(client, end, live, present_ms), hole_end })
 }
 
-/// The history in a backup.
+/// The old versions in a backup.
 struct RestoredPast {
     client: ApiClient,
     /// Its last revision, and the last time at which that was the store's revision.
@@ -111,7 +111,7 @@ fn open(
     Ok(RestoredPast { client: restore(&reader, &download, need).map_err(explain)?, end, is_whole })
 }
 
-/// Warns of the backup of another store. An undo takes it only if the user names its line.
+/// Warns if the backup is of another store. An undo accepts such a backup only if the user names its timeline.
 fn check_owner(
     source: &BackupSource,
     catalog: &Catalog,
@@ -194,7 +194,7 @@ fn choice(
     Ok(RestoreRequest { at, later: Some(last), ..of_timeline })
 }
 
-/// The oldest full after the last hole of the last timeline.
+/// The oldest full snapshot after the last hole of the last timeline.
 fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequest) -> Result<Moment, ArchiveError> {
     let mut timelines = of_timeline.lines(catalog).filter(|timeline| timeline.fulls().next().is_some());
     let Some(last) = timelines.next_back() else { return Ok(Moment::Newest) };

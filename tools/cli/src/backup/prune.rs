@@ -59,14 +59,14 @@ pub(super) fn run(args: &PruneArgs) -> Result<String, CommandError> {
     }
 }
 
-/// That of the newest object that will be deleted, whose lock ends last.
+/// The retention of the newest object that will be deleted, whose lock ends last.
 fn retention(bucket: &Bucket, outline: &Catalog, pruning: &Pruning) -> Result<Retention, ArchiveError> {
     let of_newest = |catalog: &Catalog| {
         let newest = pruning.needless(catalog).into_iter().max_by_key(|object| object.name.end.time_ms);
         newest.map_or(Ok(Retention::None), |object| bucket.retention(&object.name))
     };
 
-    // An outline lacks the older pieces. They are listed only if the bucket keeps anything.
+    // An outline lacks the older incrementals. They are listed only if the bucket keeps anything.
     match of_newest(outline)? {
         Retention::None => Ok(Retention::None),
         _ => of_newest(&bucket.complete(outline.clone(), 0)?),

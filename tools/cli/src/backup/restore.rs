@@ -71,7 +71,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     eprintln!("restoring {}", describe(choice.at));
     let catalog = source.catalog()?;
     if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, timeline, choice.at), choice.at) {
-        // An outline lacks the pieces between two fulls, which tell when the clock jumped.
+        // An outline lacks the incrementals between two full snapshots, which tell when the clock jumped.
         let complete = source.bucket.complete(catalog.clone(), time_ms).map_err(|error| error.to_string())?;
         check_dating(&complete, timeline, choice.at)?;
     }
@@ -126,7 +126,7 @@ pub struct DirectoryRestore<'a> {
     pub identities: &'a Identities,
     pub dir: &'a Path,
     pub bump: Bump,
-    /// The place for temporary files, if the user has named one.
+    /// The directory for temporary files, if the user has named one.
     pub scratch: Option<&'a Path>,
 }
 
@@ -148,7 +148,7 @@ impl DirectoryRestore<'_> {
         let report = download.restore(self.dir, bump, &Environment::system(), progress)?;
         let warning = limit_warning(download.end().revision, report.revision);
         download.notes.extend(warning);
-        // Without the note, the store would be a stranger to its own backup.
+        // Without this file, the store would be a stranger to its own backup.
         let parent = TimelineParent { line: download.line, revision: download.end().revision };
         note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
             ArchiveError::Refused(format!(

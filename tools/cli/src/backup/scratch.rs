@@ -1,4 +1,4 @@
-//! Chooses the place for the temporary files of a restore, before the download.
+//! Chooses the directory for the temporary files of a restore, before the download.
 
 use std::path::{Path, PathBuf};
 

@@ -65,7 +65,7 @@ fn report_retry(error: &ArchiveError) {
     eprintln!("sternpost: {error}; trying again for three minutes");
 }
 
-/// The error with the next step.
+/// The error with its remedy.
 pub(super) fn explain(error: ArchiveError) -> CommandError {
     match error {
         ArchiveError::WrongIdentity(_) => format!("{error}; give the private key with --identity FILE").into(),
