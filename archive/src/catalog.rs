@@ -108,11 +108,8 @@ impl Catalog {
     /// True for a timeline that has incrementals but no full snapshot. A timeline that is older than every full
     /// snapshot does not count, because an interrupted pruning leaves such remains.
     pub(crate) fn lacks_full_snapshot_of(&self, timeline: &TimelineObjects) -> bool {
-        let oldest_full_snapshot_ms = self
-            .lines()
-            .flat_map(TimelineObjects::full_snapshots)
-            .map(|full_snapshot| full_snapshot.name.end.time_ms)
-            .min();
+        let oldest_full_snapshot_ms =
+            self.lines().flat_map(TimelineObjects::fulls).map(|full_snapshot| full_snapshot.name.end.time_ms).min();
         timeline.fulls().next().is_none()
             && timeline.newest().is_some_and(|newest| Some(newest.time_ms) > oldest_full_snapshot_ms)
     }

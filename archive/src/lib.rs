@@ -1,16 +1,56 @@
-//! Backups of a keyspace as objects in a bucket.
+//! The continuous backup of a keyspace in a bucket: the names of its objects, their encryption, restore and pruning.
+//!
+//! A backup consists of two kinds of objects. A **full snapshot** is etcd's snapshot file, with all keys. An
+//! **incremental** contains the changes of some revisions. A restore takes the newest full snapshot before the wanted
+//! moment, and applies the incrementals up to that moment.
+//!
+//! - A **timeline** is one unbroken sequence of a store's revisions. A restored or copied store begins a new one.
+//! - A **span** is a full snapshot with the objects that follow it without a gap. Each of its moments can be restored.
+//! - A **hole** lies between two spans of a timeline, and cannot be restored.
+//! - A **claim** is an empty object. The claims decide which timeline owns the prefix, and so which store may write.
 //!
 //! ```text
-//! PREFIX/v1/LINE/line.json                                   where the line comes from; in the clear
-//! PREFIX/v1/LINE/full/REVISION-TIME-TAG-KEYS.db.gz.age       etcd's snapshot file
-//! PREFIX/v1/LINE/piece/TO-FROM-TIME-TAG.chg.gz.age           the changes of the revisions FROM to TO
-//! PREFIX/v1/claims/NUMBER-KIND-LINE-NEWEST-DETAIL            who owns the prefix; empty
+//! PREFIX/v1/TIMELINE/line.json                               the timeline's cluster and parent; never encrypted
+//! PREFIX/v1/TIMELINE/full/REVISION-TIME-TAG-KEYS.db.gz.age   a full snapshot
+//! PREFIX/v1/TIMELINE/piece/TO-FROM-TIME-TAG.chg.gz.age       an incremental with the revisions FROM to TO
+//! PREFIX/v1/claims/NUMBER-KIND-TIMELINE-NEWEST-DETAIL        a claim
 //! ```
 //!
-//! A **line** is one unbroken past. A **span** is a full with the pieces that join it without a gap; every moment of a
-//! span can be restored. Between two spans of a line lies a **hole**.
+//! Full snapshots and incrementals are compressed with gzip. If there are recipients, they are then encrypted with age,
+//! and only then do their names end in `.age`. A reader refuses a backup with a higher format number than `v1`.
 //!
-//! All calls block. The caller passes the time in, and decides when to write.
+//! # Where things are
+//!
+//! | task | module | begin with |
+//! |---|---|---|
+//! | reach S3, Google, Azure or a directory | `bucket` | [`Bucket`] |
+//! | name and encode objects | `format` | [`ObjectName`], [`Incremental`] |
+//! | find spans and holes from the names alone | `catalog` | [`Catalog`] |
+//! | decide which store may write | `ownership` | [`Catalog::admission`] |
+//! | find objects that a wrong clock has dated | `misdating` | [`Misdating`] |
+//! | write and prune | `writing` | [`FullSnapshotUpload`], [`IncrementalCutter`], [`Pruning`] |
+//! | restore and check | `reading` | [`RestorePlan`], [`Reader`], [`check_line`] |
+//!
+//! `typed_file` reads files that people edit, such as keys and passwords. The server uses it for its own files too.
+//!
+//! # What the caller does
+//!
+//! This crate contains no gRPC, and does not read the time of day. The caller passes the time in, and decides when to
+//! write; the server's schedule is in `rpc/upkeep/src/backup`. All calls block.
+//!
+//! The Cargo feature `backup` adds the libraries for buckets and encryption. Without it, [`Bucket::open`] always fails.
+//!
+//! # Older words
+//!
+//! Stored names, and released functions, fields and variants, keep the words with which they were released.
+//!
+//! | in a name | means |
+//! |---|---|
+//! | `line` | timeline |
+//! | `piece` | incremental |
+//! | `full` | full snapshot |
+//! | `hold` | a pin, which keeps changes from compaction |
+//! | `damage`, `Damaged` | corruption |
 
 mod bucket;
 mod catalog;

@@ -213,10 +213,7 @@ impl RestoreRequest {
     }
 
     /// The timelines that the restore may use, in the order in which they became current.
-    pub fn timelines<'a>(
-        &self,
-        catalog: &'a Catalog,
-    ) -> impl DoubleEndedIterator<Item = &'a TimelineObjects> + use<'a> {
+    pub fn lines<'a>(&self, catalog: &'a Catalog) -> impl DoubleEndedIterator<Item = &'a TimelineObjects> + use<'a> {
         let ids = self.line.map_or_else(|| catalog.ownership.succession().to_vec(), |chosen| vec![chosen]);
         ids.into_iter().filter_map(|id| catalog.line(id))
     }

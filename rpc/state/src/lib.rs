@@ -1,4 +1,9 @@
-//! What the parts of one server share. A module imports only from those below it in this list.
+//! The state that the parts of one server share: its metrics, the state of its backup, and a sample of its requests.
+//!
+//! Services, background tasks and members update this state, and the metrics page, `top` and the web UI read it. None
+//! of it is in the keyspace or replicated by Raft. The commands use this crate too, above all `units` and `registry`.
+//!
+//! A module imports only from those below it in this list.
 //!
 //! - `state`: all of it in one value.
 //! - `errors`: the errors of requests that need an operator, and the corruption that was found.

@@ -26,7 +26,7 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
             // That loss has its own advice.
             Err(_) if keyspace.server().directory_loss().is_some() => return,
             // This corruption has ended the writes, or the keyspace.
-            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE_WHILE_RUNNING}"),
+            Err(error) => return error!(%error, "the scrub met damage; {AFTER_CORRUPTION_WHILE_RUNNING}"),
         }
     }
 }

@@ -1,4 +1,8 @@
 //! The page for Prometheus: metrics of the server, the keyspace and the process.
+//!
+//! [`Metrics`] contains what the server counts itself. The keyspace has its own counters, which [`Metrics::page`] reads
+//! at each scrape. `keyspace.rs` publishes those that etcd has too, under etcd's names, and `sternpost.rs` the others.
+//! The metrics of gRPC calls are in `rpc/net/src/meters`.
 
 mod backup;
 pub mod build;

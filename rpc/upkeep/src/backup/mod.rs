@@ -1,6 +1,18 @@
-//! Writes the backup in a bucket, while this server is alone or leads.
+//! Writes the continuous backup, while this server is a single node or the leader.
 //!
-//! One thread decides, and never waits for the bucket. Each upload and each listing is a job on a thread of its own.
+//! This module is the schedule. The objects and their format are in the crate `archive`, which also defines the terms.
+//!
+//! 1. `start` pins the changes that the bucket may lack, so that no compaction deletes them.
+//! 2. `admission` settles whether this store may write to the prefix, and on which timeline.
+//! 3. `timeline_writer` decides when a full snapshot or a round begins. A **round** brings the backup up to the store's
+//!    state at one moment, with one incremental or several. `incremental_stream` cuts and uploads them.
+//! 4. Meanwhile `owner_watch` refuses other stores, and `review` lists the bucket to find lost objects and to prune. If
+//!    the owner has changed, or the bucket disagrees with the store, the writer begins again at 1.
+//!
+//! The store has priority. If the pinned changes take space that puts need, `limits` ends the pin, and the backup gets
+//! a hole.
+//!
+//! One thread decides, and never waits for the bucket. Each upload and each listing is a `job` on a thread of its own.
 //! A deposed leader can only upload committed changes, so it needs no fence.
 
 mod admission;
