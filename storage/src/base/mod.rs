@@ -52,7 +52,7 @@ pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
-pub(crate) use salvage::damaged_file::Damaged;
+pub(crate) use salvage::corrupt_file::Damaged;
 pub(crate) use salvage::hollow_versions::Hollow;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};

@@ -6,7 +6,7 @@ use crate::api::error::Error;
 use crate::api::history::{KeptBytes, OldestRetained};
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::read::old_versions::VersionSummary;
-use crate::base::read::retention_cut::version_bytes;
+use crate::base::read::retention_target::version_bytes;
 use crate::base::{BaseReader, Version};
 
 /// A stretch ends with the revision in which it has passed this many changes.

@@ -7,7 +7,7 @@ pub(super) mod index_extract;
 mod key_from_end;
 pub(super) mod old_versions;
 mod raw_rows;
-mod retention_cut;
+mod retention_target;
 pub(super) mod row_owner;
 pub(super) mod scan;
 pub(super) mod value_chunks;

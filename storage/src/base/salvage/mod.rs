@@ -12,7 +12,7 @@
 //! If any version is missing, the history is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
 
-pub(super) mod damaged_file;
+pub(super) mod corrupt_file;
 mod hollow_removal;
 pub(super) mod hollow_versions;
 mod join;
@@ -33,7 +33,7 @@ use self::rebuilt_index::Rebuilt;
 use self::small_tables::Small;
 use self::sort::Sorter;
 use super::copy::builder::Builder;
-use super::salvage::damaged_file::{Damaged, Met};
+use super::salvage::corrupt_file::{Damaged, Met};
 use super::schema::chunk_check::ChunkCheck;
 use super::schema::layout::{self, Indexed, Quoted, VersionAt};
 use super::schema::meta::Meta;
