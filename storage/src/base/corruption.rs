@@ -12,7 +12,7 @@ use crate::locks::lock;
 
 /// Whether a start has found the note of an earlier verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum VerdictNote {
+pub(crate) enum VerdictMarker {
     Exists,
     Missing,
 }
@@ -33,43 +33,47 @@ impl Base {
 
     /// Adds to the verdict what a read of a large value has found.
     pub(crate) fn note_value_damage(&self) {
-        if let Some(damage) = self.files.take_damage() {
-            self.verdict().record(Severity::Rows, &damage);
+        if let Some(corruption) = self.files.take_damage() {
+            self.verdict().record(Severity::Rows, &corruption);
         }
     }
 
-    fn note_path(&self) -> PathBuf {
+    fn marker_path(&self) -> PathBuf {
         self.file.with_file_name(Entry::Corrupt.name())
     }
 
     /// Scrubs the whole file if an earlier process has found it corrupt. Writes nothing.
     /// Errors: `Corrupt` if a read could be wrong; `Io`.
-    pub(crate) fn review_verdict(&self) -> Result<VerdictNote, Error> {
-        let path = self.note_path();
+    pub(crate) fn review_verdict(&self) -> Result<VerdictMarker, Error> {
+        let path = self.marker_path();
         let failed = |error: io::Error| Error::io(format!("looking for {}", path.display()), &error);
         if self.fs.metadata(&path).map_err(failed)?.is_none() {
-            return Ok(VerdictNote::Missing);
+            return Ok(VerdictMarker::Missing);
         }
 
         loop {
             match self.scrub_step(usize::MAX) {
                 Ok(step) if !step.done => {}
                 Err(error) if !matches!(self.verdict().worst(), Some((Severity::Unwritable, _))) => return Err(error),
-                _ => return Ok(VerdictNote::Exists),
+                _ => return Ok(VerdictMarker::Exists),
             }
         }
     }
 
     /// From now on a verdict is stored, and each commit checks that the file is still in its place.
-    pub(crate) fn keep_verdict(&self, note: VerdictNote) {
-        self.verdict().keep_in(&self.fs, self.note_path(), note == VerdictNote::Exists);
+    pub(crate) fn keep_verdict(&self, marker: VerdictMarker) {
+        self.verdict().keep_in(&self.fs, self.marker_path(), marker == VerdictMarker::Exists);
     }
 
     /// Takes over from a base of which this one is a verified copy. The verdict on that one ends.
     pub(super) fn take_over_verdict(&self, old: &Base) {
-        self.guard.note_rename(&self.file);
+        self.guard.record_rename(&self.file);
         if old.verdict().is_kept() {
-            self.keep_verdict(if old.verdict().worst().is_some() { VerdictNote::Exists } else { VerdictNote::Missing });
+            self.keep_verdict(if old.verdict().worst().is_some() {
+                VerdictMarker::Exists
+            } else {
+                VerdictMarker::Missing
+            });
         }
     }
 

@@ -284,11 +284,11 @@ impl Base {
     /// those below the floors of their keys. Kept ones may become differences. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let rows_max = rows_max.max(1);
-        let mut differences = self.plan_deltas(compacted, rows_max)?;
-        let counted = differences.as_mut().map(|plan| std::mem::take(&mut plan.counted)).unwrap_or_default();
-        let early_end = differences.as_ref().and_then(write::deltas::Deltas::early_end);
+        let mut deltas = self.plan_deltas(compacted, rows_max)?;
+        let counted = deltas.as_mut().map(|plan| std::mem::take(&mut plan.counted)).unwrap_or_default();
+        let early_end = deltas.as_ref().and_then(write::deltas::Deltas::early_end);
         let step = |txn: &BaseTxn<'_>, before: &Meta| {
-            let meta = differences.as_ref().map_or(Ok(*before), |differences| differences.write(txn, before))?;
+            let meta = deltas.as_ref().map_or(Ok(*before), |deltas| deltas.write(txn, before))?;
             write::sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)
         };
         let report =

@@ -88,7 +88,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     if found == expected {
         return Ok(());
     }
-    let reason = format!("one of the last two commits is damaged; a repair finds {}", found.deltas_from(&expected));
+    let reason = format!("one of the last two commits is damaged; a repair finds {}", found.diff_from(&expected));
     Err(Error::corrupt(path.display().to_string(), reason))
 }
 
@@ -217,20 +217,20 @@ const MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 
 /// Opens a file that redb made. Errors: `Corrupt`, `Io`.
 pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>, Error> {
-    let place = path.display().to_string();
+    let location = path.display().to_string();
     let file = fs.open(path, mode).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Error::corrupt(&place, "the file is missing"),
-        _ => Error::io(format!("opening {place}"), &error),
+        ErrorKind::NotFound => Error::corrupt(&location, "the file is missing"),
+        _ => Error::io(format!("opening {location}"), &error),
     })?;
-    let reading = |error| Error::io(format!("reading {place}"), &error);
+    let reading = |error| Error::io(format!("reading {location}"), &error);
     let len = file.len().map_err(reading)?;
     if len < PAGE_BYTES as u64 {
-        return Err(Error::corrupt(&place, format!("the file is cut short: it has {len} bytes")));
+        return Err(Error::corrupt(&location, format!("the file is cut short: it has {len} bytes")));
     }
     let mut magic = [0; MAGIC.len()];
     file.read_at(0, &mut magic).map_err(reading)?;
     if magic != MAGIC {
-        return Err(Error::corrupt(&place, "not a file of redb"));
+        return Err(Error::corrupt(&location, "not a file of redb"));
     }
     Ok(file)
 }
@@ -262,7 +262,7 @@ fn closed_database(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Arc<ReadOnly
     Ok(database)
 }
 
-fn closed_snapshot(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<BaseReader, Error> {
+fn closed_reader(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<BaseReader, Error> {
     BaseReader::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
 }
 
@@ -285,7 +285,7 @@ pub(super) fn database_beside(
 
 /// The log position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
-    let Applied { position, digest, .. } = closed_snapshot(fs, path)?.applied();
+    let Applied { position, digest, .. } = closed_reader(fs, path)?.applied();
     Ok(Held { position, digest })
 }
 
@@ -296,7 +296,7 @@ pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc
 
 /// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
-    Ok(closed_snapshot(fs, path)?.stored_format()?.number)
+    Ok(closed_reader(fs, path)?.stored_format()?.number)
 }
 
 /// True if the file has a format or a feature that this release does not know. False if it cannot be read.

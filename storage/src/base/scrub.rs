@@ -257,12 +257,12 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
         TableId::History => TableId::Index,
         _ => return Ok("a row is missing, or is one too many".to_owned()),
     };
-    let mut looked_at = 0;
+    let mut rows_checked = 0;
     let mut missing = None;
-    let mut look = |key: &[u8], row: &[u8]| {
-        looked_at += 1;
+    let mut visit_row = |key: &[u8], row: &[u8]| {
+        rows_checked += 1;
         if other.is_chunk(key) {
-            return Ok(looked_at < LOCATE_ROWS);
+            return Ok(rows_checked < LOCATE_ROWS);
         }
         missing = match table {
             TableId::Index => {
@@ -273,9 +273,9 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
             }
             _ => missing_of(reader, &layout::versions_of(key, row)?)?,
         };
-        Ok(missing.is_none() && looked_at < LOCATE_ROWS)
+        Ok(missing.is_none() && rows_checked < LOCATE_ROWS)
     };
-    reader.rows_behind(other, &[], &mut look)?;
+    reader.rows_behind(other, &[], &mut visit_row)?;
     let rows = reader.open_table(table)?;
     let ends = (rows.first().in_table(table.name())?, rows.last().in_table(table.name())?);
     Ok(match (missing, ends) {
@@ -366,8 +366,8 @@ impl Base {
         let did = result.map_err(|error| self.named(error)).inspect_err(|error| {
             if matches!(error, Error::Corrupt { .. }) {
                 // Reads notice a damaged page too, but not a contradiction among intact pages.
-                let is_page_damaged = matches!(verdict.worst(), Some((Severity::Unwritable, _)));
-                verdict.record(if is_page_damaged { Severity::Unwritable } else { Severity::Inconsistent }, error);
+                let is_page_corrupt = matches!(verdict.worst(), Some((Severity::Unwritable, _)));
+                verdict.record(if is_page_corrupt { Severity::Unwritable } else { Severity::Inconsistent }, error);
             }
         })?;
         let damage: Vec<Error> = did.damage.into_iter().map(|error| self.named(error)).collect();
@@ -390,7 +390,7 @@ impl Base {
         if found != written {
             return Err(Error::corrupt(
                 "meta",
-                format!("it differs from the last commit: {}", found.deltas_from(&written)),
+                format!("it differs from the last commit: {}", found.diff_from(&written)),
             ));
         }
         let did = scrub.step(&reader, bytes_max)?;

@@ -85,7 +85,7 @@ impl Sources {
             Some(known) => known.clone(),
             None => self.base.get(key, at)?,
         };
-        Ok(stored.map(|(place, version)| FoundVersion::in_base(Bytes::copy_from_slice(key), place, version)))
+        Ok(stored.map(|(at, version)| FoundVersion::in_base(Bytes::copy_from_slice(key), at, version)))
     }
 
     /// The key as it is at `at`; `None` if it does not exist there.
@@ -118,7 +118,7 @@ impl Sources {
         let mut cut = None;
         let mut recent = recent.into_iter().peekable();
         let mut found: Vec<FoundVersion> = Vec::with_capacity(recent.len());
-        let mut visit = |key: Bytes, place, version| {
+        let mut visit = |key: Bytes, at, version| {
             if visited == limit {
                 cut = Some(key);
                 return false;
@@ -128,7 +128,7 @@ impl Sources {
                 found.push(FoundVersion::Recent(change));
             }
             if recent.peek().is_none_or(|change| change.key != key) {
-                found.push(FoundVersion::in_base(key, place, version));
+                found.push(FoundVersion::in_base(key, at, version));
             }
             true
         };
@@ -145,7 +145,7 @@ impl Sources {
     pub(crate) fn key_value(&self, found: &FoundVersion) -> Result<KeyValue, Error> {
         let mut kv = found.without_value();
         kv.value = match found.value_in_history() {
-            Some(place) => self.base.value(place)?,
+            Some(at) => self.base.value(at)?,
             None => found.value_at_hand().cloned().unwrap_or_default(),
         };
         Ok(kv)
@@ -289,12 +289,12 @@ impl FoundVersion {
     /// The estimated memory of this entry in a result list, in bytes. Excludes a recent change, which is shared.
     pub(crate) fn weight(&self) -> usize {
         // The list grows by doubling.
-        let place = 2 * std::mem::size_of::<FoundVersion>();
+        let at = 2 * std::mem::size_of::<FoundVersion>();
         match self {
-            FoundVersion::Recent(_) => place,
+            FoundVersion::Recent(_) => at,
             FoundVersion::Base(found) => {
                 let value = self.value_at_hand().map_or(0, Bytes::len);
-                place + std::mem::size_of::<StoredVersion>() + allocated(found.key.len()) + allocated(value)
+                at + std::mem::size_of::<StoredVersion>() + allocated(found.key.len()) + allocated(value)
             }
         }
     }

@@ -18,7 +18,7 @@ use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetched_in_steps};
 const STEP: usize = 1000;
 
 /// The most keys that a result list preallocates.
-const ROOM_MAX: usize = 1 << 16;
+const PREALLOCATED_KEYS_MAX: usize = 1 << 16;
 
 /// The bytes that a scan collects between two permit checks.
 const ASK_BYTES: usize = 64 << 10;
@@ -173,7 +173,7 @@ impl RangeReader<'_> {
         let range = &request.range;
         // Preallocate if the count is known: a growing list is copied repeatedly.
         let known = self.known.and_then(|known| usize::try_from(known).ok()).unwrap_or(0);
-        let mut found = Vec::with_capacity(wanted.min(known).min(ROOM_MAX));
+        let mut found = Vec::with_capacity(wanted.min(known).min(PREALLOCATED_KEYS_MAX));
         let step = wanted.saturating_add(1).min(small!(STEP, 2));
         let mut visited = 0;
         let mut bytes = 0;

@@ -162,7 +162,7 @@ impl Question {
 }
 
 /// A range at a revision: from a key to an end (`None`: open).
-type CountPlace = (Bytes, Option<Bytes>, Revision);
+type CountKey = (Bytes, Option<Bytes>, Revision);
 
 /// Cached counts of ranges at fixed revisions. At the limit the oldest is evicted.
 #[derive(Debug, Default)]
@@ -172,29 +172,29 @@ pub(crate) struct RangeCounts {
 
 #[derive(Debug, Default)]
 struct RangeCountsInner {
-    known: HashMap<CountPlace, i64>,
-    order: VecDeque<CountPlace>,
+    known: HashMap<CountKey, i64>,
+    order: VecDeque<CountKey>,
 }
 
 /// The most counts cached, and so the most lists that can page at once without recounting.
 const LIMIT: usize = 1024;
 
 /// Ranges with longer bounds are not cached: a key can be as large as a request.
-const PLACE_BYTES_MAX: usize = 4 << 10;
+const BOUNDS_BYTES_MAX: usize = 4 << 10;
 
 impl RangeCounts {
     /// Remembers that [start, end) holds `count` keys at `revision`.
     pub(crate) fn remember(&self, start: Bytes, end: Option<&Bytes>, revision: Revision, count: i64) {
-        if start.len() + end.map_or(0, Bytes::len) > PLACE_BYTES_MAX {
+        if start.len() + end.map_or(0, Bytes::len) > BOUNDS_BYTES_MAX {
             return;
         }
         // Copied, because the key of a request holds all of the request in memory.
         let start = Bytes::copy_from_slice(&start);
         let end = end.map(|end| Bytes::copy_from_slice(end));
         let mut inner = lock(&self.inner);
-        let place = (start, end, revision);
-        if inner.known.insert(place.clone(), count).is_none() {
-            inner.order.push_back(place);
+        let cache_key = (start, end, revision);
+        if inner.known.insert(cache_key.clone(), count).is_none() {
+            inner.order.push_back(cache_key);
         }
         if inner.order.len() > LIMIT
             && let Some(oldest) = inner.order.pop_front()

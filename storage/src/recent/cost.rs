@@ -17,14 +17,14 @@ pub(crate) const INLINE_MAX_BYTES: usize = 64;
 pub(crate) const DELETION_BYTES: u64 = 320;
 
 /// The bytes of a page that are available for rows.
-const PAGE_ROOM: u64 = PAGE_BYTES as u64 - 64;
+const PAGE_CAPACITY: u64 = PAGE_BYTES as u64 - 64;
 /// redb's overhead per row.
 const ROW_BYTES: u64 = 8;
 /// Our overhead per row of `history` and of `index`: revisions, metadata and checksums.
 const HISTORY_ROW_BYTES: u64 = 24;
 const INDEX_ROW_BYTES: u64 = 40;
-/// Split values grow by `1 / PIECE_SHARE`: each page needs a row, and very short page ends stay unused.
-const PIECE_SHARE: u64 = 64;
+/// Split values grow by `1 / CHUNK_SHARE`: each page needs a row, and very short page ends stay unused.
+const CHUNK_SHARE: u64 = 64;
 /// The size of a row in any other table.
 const SMALL_ROW_BYTES: u64 = 64;
 
@@ -82,12 +82,12 @@ fn scattered_bytes(key: u64, rest: u64) -> u64 {
 /// The page bytes of a stored row outside `history`, with its share of the branches: they hold one key for each leaf.
 pub(crate) fn keyed_row_bytes(key: u64, rest: u64) -> u64 {
     let leaf = whole_row_bytes(key + rest);
-    leaf + leaf * key.min(PAGE_ROOM) / PAGE_ROOM
+    leaf + leaf * key.min(PAGE_CAPACITY) / PAGE_CAPACITY
 }
 
 /// The page bytes of a stored row of `history`. A piece of a value fills the rest of its page.
 pub(crate) fn history_row_bytes(row: u64) -> u64 {
-    if row + ROW_BYTES <= PAGE_ROOM { packed_bytes(row) } else { whole_row_bytes(row) }
+    if row + ROW_BYTES <= PAGE_CAPACITY { packed_bytes(row) } else { whole_row_bytes(row) }
 }
 
 /// The page bytes of a row packed among rows of its size. A row that can be split fills the rest of a page.
@@ -98,7 +98,7 @@ fn packed_bytes(row: u64) -> u64 {
 /// The page bytes of a row that is not split, packed among rows of its size. Larger pages are powers of two.
 fn whole_row_bytes(row: u64) -> u64 {
     let row = row + ROW_BYTES;
-    match PAGE_ROOM / row {
+    match PAGE_CAPACITY / row {
         0 => row.next_power_of_two(),
         rows => (PAGE_BYTES as u64).div_ceil(rows),
     }
@@ -106,7 +106,7 @@ fn whole_row_bytes(row: u64) -> u64 {
 
 /// The page bytes of data that is split to fill its pages.
 pub(crate) fn split_bytes(bytes: u64) -> u64 {
-    bytes + bytes / PIECE_SHARE
+    bytes + bytes / CHUNK_SHARE
 }
 
 #[cfg(test)]

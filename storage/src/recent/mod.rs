@@ -150,8 +150,8 @@ impl Part {
         if end.is_some_and(|end| end <= start) {
             return scanned;
         }
-        for (looked_at, (key, versions)) in data.keys.range::<[u8], _>(bounds).enumerate() {
-            if looked_at == limit {
+        for (visited, (key, versions)) in data.keys.range::<[u8], _>(bounds).enumerate() {
+            if visited == limit {
                 scanned.horizon = Some(key.clone());
                 break;
             }
@@ -288,18 +288,18 @@ mod tests {
     use crate::api::change::ChangeKind;
 
     /// A part with changes at these places, each of a key of its own and as heavy as any other.
-    fn part(places: &[(i64, i64)]) -> (Part, usize) {
+    fn part(revision_pairs: &[(i64, i64)]) -> (Part, usize) {
         let part = Part::default();
         let change = |(main, sub): (i64, i64)| Change {
             key: Bytes::from(format!("{main:03}/{sub}")),
             at: RevisionPair { main: Revision(main), sub },
             kind: ChangeKind::Tombstone,
         };
-        places.iter().for_each(|place| part.write().push(change(*place)));
+        revision_pairs.iter().for_each(|at| part.write().push(change(*at)));
         (part, change((1, 0)).weight())
     }
 
-    fn places(changes: &[Arc<Change>]) -> Vec<(i64, i64)> {
+    fn revision_pairs(changes: &[Arc<Change>]) -> Vec<(i64, i64)> {
         changes.iter().map(|change| (change.at.main.0, change.at.sub)).collect()
     }
 
@@ -316,7 +316,12 @@ mod tests {
     fn changes_come_in_whole_revisions_one_at_least() {
         let (part, weight) = part(&[(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
         let taken = |from, upto, max| {
-            places(&part.changes(RevisionPair { main: Revision(from), sub: 0 }, Revision(upto), max, usize::MAX))
+            revision_pairs(&part.changes(
+                RevisionPair { main: Revision(from), sub: 0 },
+                Revision(upto),
+                max,
+                usize::MAX,
+            ))
         };
         assert_eq!(taken(1, 9, usize::MAX), [(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
         assert_eq!(taken(3, 5, usize::MAX), [(3, 0), (3, 1), (3, 2), (5, 0)]);
@@ -327,9 +332,10 @@ mod tests {
     }
 
     #[test]
-    fn changes_below_a_place_come_from_the_end_one_at_least() {
+    fn changes_below_a_revision_pair_come_from_the_end_one_at_least() {
         let (part, weight) = part(&[(2, 0), (3, 0), (3, 1), (5, 0)]);
-        let taken = |main, sub, max| places(&part.changes_below(RevisionPair { main: Revision(main), sub }, max));
+        let taken =
+            |main, sub, max| revision_pairs(&part.changes_below(RevisionPair { main: Revision(main), sub }, max));
         assert_eq!(taken(9, 0, usize::MAX), [(2, 0), (3, 0), (3, 1), (5, 0)]);
         assert_eq!(taken(3, 1, usize::MAX), [(2, 0), (3, 0)]);
         assert_eq!(taken(9, 0, 1), [(5, 0)]);
@@ -343,7 +349,7 @@ mod tests {
         let scan = |start: &str, end: Option<&str>, at, limit| {
             let at = RevisionPair::last_of(Revision(at));
             let scanned = part.scan(start.as_bytes(), end.map(str::as_bytes), at, limit);
-            (places(&scanned.found), scanned.horizon)
+            (revision_pairs(&scanned.found), scanned.horizon)
         };
         assert_eq!(scan("", None, 9, 9), (vec![(2, 0), (3, 0), (4, 0), (5, 0)], None));
         assert_eq!(scan("003", Some("005"), 9, 2), (vec![(3, 0), (4, 0)], None));

@@ -59,10 +59,10 @@ impl Output {
     /// Appends the first `len` bytes of `source`.
     #[inline]
     fn append(&mut self, source: &[u8], len: usize) -> Option<()> {
-        let room = self.bytes.get_mut(self.end..)?;
-        match (source.first_chunk::<BLOCK_BYTES>(), room.first_chunk_mut()) {
-            (Some(block), Some(place)) if len <= BLOCK_BYTES => *place = *block,
-            _ => room.get_mut(..len)?.copy_from_slice(source.get(..len)?),
+        let spare = self.bytes.get_mut(self.end..)?;
+        match (source.first_chunk::<BLOCK_BYTES>(), spare.first_chunk_mut()) {
+            (Some(block), Some(target)) if len <= BLOCK_BYTES => *target = *block,
+            _ => spare.get_mut(..len)?.copy_from_slice(source.get(..len)?),
         }
         self.end += len;
         Some(())

@@ -20,7 +20,7 @@ const VERSION_STRIDE: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     bytes: &'a [u8],
-    places: Places,
+    offsets: Offsets,
 }
 
 impl<'a> Context<'a> {
@@ -39,25 +39,25 @@ impl<'a> Context<'a> {
     }
 
     fn new(bytes: &'a [u8], stride: usize) -> Context<'a> {
-        let mut places = Places::new(2 * bytes.len() / stride);
+        let mut offsets = Offsets::new(2 * bytes.len() / stride);
         for (at, word) in (0..).step_by(stride).map_while(|at| Some((at, word_at(bytes, at)?))) {
-            places.replace(word, at);
+            offsets.replace(word, at);
         }
-        Context { bytes, places }
+        Context { bytes, offsets }
     }
 }
 
 /// The last place of each hash. A slot may name any place, so the bytes there must be compared.
 #[derive(Debug)]
-struct Places {
+struct Offsets {
     slots: Vec<u32>,
     bits: u32,
 }
 
-impl Places {
-    fn new(slots: usize) -> Places {
+impl Offsets {
+    fn new(slots: usize) -> Offsets {
         let bits = slots.next_power_of_two().ilog2().clamp(6, SLOT_BITS_MAX);
-        Places { slots: vec![0; 1 << bits], bits }
+        Offsets { slots: vec![0; 1 << bits], bits }
     }
 
     #[inline]
@@ -68,15 +68,15 @@ impl Places {
 
     #[inline]
     fn get(&self, word: u64) -> usize {
-        self.slots.get(self.slot(word)).map_or(0, |place| *place as usize)
+        self.slots.get(self.slot(word)).map_or(0, |offset| *offset as usize)
     }
 
     /// Notes a place, and returns the one before.
     #[inline]
     fn replace(&mut self, word: u64, at: usize) -> usize {
         let slot = self.slot(word);
-        let place = u32::try_from(at).unwrap_or(0);
-        self.slots.get_mut(slot).map_or(0, |slot| std::mem::replace(slot, place) as usize)
+        let offset = u32::try_from(at).unwrap_or(0);
+        self.slots.get_mut(slot).map_or(0, |slot| std::mem::replace(slot, offset) as usize)
     }
 }
 
@@ -92,7 +92,7 @@ struct Repetition {
 struct Search<'a> {
     value: &'a [u8],
     context: &'a Context<'a>,
-    seen: Places,
+    seen: Offsets,
     /// The steps so far encode the value up to here.
     done: usize,
     /// The distance of the last copy from the context. After a changed field, a difference goes on at this distance.
@@ -104,7 +104,7 @@ pub(crate) fn encode(value: &[u8], context: &Context<'_>, bytes_max: usize) -> O
     if value.len().max(context.bytes.len()) > VALUE_BYTES_MAX {
         return None;
     }
-    let seen = Places::new(value.len() / 4);
+    let seen = Offsets::new(value.len() / 4);
     let mut search = Search { value, context, seen, done: 0, context_distance: context.bytes.len() };
     let mut steps = Vec::new();
     while let Some(found) = search.next_repetition() {
@@ -142,7 +142,7 @@ impl Search<'_> {
     fn longest_at(&mut self, at: usize, word: u64) -> Option<Repetition> {
         let context = self.context.bytes;
         let earlier = self.seen.replace(word, at);
-        let hashed = self.context.places.get(word);
+        let hashed = self.context.offsets.get(word);
         let aligned = (context.len() + at).saturating_sub(self.context_distance);
         let mut longest: Option<Repetition> = None;
         let mut compare = |source: &[u8], from: usize, distance: usize| {

@@ -13,7 +13,7 @@ fn value_from(context: &[u8], rng: &mut Rng) -> Vec<u8> {
     for _ in 0..rng.below(30) {
         let most = *rng.pick(&[4, 20, 40, 40, 300, 300, 9000]);
         let len = rng.below(most);
-        let piece_of = |bytes: &[u8], rng: &mut Rng| -> Vec<u8> {
+        let chunk_of = |bytes: &[u8], rng: &mut Rng| -> Vec<u8> {
             bytes.iter().skip(rng.below(bytes.len() + 1)).take(len).copied().collect()
         };
         value.extend(match rng.below(4) {
@@ -22,8 +22,8 @@ fn value_from(context: &[u8], rng: &mut Rng) -> Vec<u8> {
                 let period = 1 + rng.below(40);
                 rng.bytes(period).into_iter().cycle().take(len).collect()
             }
-            2 => piece_of(context, rng),
-            _ => piece_of(&value, rng),
+            2 => chunk_of(context, rng),
+            _ => chunk_of(&value, rng),
         });
     }
     value
@@ -126,7 +126,7 @@ fn random_and_endless_values_are_not_encoded() {
 }
 
 #[test]
-fn a_difference_is_little_more_than_the_changed_bytes() {
+fn a_delta_is_little_more_than_the_changed_bytes() {
     let mut rng = Rng::new(2);
     let next = rng.bytes(10_000);
     let value = [&next[..3000], &rng.bytes(50), &next[3020..7000], &rng.bytes(10), &next[7010..]].concat();

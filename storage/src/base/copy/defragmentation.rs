@@ -289,7 +289,7 @@ fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
         return Ok(copy);
     }
     copy.halt();
-    Err(Error::corrupt("base", format!("its copy has {}", found.deltas_from(original))))
+    Err(Error::corrupt("base", format!("its copy has {}", found.diff_from(original))))
 }
 
 fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {

@@ -13,12 +13,12 @@ pub(super) struct Inlining {
     /// The page that the copy is filling.
     page: Page,
     /// The new rows less the pointers.
-    difference: Sum,
+    delta: Sum,
 }
 
 impl Inlining {
     pub(super) fn new() -> Inlining {
-        Inlining { page: Page::EMPTY, difference: Sum::default() }
+        Inlining { page: Page::EMPTY, delta: Sum::default() }
     }
 
     /// Calls `write` with the rows that stand for this one, and returns their bytes. Errors: `Corrupt`, `Io`; those of
@@ -38,9 +38,9 @@ impl Inlining {
         let user_key = layout::read_history_row(key, row)?.key;
         let mut rows = Vec::new();
         let bytes = history_rows::push_value(at, user_key, &reader.read(pointer)?, &mut self.page, &mut rows);
-        self.difference.subtract(TableId::History, key, row);
+        self.delta.subtract(TableId::History, key, row);
         for (key, row) in &rows {
-            self.difference.add(TableId::History, key, row);
+            self.delta.add(TableId::History, key, row);
             write(key, row)?;
         }
         Ok(bytes)
@@ -50,8 +50,8 @@ impl Inlining {
     pub(super) fn meta_of_copy(&self, original: Meta) -> Meta {
         let mut sums = original.sums;
         let Sum { rows, checksums } = sums.of(TableId::History);
-        let rows = rows.wrapping_add(self.difference.rows);
-        sums.set(TableId::History, Sum { rows, checksums: checksums.wrapping_add(self.difference.checksums) });
+        let rows = rows.wrapping_add(self.delta.rows);
+        sums.set(TableId::History, Sum { rows, checksums: checksums.wrapping_add(self.delta.checksums) });
         Meta { sums, features: original.features.without_value_files(), ..original }
     }
 }

@@ -114,7 +114,7 @@ impl Iterator for StatePieces {
         }
         let (number, behind) = self.next.take()?;
         let Some(table) = self.reader.meta.sums.tables().nth(number) else {
-            return Some(Ok(last_piece(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
+            return Some(Ok(last_chunk(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
         };
         let mut chunk = vec![table as u8];
         let stopped = if self.is_decoded && table == TableId::History {
@@ -146,7 +146,7 @@ fn first_chunk(meta: &Meta) -> Option<Vec<u8>> {
     })
 }
 
-fn last_piece(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
+fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
     let mut chunk = vec![LAST];
     chunk.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
     push_applied(&mut chunk, &meta.applied);
@@ -162,17 +162,17 @@ pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,
     file: &Path,
     cache_bytes: usize,
-    pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+    chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
 ) -> Result<Position, Error> {
-    const PLACE: &str = "the state of another member";
+    const LOCATION: &str = "the state of another member";
     let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
-    for chunk in pieces {
+    for chunk in chunks {
         let chunk = chunk?;
-        let mut fields = Fields::new(PLACE, chunk.as_ref());
+        let mut fields = Fields::new(LOCATION, chunk.as_ref());
         let kind = fields.u8()?;
         if kind == FEATURES {
             let format = StoredFormat::with_names(fields.u32()?, &mut fields)?;
-            builder.take_features(format.features(&format!("receiving {PLACE}"))?);
+            builder.take_features(format.features(&format!("receiving {LOCATION}"))?);
             continue;
         }
         let Some(table) = TableId::ALL.get(usize::from(kind)) else {
@@ -183,16 +183,16 @@ pub(crate) fn receive(
             builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
             let base = builder.finish(applied, cursor)?;
             let reader = base.reader()?;
-            let is_whole = last_piece(&reader.meta, reader.kept()) == chunk.as_ref();
+            let is_whole = last_chunk(&reader.meta, reader.kept()) == chunk.as_ref();
             base.halt();
             return is_whole
                 .then_some(applied.position)
-                .ok_or_else(|| Error::corrupt(PLACE, "its format or its sums differ"));
+                .ok_or_else(|| Error::corrupt(LOCATION, "its format or its sums differ"));
         };
         while !fields.is_empty() {
             let mut take = || fields.u64().and_then(|len| fields.take(len));
             builder.append(*table, take()?, take()?)?;
         }
     }
-    Err(Error::corrupt(PLACE, "it ends early"))
+    Err(Error::corrupt(LOCATION, "it ends early"))
 }

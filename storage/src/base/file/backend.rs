@@ -23,7 +23,7 @@ const AHEAD_SHARE: u64 = 8;
 
 /// The length of the file, and the ends of its allocated and written parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FileRoom {
+struct FileSpace {
     /// As redb set it; sparse beyond `allocated_to`.
     len: u64,
     /// Everything below has real blocks.
@@ -34,7 +34,7 @@ struct FileRoom {
     ahead_max: u64,
 }
 
-impl FileRoom {
+impl FileSpace {
     fn step(&self) -> u64 {
         (self.written_to / 16).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX)
     }
@@ -45,7 +45,7 @@ struct SharedFile {
     file: Arc<dyn File>,
     /// `None` for a salvage, which reads what is left of damaged pages.
     guard: Option<Arc<PageGuard>>,
-    room: Mutex<FileRoom>,
+    space: Mutex<FileSpace>,
     halted: AtomicBool,
     read_only: AtomicBool,
     skips_syncs: AtomicBool,
@@ -67,7 +67,7 @@ impl Backend {
         Ok(Backend(Arc::new(SharedFile {
             file,
             guard: guard.cloned(),
-            room: Mutex::new(FileRoom { len, allocated_to, written_to: allocated_to, ahead_max: u64::MAX }),
+            space: Mutex::new(FileSpace { len, allocated_to, written_to: allocated_to, ahead_max: u64::MAX }),
             halted: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
             skips_syncs: AtomicBool::new(false),
@@ -124,32 +124,32 @@ impl Backend {
 
     /// The end of the written part: an upper bound for the bytes that any commit has in use.
     pub(crate) fn written_to(&self) -> u64 {
-        self.room().written_to
+        self.space().written_to
     }
 
     /// Limits the allocations ahead to a share of the free `bytes` that the next commit does not need. A step and the gap
     /// before it may be several times as large as the commit, and their blocks never count as free again.
     pub(crate) fn allow_ahead(&self, bytes: u64) {
-        self.room().ahead_max = bytes / AHEAD_SHARE;
+        self.space().ahead_max = bytes / AHEAD_SHARE;
     }
 
     /// Makes `allocated_to` at least `wanted`, rounded up to a step, but not more than the file's length. If that is
     /// not allowed, each write obtains its own blocks.
-    fn allocate_to(&self, room: &mut FileRoom, wanted: u64) -> io::Result<()> {
-        let step = room.step();
-        let target = wanted.div_ceil(step).saturating_mul(step).min(room.len);
-        let bytes = target.saturating_sub(room.allocated_to);
-        if (1..=room.ahead_max).contains(&bytes) {
-            self.0.file.allocate(room.allocated_to, bytes)?;
-            room.allocated_to = target;
-            room.ahead_max -= bytes;
+    fn allocate_to(&self, space: &mut FileSpace, wanted: u64) -> io::Result<()> {
+        let step = space.step();
+        let target = wanted.div_ceil(step).saturating_mul(step).min(space.len);
+        let bytes = target.saturating_sub(space.allocated_to);
+        if (1..=space.ahead_max).contains(&bytes) {
+            self.0.file.allocate(space.allocated_to, bytes)?;
+            space.allocated_to = target;
+            space.ahead_max -= bytes;
         }
         Ok(())
     }
 
-    fn room(&self) -> MutexGuard<'_, FileRoom> {
+    fn space(&self) -> MutexGuard<'_, FileSpace> {
         // A panic under this lock leaves the numbers valid.
-        lock(&self.0.room)
+        lock(&self.0.space)
     }
 
     fn check(&self) -> io::Result<()> {
@@ -163,13 +163,13 @@ impl Backend {
     }
 
     fn before_write(&self, end: u64) -> io::Result<()> {
-        let mut room = self.room();
-        room.len = room.len.max(end);
-        if end > room.allocated_to.max(room.written_to).saturating_add(GAP_STEPS_MAX * room.step()) {
+        let mut space = self.space();
+        space.len = space.len.max(end);
+        if end > space.allocated_to.max(space.written_to).saturating_add(GAP_STEPS_MAX * space.step()) {
             return Ok(());
         }
-        self.allocate_to(&mut room, end)?;
-        room.written_to = room.written_to.max(end);
+        self.allocate_to(&mut space, end)?;
+        space.written_to = space.written_to.max(end);
         Ok(())
     }
 }
@@ -191,10 +191,14 @@ impl redb::StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.check_change()?;
-        let mut room = self.room();
+        let mut space = self.space();
         self.0.file.set_len(len)?;
-        *room =
-            FileRoom { len, allocated_to: room.allocated_to.min(len), written_to: room.written_to.min(len), ..*room };
+        *space = FileSpace {
+            len,
+            allocated_to: space.allocated_to.min(len),
+            written_to: space.written_to.min(len),
+            ..*space
+        };
         Ok(())
     }
 
@@ -210,7 +214,7 @@ impl redb::StorageBackend for Backend {
         self.0.bytes_written.fetch_add(data.len() as u64, Relaxed);
         self.0.unsynced.wrote(offset, data.len() as u64);
         if let Some(guard) = &self.0.guard {
-            guard.note_write(offset, data);
+            guard.record_write(offset, data);
         }
         self.0.file.write_at(offset, data)
     }

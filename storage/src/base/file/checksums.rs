@@ -48,7 +48,7 @@ pub(super) enum PageState {
     Intact,
     /// Only values differ, and their rows fail their own checksums. Every key is intact, so no row can hide.
     AlteredValues,
-    Damaged,
+    Corrupt,
 }
 
 /// The expected content of the pages of one open file.
@@ -64,12 +64,12 @@ impl PageChecksums {
     }
 
     /// Learns the roots. redb verifies the commit that names them.
-    pub(super) fn note_header(&self, header: &[u8]) {
+    pub(super) fn record_header(&self, header: &[u8]) {
         let roots = TableList::BOTH.into_iter().filter_map(|list| list.root(header));
-        self.note_links(roots.map(|root| (root, RowWidths::VARIABLE)), Links::ToTables);
+        self.record_links(roots.map(|root| (root, RowWidths::VARIABLE)), Links::ToTables);
     }
 
-    pub(super) fn note_write(&self, offset: u64, bytes: &[u8]) {
+    pub(super) fn record_write(&self, offset: u64, bytes: &[u8]) {
         let crc = crc32fast::hash(bytes);
         *entry(&mut lock(&self.chunks), offset) = Expected::Written(crc);
     }
@@ -81,23 +81,23 @@ impl PageChecksums {
             return if self.differs_only_in_values(bytes, expected) {
                 PageState::AlteredValues
             } else {
-                PageState::Damaged
+                PageState::Corrupt
             };
         }
 
         if let Expected::Stored(checksum, widths, links @ (Links::ToTables | Links::ToRows)) = expected {
             let page = TreePage { bytes, widths };
             if !page.is_leaf() {
-                self.note_links(page.children().map(|child| (child, widths)), links);
+                self.record_links(page.children().map(|child| (child, widths)), links);
                 *entry(&mut lock(&self.chunks), offset) = Expected::Stored(checksum, widths, Links::Followed);
             } else if links == Links::ToTables {
-                self.note_links(page.tables(), Links::ToRows);
+                self.record_links(page.tables(), Links::ToRows);
             }
         }
         PageState::Intact
     }
 
-    fn note_links(&self, pages: impl Iterator<Item = (PageLink, RowWidths)>, links: Links) {
+    fn record_links(&self, pages: impl Iterator<Item = (PageLink, RowWidths)>, links: Links) {
         let mut chunks = lock(&self.chunks);
         for (page, widths) in pages {
             *entry(&mut chunks, page.offset) = Expected::Stored(page.checksum, widths, links);
@@ -127,7 +127,7 @@ impl Expected {
 }
 
 /// Reads all tables of a list without redb. Returns the offset of a page that is damaged or missing.
-pub(super) fn find_damage(file: &dyn File, header: &[u8], list: TableList) -> io::Result<Option<u64>> {
+pub(super) fn find_corrupt_page(file: &dyn File, header: &[u8], list: TableList) -> io::Result<Option<u64>> {
     let file_len = file.len()?;
     let mut unread = Vec::from_iter(list.root(header).map(|root| (root, RowWidths::VARIABLE, Links::ToTables)));
     let mut bytes = Vec::new();

@@ -26,7 +26,7 @@ pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
         }
         _ => error.to_string(),
     };
-    if is_damage(&error) {
+    if is_corruption(&error) {
         Error::corrupt(place, reason)
     } else {
         Error::Io { doing: format!("base, {place}"), reason }
@@ -37,7 +37,7 @@ pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
 pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>) -> Error {
     match fault(&file.display().to_string(), error.into()) {
         Error::Io { reason, .. } => Error::Io { doing: doing.to_owned(), reason },
-        damage => damage,
+        corruption => corruption,
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn name_file(file: &Path, error: Error) -> Error {
     }
 }
 
-fn is_damage(error: &redb::Error) -> bool {
+fn is_corruption(error: &redb::Error) -> bool {
     match error {
         // A file that ends before a page that it must hold, or that is not redb's.
         redb::Error::Io(error) => matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use crate::api::error::Error;
-use crate::base::file::checksums::{PageChecksums, PageState, RowCorrection, find_damage};
+use crate::base::file::checksums::{PageChecksums, PageState, RowCorrection, find_corrupt_page};
 use crate::base::file::page::{self, COMMITS, HEADER_BYTES, TableList};
 use crate::base::file::verdict::{CorruptionVerdict, Severity};
 use crate::fs::{File, FileSystem, OpenMode};
@@ -72,7 +72,7 @@ impl PageGuard {
         lock(&self.state).has_failed
     }
 
-    pub(crate) fn note_rename(&self, path: &Path) {
+    pub(crate) fn record_rename(&self, path: &Path) {
         path.clone_into(&mut lock(&self.state).path);
     }
 
@@ -87,19 +87,19 @@ impl PageGuard {
     /// Verifies redb's own tables, which only a commit would read. No commit may run. Errors: `Corrupt`, `Io`.
     pub(crate) fn check_system_tables(&self, file: &dyn File) -> Result<(), Error> {
         let header = lock(&self.state).header;
-        let found = find_damage(file, &header, TableList::System)
+        let found = find_corrupt_page(file, &header, TableList::System)
             .map_err(|error| Error::io(format!("reading {}", lock(&self.state).path.display()), &error))?;
         let Some(offset) = found else { return Ok(()) };
 
-        let error = self.damage(mismatch(offset));
+        let error = self.corruption(mismatch(offset));
         self.verdict.record(Severity::Unwritable, &error);
         Err(error)
     }
 
-    pub(super) fn note_write(&self, offset: u64, data: &[u8]) {
+    pub(super) fn record_write(&self, offset: u64, data: &[u8]) {
         match data.first_chunk() {
             Some(header) if offset == 0 => lock(&self.state).header = *header,
-            _ => self.checksums.note_write(offset, data),
+            _ => self.checksums.record_write(offset, data),
         }
     }
 
@@ -117,10 +117,10 @@ impl PageGuard {
             PageState::Intact => Ok(()),
             PageState::AlteredValues => {
                 let reason = format!("a row in the page at offset {offset} does not match its checksum");
-                self.verdict.record(Severity::Rows, &self.damage(reason));
+                self.verdict.record(Severity::Rows, &self.corruption(reason));
                 Ok(())
             }
-            PageState::Damaged => self.refuse(out, mismatch(offset)),
+            PageState::Corrupt => self.refuse(out, mismatch(offset)),
         }
     }
 
@@ -135,18 +135,18 @@ impl PageGuard {
             }
             Some(_) => {
                 lock(&self.state).header = header;
-                self.checksums.note_header(&header);
+                self.checksums.record_header(&header);
                 return Ok(());
             }
         };
 
-        self.verdict.record(Severity::Unwritable, &self.damage(reason.clone()));
+        self.verdict.record(Severity::Unwritable, &self.corruption(reason.clone()));
         Err(io::Error::new(ErrorKind::InvalidData, reason))
     }
 
     fn refuse(&self, page: &mut [u8], reason: String) -> io::Result<()> {
         // The verdict comes first, so that no commit begins once the dead end is in redb's cache.
-        self.verdict.record(Severity::Unwritable, &self.damage(reason.clone()));
+        self.verdict.record(Severity::Unwritable, &self.corruption(reason.clone()));
 
         let mut state = lock(&self.state);
         if state.has_only_readers {
@@ -157,7 +157,7 @@ impl PageGuard {
         Err(io::Error::new(ErrorKind::InvalidData, reason))
     }
 
-    fn damage(&self, reason: String) -> Error {
+    fn corruption(&self, reason: String) -> Error {
         Error::corrupt(lock(&self.state).path.display().to_string(), reason)
     }
 
@@ -182,7 +182,7 @@ impl PageGuard {
 
         if let Some(accident) = accident {
             let reason = format!("the file was {accident} while in use; run `sternpost snapshot save` before any stop");
-            self.verdict.record(Severity::Unwritable, &self.damage(reason));
+            self.verdict.record(Severity::Unwritable, &self.corruption(reason));
         }
         self.verdict.check_writable()
     }
@@ -199,7 +199,7 @@ fn has_only_a_torn_len(file: &dyn File, header: &[u8], len: u64) -> io::Result<b
     }
 
     for list in TableList::BOTH {
-        if find_damage(file, header, list)?.is_some() {
+        if find_corrupt_page(file, header, list)?.is_some() {
             return Ok(false);
         }
     }

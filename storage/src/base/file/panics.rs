@@ -41,7 +41,7 @@ pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Sen
 /// A panic of this crate keeps its text. One of redb tells the user nothing but that a page is damaged.
 fn reason_for(panic: &PanicHookInfo<'_>) -> String {
     let own_sources = file!().trim_end_matches("base/file/panics.rs");
-    if panic.location().is_some_and(|place| place.file().starts_with(own_sources)) {
+    if panic.location().is_some_and(|location| location.file().starts_with(own_sources)) {
         return panic.to_string().replace('\n', " ");
     }
     "a page cannot be decoded".to_owned()

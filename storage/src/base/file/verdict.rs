@@ -31,7 +31,7 @@ struct VerdictState {
     worst: Option<(Severity, Error)>,
     findings: u64,
     /// `None` until the start is accepted, because a refused start changes no file.
-    note: Option<(Arc<dyn FileSystem>, PathBuf)>,
+    marker: Option<(Arc<dyn FileSystem>, PathBuf)>,
     is_stored: bool,
 }
 
@@ -77,14 +77,14 @@ impl CorruptionVerdict {
     /// From now on the note at `path` follows the verdict. `exists` tells whether there is one now.
     pub(crate) fn keep_in(&self, fs: &Arc<dyn FileSystem>, path: PathBuf, exists: bool) {
         let mut state = lock(&self.0);
-        state.note = Some((Arc::clone(fs), path));
+        state.marker = Some((Arc::clone(fs), path));
         state.is_stored = !exists && state.worst.is_none();
         state.store();
     }
 
     /// True after `keep_in`.
     pub(crate) fn is_kept(&self) -> bool {
-        lock(&self.0).note.is_some()
+        lock(&self.0).marker.is_some()
     }
 
     /// Repeats a write of the note that has failed.
@@ -96,7 +96,7 @@ impl CorruptionVerdict {
 impl VerdictState {
     /// A failure is no error of the caller: without the note, the next read of the damage finds it again.
     fn store(&mut self) {
-        let Some((fs, path)) = &self.note else { return };
+        let Some((fs, path)) = &self.marker else { return };
         if self.is_stored {
             return;
         }

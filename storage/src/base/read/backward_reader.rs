@@ -16,7 +16,7 @@ use crate::base::file::errors::InTable;
 use crate::base::schema::layout;
 
 /// Changes up to this size share one allocation, in bytes.
-const ROOM_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// A reader between two steps.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl BackwardReader {
         }
         let mut bytes = 0;
         let mut reader = base.files.reader();
-        let mut room = BytesMut::new();
+        let mut buffer = BytesMut::new();
         let end = layout::history_key(self.below);
         let mut rows = base.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(stored) = PinnedValue::previous(&mut rows)? {
@@ -70,10 +70,10 @@ impl BackwardReader {
             let mut passed = stored.row_bytes();
             if wanted(ChangeHead { key: row.key, at, is_tombstone, next: extracted.map(|(_, next)| next) })? {
                 let stored = base.fetched(stored, &mut reader)?;
-                room.reserve(ROOM_BYTES);
+                buffer.reserve(BUFFER_BYTES);
                 let change = match extracted {
-                    Some((version, _)) => joined(&stored, version, &mut room)?,
-                    None => base.indexed(stored.row()?.key, at, |version| joined(&stored, version, &mut room))?,
+                    Some((version, _)) => joined(&stored, version, &mut buffer)?,
+                    None => base.indexed(stored.row()?.key, at, |version| joined(&stored, version, &mut buffer))?,
                 };
                 passed = change.weight();
                 visit(&change);

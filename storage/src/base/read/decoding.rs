@@ -38,16 +38,16 @@ impl BaseReader {
 
     /// The rows of the version at `at`, if base has it. Errors: `Corrupt`, `Io`.
     pub(crate) fn pinned(&self, at: RevisionPair) -> Result<Option<PinnedValue<'_>>, Error> {
-        let place = layout::history_key(at);
-        let mut rows = self.history.lower_bound(Bound::Included(place.as_slice())).in_table("history")?;
+        let row_key = layout::history_key(at);
+        let mut rows = self.history.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
         PinnedValue::next(&mut rows, |found| found == at)
     }
 
     /// The encoding of the version at `at`; `None` if it has none, or its row is damaged. Errors: `Corrupt`, `Io`.
     pub(crate) fn encoding_at(&self, at: RevisionPair) -> Result<Option<Encoding>, Error> {
-        let place = layout::history_key(at);
-        let row = self.history.get(place.as_slice()).in_table("history")?;
-        Ok(row.and_then(|row| layout::encoding(&place, row.value())))
+        let row_key = layout::history_key(at);
+        let row = self.history.get(row_key.as_slice()).in_table("history")?;
+        Ok(row.and_then(|row| layout::encoding(&row_key, row.value())))
     }
 
     /// The bytes that the steps of a version copy from. Follows differences up to a whole value, and decodes them on
@@ -59,7 +59,7 @@ impl BaseReader {
         reader: &mut ValueReader<'_>,
     ) -> Result<Bytes, Error> {
         let Some(mut next) = encoding.next else { return Ok(Bytes::from_static(codec::DICTIONARY)) };
-        let mut differences = Vec::new();
+        let mut deltas = Vec::new();
         let whole = loop {
             let lacking =
                 || unreadable(version, &format!("it is a difference from revision {}, which is lost", next.main));
@@ -67,13 +67,13 @@ impl BaseReader {
             let Some(encoding @ Encoding { next: Some(after), .. }) = newer.encoding()? else {
                 break self.fetched(newer, reader)?.value();
             };
-            differences.push((newer, encoding));
-            if differences.len() >= CHAIN_MAX {
+            deltas.push((newer, encoding));
+            if deltas.len() >= CHAIN_MAX {
                 return Err(unreadable(version, "its differences lead to no whole value"));
             }
             next = after;
         };
-        differences.iter().rev().try_fold(whole, |context, (newer, encoding)| decoded(newer, *encoding, &context))
+        deltas.iter().rev().try_fold(whole, |context, (newer, encoding)| decoded(newer, *encoding, &context))
     }
 
     /// Decodes each encoded value that can be read. Errors: `Corrupt`, `Io`.
@@ -82,11 +82,11 @@ impl BaseReader {
             return Ok(());
         }
         let compacted = self.applied().compacted;
-        let retained = self.kept().map_or(OldestRetained::even(compacted), |kept| kept.retained(compacted));
+        let oldest_by_key = self.kept().map_or(OldestRetained::even(compacted), |kept| kept.retained(compacted));
         self.each_row(TableId::History, |key, row| {
             let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
             // Below the floor of a key, versions go in any order.
-            let oldest_retained = retained.of(layout::checked_history_row(row)?.key);
+            let oldest_retained = oldest_by_key.of(layout::checked_history_row(row)?.key);
             if encoding.next.is_some_and(|next| next.main <= oldest_retained) {
                 return Ok(());
             }

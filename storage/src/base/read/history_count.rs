@@ -25,7 +25,7 @@ pub(crate) struct CountedStretch {
     pub(crate) upto: Revision,
     pub(crate) changes: usize,
     /// True if corrupt rows went uncounted.
-    pub(crate) has_damage: bool,
+    pub(crate) has_corruption: bool,
     pub(crate) counts: Vec<PrefixCount>,
 }
 
@@ -62,7 +62,7 @@ impl CountedStretch {
     pub(crate) const SHORT_CHANGES: usize = CHANGES_MAX / 8;
 
     fn empty(behind: Revision) -> CountedStretch {
-        CountedStretch { behind, upto: behind, changes: 0, has_damage: false, counts: Vec::new() }
+        CountedStretch { behind, upto: behind, changes: 0, has_corruption: false, counts: Vec::new() }
     }
 
     /// One stretch in the place of this one and the next, if they belong together.
@@ -77,8 +77,8 @@ impl CountedStretch {
         }
 
         let counts = folded([self.counts.as_slice(), &next.counts].concat());
-        let has_damage = self.has_damage || next.has_damage;
-        Some(CountedStretch { behind: self.behind, upto: next.upto, changes, has_damage, counts })
+        let has_corruption = self.has_corruption || next.has_corruption;
+        Some(CountedStretch { behind: self.behind, upto: next.upto, changes, has_corruption, counts })
     }
 }
 
@@ -98,7 +98,7 @@ impl KeptHistoryCounter {
     pub(crate) fn add(
         &mut self,
         base: &BaseReader,
-        retained: &OldestRetained,
+        oldest_by_key: &OldestRetained,
         key: &[u8],
         at: RevisionPair,
         replaced: Replaced,
@@ -107,8 +107,8 @@ impl KeptHistoryCounter {
         self.stretch.changes += 1;
 
         let ended = match replaced {
-            Replaced::Unknown => base.ended_by(retained, key, at),
-            Replaced::Value(len) if at.main > retained.complete_from(key) => {
+            Replaced::Unknown => base.ended_by(oldest_by_key, key, at),
+            Replaced::Value(len) if at.main > oldest_by_key.complete_from(key) => {
                 Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
             }
             Replaced::Value(_) | Replaced::Nothing => return Ok(()),
@@ -120,7 +120,7 @@ impl KeptHistoryCounter {
                 }
                 add(&mut self.deletions, key, KeptBytes { replaced: 0, deleted: deletion });
             }
-            Err(Error::Corrupt { .. }) => self.stretch.has_damage = true,
+            Err(Error::Corrupt { .. }) => self.stretch.has_corruption = true,
             Err(error) => return Err(error),
         }
         Ok(())
@@ -147,7 +147,7 @@ impl BaseReader {
     /// scrub reports them. Errors: `Io`.
     pub(crate) fn count_kept_history(
         &self,
-        retained: &OldestRetained,
+        oldest_by_key: &OldestRetained,
         behind: Revision,
         upto: Revision,
     ) -> Result<CountedStretch, Error> {
@@ -161,7 +161,7 @@ impl BaseReader {
             if counter.is_full_before(at) {
                 return false;
             }
-            failure = counter.add(self, retained, key, at, Replaced::Unknown).err();
+            failure = counter.add(self, oldest_by_key, key, at, Replaced::Unknown).err();
             failure.is_none()
         });
         failure.map_or(Ok(()), Err)?;
@@ -171,7 +171,7 @@ impl BaseReader {
             Ok(false) => {}
             Err(Error::Corrupt { .. }) => {
                 counter.reach(Revision(counter.stretch.upto.0.saturating_add(SKIPPED_REVISIONS)).min(upto));
-                counter.stretch.has_damage = true;
+                counter.stretch.has_corruption = true;
             }
             Err(error) => return Err(error),
         }
@@ -190,9 +190,14 @@ impl BaseReader {
     }
 
     /// The kept history that ends with the change at `at`, and the bytes of that change if it is a kept deletion.
-    fn ended_by(&self, retained: &OldestRetained, key: &[u8], at: RevisionPair) -> Result<(KeptBytes, u64), Error> {
+    fn ended_by(
+        &self,
+        oldest_by_key: &OldestRetained,
+        key: &[u8],
+        at: RevisionPair,
+    ) -> Result<(KeptBytes, u64), Error> {
         let mut bytes = KeptBytes::default();
-        let oldest_retained = retained.of(key);
+        let oldest_retained = oldest_by_key.of(key);
         if at.main < oldest_retained {
             return Ok((bytes, 0));
         }
@@ -201,7 +206,7 @@ impl BaseReader {
                 bytes.deleted = if at.main > oldest_retained { self.replaced_bytes(key, at)? } else { 0 };
                 return Ok((bytes, self.bytes_as_history(key, VersionSummary::of_version(&deletion))?));
             }
-            Some((_, Version::Put { version: 2.., .. })) if at.main > retained.complete_from(key) => {
+            Some((_, Version::Put { version: 2.., .. })) if at.main > oldest_by_key.complete_from(key) => {
                 bytes.replaced = self.replaced_bytes(key, at)?;
             }
             _ => {}

@@ -85,8 +85,8 @@ impl IndexExtract {
         let mut key = Vec::new();
         let mut newer = None;
         let mut encoded = Vec::new();
-        while let Some((place, row)) = rows.next().in_table("index")? {
-            let (prefix, _) = layout::split_index_key(place.value())?;
+        while let Some((row_key, row)) = rows.next().in_table("index")? {
+            let (prefix, _) = layout::split_index_key(row_key.value())?;
             if prefix != key {
                 prefix.clone_into(&mut key);
                 if walked >= STEP_ROWS {
@@ -96,7 +96,7 @@ impl IndexExtract {
                 newer = None;
             }
             walked += 1;
-            for version in layout::read_index_row(place.value(), row.value())? {
+            for version in layout::read_index_row(row_key.value(), row.value())? {
                 let (at, version) = version?;
                 let next = newer.replace(at.main);
                 if at < below && Some(at.main.0) >= self.lowest {

@@ -53,12 +53,12 @@ impl BaseReader {
     ) -> Result<(), Error> {
         let mut rows = self.index_from(&layout::key_prefix(start))?;
         let end = end.map(layout::key_prefix);
-        while let Some((place, row)) = rows.next().in_table("index")? {
-            if end.as_deref().is_some_and(|end| place.value() >= end) {
+        while let Some((row_key, row)) = rows.next().in_table("index")? {
+            if end.as_deref().is_some_and(|end| row_key.value() >= end) {
                 break;
             }
-            let key = layout::unescape(layout::split_index_key(place.value())?.0)?;
-            for version in layout::read_index_row(place.value(), row.value())? {
+            let key = layout::unescape(layout::split_index_key(row_key.value())?.0)?;
+            for version in layout::read_index_row(row_key.value(), row.value())? {
                 let (at, version) = version?;
                 visit(
                     &key,
@@ -81,12 +81,12 @@ impl BaseReader {
         let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
         let mut rows = self.history.range::<&[u8]>((low, high)).in_table("history")?;
         while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
-            let (place, row) = row.in_table("history")?;
-            if layout::is_chunk(place.value()) {
+            let (row_key, row) = row.in_table("history")?;
+            if layout::is_chunk(row_key.value()) {
                 continue;
             }
-            let key = RowOwner::of(&self.index, place.value(), row.value())?.key;
-            if !visit(layout::read_history_key(place.value())?, &key) {
+            let key = RowOwner::of(&self.index, row_key.value(), row.value())?.key;
+            if !visit(layout::read_history_key(row_key.value())?, &key) {
                 return Ok(false);
             }
         }

@@ -15,7 +15,7 @@ use crate::base::{BaseReader, Version};
 const CHANGES_MAX: usize = 100_000;
 
 /// A walk through the changes from the floor on, which adds up the bytes that each higher floor would drop.
-struct CutWalk {
+struct TargetWalk {
     versions: OldVersions,
     oldest_retained: Revision,
     /// The revision of the last change.
@@ -42,7 +42,7 @@ impl BaseReader {
         let start = RevisionPair { main: oldest_retained.max(Revision::FIRST), sub: 0 };
         let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
         let mut walk =
-            CutWalk { versions, oldest_retained, revision: oldest_retained, changes: 0, freed: 0, freed_above: 0 };
+            TargetWalk { versions, oldest_retained, revision: oldest_retained, changes: 0, freed: 0, freed_above: 0 };
         let mut failure = None;
         self.each_in_order(window, false, &mut |at, key| {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
@@ -92,7 +92,7 @@ pub(super) fn version_bytes(key: &[u8], stored_len: u64) -> u64 {
     key.len() as u64 + stored_len + VERSION_BYTES
 }
 
-impl CutWalk {
+impl TargetWalk {
     /// The floor, if the walk has gone far enough. It must stand at the end of a revision.
     fn choice(&self, wanted: u64) -> Option<Revision> {
         if self.revision > self.oldest_retained && (self.freed >= wanted || self.changes >= small!(CHANGES_MAX, 3)) {

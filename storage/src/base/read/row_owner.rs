@@ -18,19 +18,19 @@ impl<'r> RowOwner<'r> {
     /// A row that fails its checksum counts if `index` has a version of its key at its place. Errors: `Corrupt`, `Io`.
     pub(crate) fn of(
         index: &impl ReadableTable<&'static [u8], &'static [u8]>,
-        place: &[u8],
+        row_key: &[u8],
         row: &'r [u8],
     ) -> Result<RowOwner<'r>, Error> {
-        let damage = match layout::read_history_row(place, row) {
+        let corruption = match layout::read_history_row(row_key, row) {
             Ok(row) => {
                 return Ok(RowOwner { key: row.key.into(), is_tombstone: row.value == HistoryValue::Tombstone });
             }
-            Err(damage) => damage,
+            Err(corruption) => corruption,
         };
 
-        let written = layout::as_written(place, row);
-        let Ok(HistoryRow { key, .. }) = layout::checked_history_row(&written) else { return Err(damage) };
-        let is_tombstone = is_tombstone_in(index, key, place)?.ok_or(damage)?;
+        let written = layout::as_written(row_key, row);
+        let Ok(HistoryRow { key, .. }) = layout::checked_history_row(&written) else { return Err(corruption) };
+        let is_tombstone = is_tombstone_in(index, key, row_key)?.ok_or(corruption)?;
         Ok(RowOwner { key: key.to_vec().into(), is_tombstone })
     }
 }
@@ -39,9 +39,9 @@ impl<'r> RowOwner<'r> {
 fn is_tombstone_in(
     index: &impl ReadableTable<&'static [u8], &'static [u8]>,
     key: &[u8],
-    place: &[u8],
+    row_key: &[u8],
 ) -> Result<Option<bool>, Error> {
-    let at = layout::read_history_key(place)?;
+    let at = layout::read_history_key(row_key)?;
     let prefix = layout::key_prefix(key);
     let start = layout::index_key(&prefix, at);
     let end = layout::after_key(&prefix);

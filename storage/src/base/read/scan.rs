@@ -93,9 +93,9 @@ impl BaseReader {
         read: impl FnOnce(Indexed<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let prefix = layout::key_prefix(key);
-        let place = layout::index_key(&prefix, at);
-        let missing = || layout::missing("index", &place);
-        let (key, row) = self.index_from(&place)?.next().in_table("index")?.ok_or_else(missing)?;
+        let row_key = layout::index_key(&prefix, at);
+        let missing = || layout::missing("index", &row_key);
+        let (key, row) = self.index_from(&row_key)?.next().in_table("index")?.ok_or_else(missing)?;
         if layout::split_index_key(key.value())?.0 != prefix {
             return Err(missing());
         }
@@ -136,20 +136,20 @@ impl BaseReader {
             *last = Some((at.main, rows));
             return Ok(version);
         }
-        let place = layout::history_key(at);
-        let mut rows = self.history.lower_bound(Bound::Included(place.as_slice())).in_table("history")?;
+        let row_key = layout::history_key(at);
+        let mut rows = self.history.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
         let version =
-            PinnedValue::next(&mut rows, |found| found == at)?.ok_or_else(|| layout::missing("history", &place))?;
+            PinnedValue::next(&mut rows, |found| found == at)?.ok_or_else(|| layout::missing("history", &row_key))?;
         *last = Some((at.main, rows));
         Ok(version)
     }
 
     /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
     /// `value`.
-    pub(crate) fn on_pages(&self, places: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
+    pub(crate) fn on_pages(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
         let mut last = None;
         let mut reader = self.files.caching_reader();
-        in_disk_order(places, |at| {
+        in_disk_order(revision_pairs, |at| {
             let version = self.fetched(self.version_behind(&mut last, at)?, &mut reader)?;
             if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
         })
@@ -157,10 +157,12 @@ impl BaseReader {
 
     /// The values of the puts at these places. Reads them in disk order and returns them in the order given.
     /// Errors: as `value`.
-    pub(crate) fn values(&self, places: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
+    pub(crate) fn values(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
         let mut last = None;
         let mut reader = self.files.caching_reader();
-        in_disk_order(places, |at| self.value_of(&self.fetched(self.version_behind(&mut last, at)?, &mut reader)?))
+        in_disk_order(revision_pairs, |at| {
+            self.value_of(&self.fetched(self.version_behind(&mut last, at)?, &mut reader)?)
+        })
     }
 
     /// The changes from revision `from` on, in order, whole revisions, until about `max_bytes` of keys and values are
@@ -258,17 +260,17 @@ impl BaseReader {
     }
 }
 
-/// A version in history with its numbers. Key and value lie in the spare capacity of `room` as far as they fit.
-pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, room: &mut BytesMut) -> Result<Change, Error> {
+/// A version in history with its numbers. Key and value lie in the spare capacity of `buffer` as far as they fit.
+pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mut BytesMut) -> Result<Change, Error> {
     let at = stored.at;
     let HistoryRow { key, value: in_history } = stored.row()?;
-    let key = copy_into(room, key);
+    let key = copy_into(buffer, key);
     let kind = match (version, in_history) {
         (Indexed::Tombstone, HistoryValue::Tombstone) => ChangeKind::Tombstone,
         (Indexed::Put { create, version, lease, value }, in_history) => {
             let value = match (value, in_history) {
-                (Stored::Inline(value), HistoryValue::InIndex) => copy_into(room, value),
-                (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(room),
+                (Stored::Inline(value), HistoryValue::InIndex) => copy_into(buffer, value),
+                (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(buffer),
                 _ => return Err(disagree(at)),
             };
             ChangeKind::Put { create, version, lease, value }
@@ -278,22 +280,22 @@ pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, room: &mut 
     Ok(Change { key, at, kind })
 }
 
-fn copy_into(room: &mut BytesMut, bytes: &[u8]) -> Bytes {
-    if bytes.len() > room.capacity() || bytes.is_empty() {
+fn copy_into(buffer: &mut BytesMut, bytes: &[u8]) -> Bytes {
+    if bytes.len() > buffer.capacity() || bytes.is_empty() {
         return Bytes::copy_from_slice(bytes);
     }
-    room.extend_from_slice(bytes);
-    room.split().freeze()
+    buffer.extend_from_slice(bytes);
+    buffer.split().freeze()
 }
 
-/// Calls `fetch` for each place in ascending order. Returns the results in the order of `places`.
+/// Calls `fetch` for each place in ascending order. Returns the results in the order of `revision_pairs`.
 fn in_disk_order<T>(
-    places: &[RevisionPair],
+    revision_pairs: &[RevisionPair],
     mut fetch: impl FnMut(RevisionPair) -> Result<T, Error>,
 ) -> Result<Vec<T>, Error> {
-    let mut order: Vec<(usize, RevisionPair)> = places.iter().copied().enumerate().collect();
+    let mut order: Vec<(usize, RevisionPair)> = revision_pairs.iter().copied().enumerate().collect();
     order.sort_unstable_by_key(|(_, at)| *at);
-    let mut found = Vec::with_capacity(places.len());
+    let mut found = Vec::with_capacity(revision_pairs.len());
     for (asked, at) in order {
         found.push((asked, fetch(at)?));
     }

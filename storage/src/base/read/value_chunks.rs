@@ -13,8 +13,8 @@ use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout::{self, Encoding, HistoryRow, HistoryValue};
 
 type Guard<'a> = AccessGuard<'a, &'static [u8]>;
-type PieceRow<'a> = Result<(Guard<'a>, Guard<'a>), StorageError>;
-type PieceRows<'a> = Cursor<'a, &'static [u8], &'static [u8]>;
+type ChunkRow<'a> = Result<(Guard<'a>, Guard<'a>), StorageError>;
+type ChunkRows<'a> = Cursor<'a, &'static [u8], &'static [u8]>;
 
 /// A version that pins its pages in memory while it lives.
 pub(crate) struct PinnedValue<'a> {
@@ -30,32 +30,32 @@ pub(crate) struct PinnedValue<'a> {
 impl<'a> PinnedValue<'a> {
     /// Reads the next version if `wanted` accepts its place. Errors: `Corrupt`, `Io`.
     pub(crate) fn next(
-        rows: &mut PieceRows<'a>,
+        rows: &mut ChunkRows<'a>,
         wanted: impl FnOnce(RevisionPair) -> bool,
     ) -> Result<Option<PinnedValue<'a>>, Error> {
-        let Some((place, row)) = rows.next().in_table("history")? else { return Ok(None) };
-        if !wanted(layout::read_revision_key(place.value())?.0) {
+        let Some((row_key, row)) = rows.next().in_table("history")? else { return Ok(None) };
+        if !wanted(layout::read_revision_key(row_key.value())?.0) {
             return Ok(None);
         }
-        PinnedValue::join(&place, row, &mut iter::from_fn(|| rows.next().transpose())).map(Some)
+        PinnedValue::join(&row_key, row, &mut iter::from_fn(|| rows.next().transpose())).map(Some)
     }
 
     /// Reads the previous version. Errors: `Corrupt`, `Io`.
-    pub(crate) fn previous(rows: &mut PieceRows<'a>) -> Result<Option<PinnedValue<'a>>, Error> {
-        let mut pieces: Vec<PieceRow<'a>> = Vec::new();
-        while let Some((place, row)) = rows.prev().in_table("history")? {
-            if layout::is_chunk(place.value()) {
-                pieces.push(Ok((place, row)));
+    pub(crate) fn previous(rows: &mut ChunkRows<'a>) -> Result<Option<PinnedValue<'a>>, Error> {
+        let mut chunks: Vec<ChunkRow<'a>> = Vec::new();
+        while let Some((row_key, row)) = rows.prev().in_table("history")? {
+            if layout::is_chunk(row_key.value()) {
+                chunks.push(Ok((row_key, row)));
                 continue;
             }
-            let mut behind = pieces.into_iter().rev();
-            let version = PinnedValue::join(&place, row, &mut behind)?;
+            let mut behind = chunks.into_iter().rev();
+            let version = PinnedValue::join(&row_key, row, &mut behind)?;
             return match behind.next().transpose().in_table("history")? {
                 Some((key, _)) => Err(layout::belongs_nowhere(key.value())),
                 None => Ok(Some(version)),
             };
         }
-        match pieces.pop().transpose().in_table("history")? {
+        match chunks.pop().transpose().in_table("history")? {
             Some((key, _)) => Err(layout::belongs_nowhere(key.value())),
             None => Ok(None),
         }
@@ -63,15 +63,15 @@ impl<'a> PinnedValue<'a> {
 
     /// Assembles a version from its first row and the pieces that follow in `behind`.
     fn join(
-        place: &Guard<'_>,
+        row_key: &Guard<'_>,
         row: Guard<'a>,
-        behind: &mut impl Iterator<Item = PieceRow<'a>>,
+        behind: &mut impl Iterator<Item = ChunkRow<'a>>,
     ) -> Result<PinnedValue<'a>, Error> {
-        let at = layout::read_history_key(place.value()).map_err(|_| layout::belongs_nowhere(place.value()))?;
+        let at = layout::read_history_key(row_key.value()).map_err(|_| layout::belongs_nowhere(row_key.value()))?;
         let mut chain = ChunkCheck::default();
-        if !chain.pass(place.value(), row.value())? {
+        if !chain.pass(row_key.value(), row.value())? {
             // Read the row again to get the error.
-            layout::read_history_row(place.value(), row.value())?;
+            layout::read_history_row(row_key.value(), row.value())?;
         }
         let first = layout::checked_history_row(row.value())?.value.chunk().len();
         let mut rest = Vec::new();
@@ -141,13 +141,13 @@ impl<'a> PinnedValue<'a> {
         self.pieces().map(<[u8]>::len).sum()
     }
 
-    /// A copy of the value, in the spare capacity of `room` if it fits.
-    pub(crate) fn value_in(&self, room: &mut BytesMut) -> Bytes {
-        if self.fetched.is_some() || self.value_len() > room.capacity() {
+    /// A copy of the value, in the spare capacity of `buffer` if it fits.
+    pub(crate) fn value_in(&self, buffer: &mut BytesMut) -> Bytes {
+        if self.fetched.is_some() || self.value_len() > buffer.capacity() {
             return self.value();
         }
-        self.pieces().for_each(|chunk| room.extend_from_slice(chunk));
-        room.split().freeze()
+        self.pieces().for_each(|chunk| buffer.extend_from_slice(chunk));
+        buffer.split().freeze()
     }
 
     /// A copy of the value.

@@ -28,7 +28,7 @@ const BACK_ROWS: usize = 500_000;
 const GAPS_MAX: usize = 1000;
 
 /// A key and a row.
-type DamagedRow = (Vec<u8>, Vec<u8>);
+type CorruptRow = (Vec<u8>, Vec<u8>);
 
 /// One item of a walk. Items come in ascending key order.
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl Damaged {
     }
 
     /// Reads one batch of rows starting at `from`. Stops at a row that is out of order.
-    fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<DamagedRow>, ReadEnd) {
+    fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<CorruptRow>, ReadEnd) {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         let read = self.read(move |reader| {
@@ -167,7 +167,7 @@ impl Damaged {
                 last = Some(key.clone());
                 lock(&found).push((key, row));
                 if bytes >= CHUNK_BYTES {
-                    hold_back_last_page(&mut lock(&found));
+                    withhold_last_page(&mut lock(&found));
                     return Ok(true);
                 }
             }
@@ -182,7 +182,7 @@ impl Damaged {
     }
 
     /// Reads backwards from `below` until `above` or damage. Returns the rows in ascending order.
-    fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<DamagedRow> {
+    fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<CorruptRow> {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         // The error is ignored: rows that were not reached count as missing.
@@ -237,14 +237,14 @@ impl Damaged {
 
 /// A misplaced page of higher keys shows only at the `next` row. Going on behind its keys would skip all rows up to them.
 /// If `next` was read before, it is itself on a misplaced page.
-fn drop_rows_ahead(rows: &mut Vec<DamagedRow>, next: &[u8]) {
-    if let Err(place) = rows.binary_search_by(|(key, _)| key.as_slice().cmp(next)) {
-        rows.truncate(place);
+fn drop_rows_ahead(rows: &mut Vec<CorruptRow>, next: &[u8]) {
+    if let Err(index) = rows.binary_search_by(|(key, _)| key.as_slice().cmp(next)) {
+        rows.truncate(index);
     }
 }
 
 /// Leaves a page's worth of rows to the next batch, because they may lie on a misplaced page. One row always stays.
-fn hold_back_last_page(rows: &mut Vec<DamagedRow>) {
+fn withhold_last_page(rows: &mut Vec<CorruptRow>) {
     let mut bytes = 0;
     while bytes < PAGE_BYTES && rows.len() > 1 {
         bytes += rows.pop().map_or(0, |(key, row)| (key.len() + row.len()) as u64);

@@ -64,14 +64,14 @@ impl BaseReader {
             }
             let row = KeyRow::read(row_key, row)?;
             let before = doomed.gone.len();
-            for placed in row.versions.iter().rev() {
-                let is_hollow = hollow.contains_key(&placed.0);
+            for version_at in row.versions.iter().rev() {
+                let is_hollow = hollow.contains_key(&version_at.0);
                 if std::mem::take(&mut newest) && is_hollow {
                     doomed.left_out = true;
-                    doomed.lease = if let Version::Put { lease, .. } = placed.1 { lease } else { 0 };
+                    doomed.lease = if let Version::Put { lease, .. } = version_at.1 { lease } else { 0 };
                 }
                 if is_hollow || doomed.left_out {
-                    doomed.gone.push(VersionSummary::of_version(placed));
+                    doomed.gone.push(VersionSummary::of_version(version_at));
                 }
             }
             if doomed.gone.len() > before {
@@ -91,7 +91,7 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
     let mut index = open(TableId::Index)?;
     let mut history = open(TableId::History)?;
     let mut attached = open(TableId::LeaseKeys)?;
-    let mut places = Vec::new();
+    let mut revision_pairs = Vec::new();
     for Doomed { key, rows, gone, lease, left_out } in doomed {
         let Totals { live_bytes, dead_bytes } = &mut meta.totals;
         for (number, version) in gone.iter().enumerate() {
@@ -104,12 +104,12 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
         index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
-        places.extend(gone);
+        revision_pairs.extend(gone);
         // The row may be absent: the key may already be detached from this lease.
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;
     }
-    places.sort_unstable();
-    places.into_iter().try_for_each(|at| history.remove_version(at))?;
+    revision_pairs.sort_unstable();
+    revision_pairs.into_iter().try_for_each(|at| history.remove_version(at))?;
     index.close(&mut meta.sums);
     history.close(&mut meta.sums);
     attached.close(&mut meta.sums);

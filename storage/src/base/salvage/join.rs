@@ -119,37 +119,37 @@ impl Join {
     }
 
     fn history(&mut self, met: Met, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
-        if let Met::Row(place, row) | Met::Altered(place, row, _) = &met {
-            self.sum.add(TableId::History, place, row);
+        if let Met::Row(row_key, row) | Met::Altered(row_key, row, _) = &met {
+            self.sum.add(TableId::History, row_key, row);
         }
-        if let (Met::Row(place, row), Some((_, chain))) = (&met, &mut self.open)
-            && layout::is_chunk(place)
-            && chain.pass(place, row).is_ok()
+        if let (Met::Row(row_key, row), Some((_, chain))) = (&met, &mut self.open)
+            && layout::is_chunk(row_key)
+            && chain.pass(row_key, row).is_ok()
         {
             return Ok(());
         }
         self.close()?;
         match met {
-            Met::Row(place, row) => {
-                self.up_to(Some(&place), entries)?;
+            Met::Row(row_key, row) => {
+                self.up_to(Some(&row_key), entries)?;
                 self.gap = None;
-                if layout::is_chunk(&place) {
+                if layout::is_chunk(&row_key) {
                     return Ok(());
                 }
-                let at = layout::read_history_key(&place)?;
-                match take_if(entries, |other| *other == *place)? {
-                    Some(entry) => self.both(entry, &place, &row),
-                    None => self.history_alone(at, &place, &row),
+                let at = layout::read_history_key(&row_key)?;
+                match take_if(entries, |other| *other == *row_key)? {
+                    Some(entry) => self.both(entry, &row_key, &row),
+                    None => self.history_alone(at, &row_key, &row),
                 }
             }
-            Met::Altered(place, ..) => {
-                self.up_to(Some(&place), entries)?;
+            Met::Altered(row_key, ..) => {
+                self.up_to(Some(&row_key), entries)?;
                 // A version missing from `index` can be rebuilt only from intact history rows.
-                if let Ok((at, _)) = layout::read_revision_key(&place) {
+                if let Ok((at, _)) = layout::read_revision_key(&row_key) {
                     self.alone.remove(&at);
                 }
                 // The index row may still hold the complete version.
-                match take_if(entries, |other| *other == *place)? {
+                match take_if(entries, |other| *other == *row_key)? {
                     Some(entry) => self.index_alone(&entry, true),
                     None => Ok(()),
                 }
@@ -158,7 +158,7 @@ impl Join {
                 if let Some(after) = after.as_deref() {
                     self.up_to(Some(after), entries)?;
                 }
-                let revision = |place: Option<&[u8]>| Some(layout::read_revision_key(place?).ok()?.0.main);
+                let revision = |row_key: Option<&[u8]>| Some(layout::read_revision_key(row_key?).ok()?.0.main);
                 let revisions = revision(after.as_deref()).zip(revision(before.as_deref()));
                 let what = format!("rows cannot be read: {error}");
                 self.lost.push(Lost { table: "history", keys: None, revisions, what });
@@ -168,9 +168,9 @@ impl Join {
         }
     }
 
-    /// Handles the versions below `place` that only `index` has.
-    fn up_to(&mut self, place: Option<&[u8]>, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
-        while let Some(entry) = take_if(entries, |other| place.is_none_or(|place| other < place))? {
+    /// Handles the versions below `row_key` that only `index` has.
+    fn up_to(&mut self, row_key: Option<&[u8]>, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
+        while let Some(entry) = take_if(entries, |other| row_key.is_none_or(|row_key| other < row_key))? {
             let unreadable = self.gap.as_ref().is_some_and(|end| {
                 end.as_ref().is_none_or(|end| layout::history_key(entry.at).as_slice() < end.as_slice())
             });
@@ -180,9 +180,9 @@ impl Join {
     }
 
     /// Handles a version with two intact rows. They must agree, and the rest of the value must follow.
-    fn both(&mut self, entry: JoinEntry, place: &[u8], row: &[u8]) -> Result<(), Error> {
+    fn both(&mut self, entry: JoinEntry, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
         let (key, version) = entry.read()?;
-        let stored = layout::read_history_row(place, row)?;
+        let stored = layout::read_history_row(row_key, row)?;
         let fits = match (version, stored.value) {
             (Indexed::Tombstone, HistoryValue::Tombstone) => true,
             (Indexed::Put { value: Stored::Inline(_), .. }, HistoryValue::InIndex) => true,
@@ -190,7 +190,7 @@ impl Join {
             _ => false,
         };
         let mut chain = ChunkCheck::default();
-        if fits && *key == *stored.key && chain.pass(place, row).is_ok() {
+        if fits && *key == *stored.key && chain.pass(row_key, row).is_ok() {
             self.open = Some((entry, chain));
         } else {
             self.lose(&key, entry.at, "index and history disagree");
@@ -234,15 +234,15 @@ impl Join {
         if matches!(version, Indexed::Put { value: Stored::History(_), .. }) {
             self.hollow.insert(key, at, Unknown { value: true, ..Unknown::default() }, missing.to_owned());
         }
-        let place = layout::history_key(at).to_vec();
-        let row = layout::history_row(&place, &Change { key: key.clone(), at, kind });
-        self.made.insert(at, (place, row));
+        let row_key = layout::history_key(at).to_vec();
+        let row = layout::history_row(&row_key, &Change { key: key.clone(), at, kind });
+        self.made.insert(at, (row_key, row));
         self.good(key, at);
     }
 
     /// Handles a version without an index row. Its numbers, its lease and any inline value are lost.
-    fn history_alone(&mut self, at: RevisionPair, place: &[u8], row: &[u8]) -> Result<(), Error> {
-        let row = layout::read_history_row(place, row)?;
+    fn history_alone(&mut self, at: RevisionPair, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
+        let row = layout::read_history_row(row_key, row)?;
         self.stale.insert(at);
         if !self.index.exact {
             self.alone.insert(at, RebuiltKind::of(&row.value));
@@ -321,16 +321,16 @@ impl JoinEntry {
 
 /// The next entry if its place fits.
 fn take_if(entries: &mut Peekable<Sorted>, fits: impl Fn(&[u8]) -> bool) -> Result<Option<JoinEntry>, Error> {
-    let taken = entries.next_if(|record| record.as_ref().map_or(true, |(place, _)| fits(place)));
+    let taken = entries.next_if(|record| record.as_ref().map_or(true, |(row_key, _)| fits(row_key)));
     taken.transpose()?.map(entry).transpose()
 }
 
-fn entry((place, value): SortRecord) -> Result<JoinEntry, Error> {
-    let damaged = || Error::corrupt("a sorted row of index", "it is cut short");
-    let (len, rest) = value.split_first_chunk().ok_or_else(damaged)?;
+fn entry((row_key, value): SortRecord) -> Result<JoinEntry, Error> {
+    let corrupt = || Error::corrupt("a sorted row of index", "it is cut short");
+    let (len, rest) = value.split_first_chunk().ok_or_else(corrupt)?;
     let len = u32::from_le_bytes(*len) as usize;
-    let (key, row) = rest.split_at_checked(len).ok_or_else(damaged)?;
-    Ok(JoinEntry { at: layout::read_history_key(&place)?, key: key.to_vec(), row: row.to_vec() })
+    let (key, row) = rest.split_at_checked(len).ok_or_else(corrupt)?;
+    Ok(JoinEntry { at: layout::read_history_key(&row_key)?, key: key.to_vec(), row: row.to_vec() })
 }
 
 fn user_key(key: &[u8]) -> Option<Bytes> {

@@ -188,10 +188,10 @@ impl Copy<'_> {
             self.newest(user_key, newest)?;
         }
         let mut rows: Vec<Vec<VersionAt>> = Vec::new();
-        for placed in versions {
-            match rows.last_mut().filter(|_| !layout::begins_row(&placed.1)) {
-                Some(row) => row.push(placed),
-                None => rows.push(vec![placed]),
+        for version_at in versions {
+            match rows.last_mut().filter(|_| !layout::begins_row(&version_at.1)) {
+                Some(row) => row.push(version_at),
+                None => rows.push(vec![version_at]),
             }
         }
         for row in rows.iter().rev() {
@@ -216,40 +216,40 @@ impl Copy<'_> {
         let builder = &mut *self.builder;
         let mut made = join.made.iter().peekable();
         let left_out =
-            |place: &[u8], row: &[u8]| layout::read_history_row(place, row).map(|row| join.is_left_out(row.key));
+            |row_key: &[u8], row: &[u8]| layout::read_history_row(row_key, row).map(|row| join.is_left_out(row.key));
         let files = source.value_files();
         let mut chain = None;
         let mut reader = files.reader();
         let mut page = Page::EMPTY;
         source.walk(TableId::History, |met| {
-            let Met::Row(place, row) = met else { return Ok(()) };
-            if layout::is_chunk(&place) {
-                let follows = chain.as_mut().is_some_and(|chain: &mut ChunkCheck| chain.pass(&place, &row).is_ok());
-                return if follows { builder.append(TableId::History, &place, &row) } else { Ok(()) };
+            let Met::Row(row_key, row) = met else { return Ok(()) };
+            if layout::is_chunk(&row_key) {
+                let follows = chain.as_mut().is_some_and(|chain: &mut ChunkCheck| chain.pass(&row_key, &row).is_ok());
+                return if follows { builder.append(TableId::History, &row_key, &row) } else { Ok(()) };
             }
-            let at = layout::read_history_key(&place)?;
+            let at = layout::read_history_key(&row_key)?;
             chain = None;
-            while let Some((_, (place, row))) = made.next_if(|(other, _)| **other < at) {
-                if !left_out(place, row)? {
-                    builder.append(TableId::History, place, row)?;
+            while let Some((_, (row_key, row))) = made.next_if(|(other, _)| **other < at) {
+                if !left_out(row_key, row)? {
+                    builder.append(TableId::History, row_key, row)?;
                 }
             }
             let replaced = join.bad.contains_key(&at) || join.stale.contains(&at) || join.made.contains_key(&at);
-            if replaced || left_out(&place, &row)? {
+            if replaced || left_out(&row_key, &row)? {
                 return Ok(());
             }
-            if let Some(value) = layout::pointer(&place, &row) {
-                let key = layout::read_history_row(&place, &row)?.key;
+            if let Some(value) = layout::pointer(&row_key, &row) {
+                let key = layout::read_history_row(&row_key, &row)?.key;
                 let mut rows = Vec::new();
                 history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
-                return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
+                return rows.iter().try_for_each(|(row_key, row)| builder.append(TableId::History, row_key, row));
             }
-            chain.get_or_insert_with(ChunkCheck::default).pass(&place, &row)?;
-            builder.append(TableId::History, &place, &row)
+            chain.get_or_insert_with(ChunkCheck::default).pass(&row_key, &row)?;
+            builder.append(TableId::History, &row_key, &row)
         })?;
         made.try_for_each(
-            |(_, (place, row))| {
-                if left_out(place, row)? { Ok(()) } else { builder.append(TableId::History, place, row) }
+            |(_, (row_key, row))| {
+                if left_out(row_key, row)? { Ok(()) } else { builder.append(TableId::History, row_key, row) }
             },
         )
     }

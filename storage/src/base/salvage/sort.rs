@@ -185,8 +185,8 @@ impl RunReader {
             self.at = 0;
             let kept = self.buffer.len();
             self.buffer.resize(kept + more, 0);
-            let room = self.buffer.get_mut(kept..).unwrap_or_default();
-            let read = self.run.file.read_at(self.offset, room);
+            let spare = self.buffer.get_mut(kept..).unwrap_or_default();
+            let read = self.run.file.read_at(self.offset, spare);
             read.map_err(|error| Error::io(format!("reading {}", self.run.path.display()), &error))?;
             self.offset += more as u64;
         }

@@ -78,8 +78,8 @@ impl KeptHistory {
             gap.is_busy && covers(&new.range, &gap.range) && gap.begins <= new.begins && gap.lacks() <= new.lacks()
         };
         self.gaps.retain(|gap| !is_covered(gap));
-        let place = self.gaps.partition_point(|gap| gap.lacks() < new.lacks());
-        self.gaps.insert(place, new);
+        let index = self.gaps.partition_point(|gap| gap.lacks() < new.lacks());
+        self.gaps.insert(index, new);
     }
 
     pub(crate) fn gaps(&self) -> &[HistoryGap] {

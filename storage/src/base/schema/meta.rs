@@ -89,13 +89,13 @@ impl Meta {
     }
 
     /// The fields that differ from `expected`, for a message: `revision 7 instead of 9`.
-    pub(crate) fn deltas_from(&self, expected: &Meta) -> String {
+    pub(crate) fn diff_from(&self, expected: &Meta) -> String {
         let pairs = self.described().into_iter().zip(expected.described());
-        let differences: Vec<String> = pairs
+        let diffs: Vec<String> = pairs
             .filter(|(found, expected)| found != expected)
             .map(|((name, found), (_, expected))| format!("{name} {found} instead of {expected}"))
             .collect();
-        differences.join("; ")
+        diffs.join("; ")
     }
 
     /// Each field's name and value.

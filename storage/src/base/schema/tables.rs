@@ -71,12 +71,12 @@ pub(crate) struct Sum {
 impl Sum {
     pub(crate) fn add(&mut self, table: TableId, key: &[u8], row: &[u8]) {
         self.rows = self.rows.wrapping_add(counted(table, key));
-        self.checksums = self.checksums.wrapping_add(layout::carried_checksum(row));
+        self.checksums = self.checksums.wrapping_add(layout::stored_checksum(row));
     }
 
     pub(crate) fn subtract(&mut self, table: TableId, key: &[u8], row: &[u8]) {
         self.rows = self.rows.wrapping_sub(counted(table, key));
-        self.checksums = self.checksums.wrapping_sub(layout::carried_checksum(row));
+        self.checksums = self.checksums.wrapping_sub(layout::stored_checksum(row));
     }
 }
 

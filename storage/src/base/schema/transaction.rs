@@ -87,11 +87,11 @@ impl<'t> Rows<'t> {
 
     /// Removes a version from `history`, however many rows it has. Errors: `Corrupt` if one is missing.
     pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
-        let place = layout::history_key(at);
+        let row_key = layout::history_key(at);
         let last = layout::chunk_key(at, u32::MAX);
         let Rows { id, table, sum, txn } = self;
         let mut chain = ChunkCheck::default();
-        let range = place.as_slice()..=last.as_slice();
+        let range = row_key.as_slice()..=last.as_slice();
         for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
             let (key, row) = row.in_table(id.name())?;
             // A damaged version can no longer be read, but the sums must lose what they once gained.
@@ -100,7 +100,7 @@ impl<'t> Rows<'t> {
             sum.subtract(*id, key.value(), &row);
             txn.changed(*id, key.value(), Some(&row), None);
         }
-        if chain.is_empty() { Err(layout::missing(id.name(), &place)) } else { chain.end() }
+        if chain.is_empty() { Err(layout::missing(id.name(), &row_key)) } else { chain.end() }
     }
 
     /// Stores the new count and sum in `sums`.

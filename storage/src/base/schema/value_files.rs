@@ -84,12 +84,12 @@ impl UsedValueFiles {
 
     /// Adds the segments that are worth keeping for the part's values.
     pub(crate) fn admit(&mut self, part: &PartData, files: &ValueFiles) {
-        for places in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
-            let Some(((_, first), (_, last))) = places.first().zip(places.last()) else { continue };
+        for locations in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+            let Some(((_, first), (_, last))) = locations.first().zip(locations.last()) else { continue };
             let segment = first.segment;
             let Some(&len) = part.segment_lens.get(&segment) else { continue };
 
-            let changes = places.iter().filter_map(|(number, _)| part.changes.get(*number));
+            let changes = locations.iter().filter_map(|(number, _)| part.changes.get(*number));
             let bytes: u64 = changes.map(|change| (change.data_bytes() - change.key.len()) as u64).sum();
             let stretch = last.offset.saturating_sub(first.offset).max(STRETCH_BYTES_MIN).min(len);
             if bytes >= stretch / FILL_SHARE && self.0.len() < FILES_MAX {

@@ -111,18 +111,18 @@ impl KeptHistoryTally {
 
     /// Fills a hole, or a part of one, and joins short stretches.
     fn insert(&mut self, mut new: CountedStretch) {
-        let mut place = self.stretches.partition_point(|stretch| stretch.upto <= new.behind);
-        let fits = self.stretches.get(place).is_none_or(|next| new.upto <= next.behind);
+        let mut index = self.stretches.partition_point(|stretch| stretch.upto <= new.behind);
+        let fits = self.stretches.get(index).is_none_or(|next| new.upto <= next.behind);
         assert!(new.behind < new.upto && fits, "the revisions from {} to {} are no hole", new.behind, new.upto);
 
-        while let Some(previous) = place.checked_sub(1)
+        while let Some(previous) = index.checked_sub(1)
             && let Some(joined) = self.stretches.get(previous).and_then(|previous| previous.joined(&new))
         {
             self.stretches.remove(previous);
             new = joined;
-            place = previous;
+            index = previous;
         }
-        self.stretches.insert(place, Arc::new(new));
+        self.stretches.insert(index, Arc::new(new));
     }
 }
 
@@ -137,17 +137,17 @@ impl Base {
     pub(crate) fn advance_tally(&self, upto: Revision) -> Result<bool, Error> {
         let _commits = lock(&self.commits);
         let reader = self.reader()?;
-        let Some(retained) = reader.kept().map(|kept| kept.retained(upto)) else { return Ok(true) };
+        let Some(oldest_by_key) = reader.kept().map(|kept| kept.retained(upto)) else { return Ok(true) };
 
         let mut tally = self.tally();
         // After a start, a member may not have applied a compaction again that it has swept already.
         tally.stretches.retain(|stretch| stretch.upto <= upto);
         for _ in 0..STEP_STRETCHES {
-            let Some((behind, upto)) = tally.first_hole(retained.of_all_keys, upto) else { break };
-            tally.insert(reader.count_kept_history(&retained, behind, upto)?);
+            let Some((behind, upto)) = tally.first_hole(oldest_by_key.of_all_keys, upto) else { break };
+            tally.insert(reader.count_kept_history(&oldest_by_key, behind, upto)?);
         }
 
-        let is_complete = tally.first_hole(retained.of_all_keys, upto).is_none();
+        let is_complete = tally.first_hole(oldest_by_key.of_all_keys, upto).is_none();
         *lock(&self.tally) = tally;
         Ok(is_complete)
     }
@@ -179,13 +179,13 @@ impl Base {
         let reader = self.reader().expect("a snapshot");
         let stretches = self.tally().stretches;
         for stretch in &stretches {
-            let retained = reader.kept().expect("only kept history is counted").retained(stretch.upto);
-            assert!(stretch.behind >= retained.of_all_keys, "{stretch:?} lies below the floor");
+            let oldest_by_key = reader.kept().expect("only kept history is counted").retained(stretch.upto);
+            assert!(stretch.behind >= oldest_by_key.of_all_keys, "{stretch:?} lies below the floor");
 
             let mut walked = Vec::new();
             let mut behind = stretch.behind;
             while behind < stretch.upto {
-                let chunk = reader.count_kept_history(&retained, behind, stretch.upto).expect("a count");
+                let chunk = reader.count_kept_history(&oldest_by_key, behind, stretch.upto).expect("a count");
                 behind = chunk.upto;
                 walked.extend(chunk.counts);
             }

@@ -52,7 +52,7 @@ impl StoredRows {
         stretches: &'s [Arc<CountedStretch>],
     ) -> impl Iterator<Item = &'s Arc<CountedStretch>> {
         stretches.iter().filter(move |stretch| {
-            !stretch.has_damage && !self.stretches.get(&stretch.upto).is_some_and(|own| Arc::ptr_eq(own, stretch))
+            !stretch.has_corruption && !self.stretches.get(&stretch.upto).is_some_and(|own| Arc::ptr_eq(own, stretch))
         })
     }
 
@@ -173,7 +173,7 @@ fn decode(mut fields: Fields<'_>) -> Result<CountedStretch, Error> {
         let name = fields.u64().and_then(|len| fields.take(len))?.to_vec();
         counts.push(PrefixCount { name, is_whole_key, bytes });
     }
-    Ok(CountedStretch { behind, upto, changes, has_damage: false, counts })
+    Ok(CountedStretch { behind, upto, changes, has_corruption: false, counts })
 }
 
 #[cfg(test)]
@@ -194,7 +194,8 @@ mod tests {
     fn the_row_of_a_stretch_has_these_bytes() {
         let bytes = KeptBytes { replaced: 300, deleted: 42 };
         let counts = vec![PrefixCount { name: b"a".to_vec(), is_whole_key: true, bytes }];
-        let stretch = CountedStretch { behind: Revision(5), upto: Revision(9), changes: 7, has_damage: false, counts };
+        let stretch =
+            CountedStretch { behind: Revision(5), upto: Revision(9), changes: 7, has_corruption: false, counts };
 
         assert_eq!(name(stretch.upto), "~counted 00000000000000000009");
         assert_eq!(encoded(&stretch), SAMPLE);

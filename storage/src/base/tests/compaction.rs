@@ -14,19 +14,19 @@ fn left(first: Vec<Change>, second: Vec<Change>, compacted: i64) -> Vec<i64> {
 }
 
 #[test]
-fn versions_older_than_the_newest_below_the_floor_go_from_part_and_base() {
+fn versions_older_than_the_newest_compacted_one_go_from_memtable_and_base() {
     let first = vec![put("k", 2, "a"), put("k", 3, "b"), put("k", 4, "c")];
     let second = vec![put("k", 5, "d"), put("k", 6, "e"), put("k", 7, "f")];
     assert_eq!(left(first, second, 6), [6, 7]);
 }
 
 #[test]
-fn a_version_in_base_protects_itself_if_the_part_is_above_the_floor() {
+fn a_version_in_base_protects_itself_if_the_memtable_is_above_the_compacted_revision() {
     assert_eq!(left(vec![put("k", 2, "a"), put("k", 3, "b")], vec![put("k", 9, "c")], 5), [3, 9]);
 }
 
 #[test]
-fn a_deletion_below_the_floor_goes_and_one_at_the_floor_stays() {
+fn a_deletion_below_the_compacted_revision_goes_and_one_at_it_stays() {
     let first = || vec![put("k", 2, "a")];
     let second = || vec![tombstone("k", 3), put("other", 5, "x")];
     assert_eq!(left(first(), second(), 4), [0_i64; 0]);
@@ -157,7 +157,7 @@ fn small_tables_follow_the_parts() {
 }
 
 #[test]
-fn the_newest_mark_stays_even_below_the_floor() {
+fn the_newest_mark_stays_even_below_the_compacted_revision() {
     let base = new_base(&MemoryDisk::new());
     let mut only = part(1, 5, vec![put("k", 5, "v")]);
     only.marks.extend([(1000, Revision(2)), (2000, Revision(3))]);

@@ -36,7 +36,7 @@ fn the_fill_of_the_last_page_is_what_redb_has_there() {
                     assert_eq!(Page::last_of(&table).unwrap(), page);
                     let before = table.stats().unwrap().leaf_pages();
                     let mut end = table.upper_bound_mut(std::ops::Bound::<&[u8]>::Unbounded).unwrap();
-                    end.insert_before(&[0xFF; 16][..], vec![1; page.room(16) + extra].as_slice()).unwrap();
+                    end.insert_before(&[0xFF; 16][..], vec![1; page.capacity(16) + extra].as_slice()).unwrap();
                     end.close().unwrap();
                     table.stats().unwrap().leaf_pages() - before
                 };
@@ -48,7 +48,7 @@ fn the_fill_of_the_last_page_is_what_redb_has_there() {
             let txn = base.database.begin_write().unwrap();
             let page = Page::last_of(&txn.open_table(TableId::History.definition()).unwrap()).unwrap();
             txn.abort().unwrap();
-            if page.room(16) > 0 {
+            if page.capacity(16) > 0 {
                 assert_eq!(fits(0, page), 0, "{page:?}");
             }
             assert_eq!(fits(1, page), 1, "{page:?}");
@@ -57,7 +57,7 @@ fn the_fill_of_the_last_page_is_what_redb_has_there() {
 }
 
 #[test]
-fn values_of_every_length_at_every_place_of_a_page_come_back() {
+fn values_of_every_length_at_every_offset_of_a_page_come_back() {
     let (mut whole, mut cut) = (0, 0);
     for before in (0..PAGE_BYTES).step_by(61).chain(PAGE_BYTES - 340..PAGE_BYTES) {
         for len in [CUT_MIN_BYTES - 1, CUT_MIN_BYTES, 1000, PAGE_BYTES - 60, PAGE_BYTES, 3 * PAGE_BYTES + before] {
@@ -99,10 +99,10 @@ fn joined(rows: &[Row]) -> Result<Vec<u8>, Error> {
 
 #[test]
 fn a_row_that_just_fits_is_not_cut_and_one_byte_more_is() {
-    let room = |page: &Page| page.room(16);
+    let capacity = |page: &Page| page.capacity(16);
     for left in [600, 1500, 4000] {
         let page = Page::with(PAGE_BYTES - 8 - 16 - left);
-        assert_eq!(room(&page), left);
+        assert_eq!(capacity(&page), left);
         let fits = left - layout::head_len(b"k", None);
         let rows = |len: usize| {
             let (mut page, mut rows) = (page, Vec::new());
@@ -173,7 +173,7 @@ fn read_backwards(reader: &BaseReader, max_bytes: usize) -> Result<Vec<Arc<Chang
 }
 
 #[test]
-fn rows_of_older_formats_are_read_swept_scrubbed_and_rewritten_among_new_ones() {
+fn rows_of_older_formats_are_read_swept_scrubbed_and_defragmented_among_new_ones() {
     let expected = changes_of(&mixed(&on(&MemoryDisk::new()), |_| false));
     for old in [|_| true, |n| n % 3 == 0] {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
@@ -257,17 +257,17 @@ mod slow {
     use super::*;
 
     #[test]
-    fn no_piece_can_vanish_change_move_or_be_left_over_unnoticed() {
+    fn no_chunk_can_vanish_change_move_or_be_left_over_unnoticed() {
         let sound = MemoryDisk::new();
         let base = mixed(&on(&sound), |n| n % 5 == 0);
         let (expected, rows) = (changes_of(&base), history(&base));
         drop(base);
-        let pieces: Vec<&Row> = rows.iter().filter(|(key, _)| layout::is_chunk(key)).collect();
-        assert!(pieces.len() > 50);
+        let chunks: Vec<&Row> = rows.iter().filter(|(key, _)| layout::is_chunk(key)).collect();
+        assert!(chunks.len() > 50);
         let (mut noticed, mut harmless) = (0, 0);
-        for (number, (key, row)) in pieces.iter().enumerate() {
+        for (number, (key, row)) in chunks.iter().enumerate() {
             let (at, n) = layout::read_revision_key(key).unwrap();
-            let (other, other_row) = pieces[(number + 1) % pieces.len()];
+            let (other, other_row) = chunks[(number + 1) % chunks.len()];
             let next = layout::chunk_key(at, n + 1);
             let shorter = layout::chunk_row(key, &row[4..row.len() - 1]);
             let left_over = layout::chunk_row(&layout::chunk_key(at, 99), b"x");
@@ -336,6 +336,6 @@ mod slow {
                 salvage_of(&disk, fault, at, &expected);
             }
         }
-        println!("{} pieces, {noticed} faults noticed, {harmless} of them harmless damage", pieces.len());
+        println!("{} pieces, {noticed} faults noticed, {harmless} of them harmless damage", chunks.len());
     }
 }

@@ -82,7 +82,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn a_rewrite_between_random_flushes_copies_every_row() {
+    fn a_defragmentation_between_random_flushes_copies_every_row() {
         let (mut defragmentations, mut flushes_meanwhile, mut visited, mut answers) = (0, 0, 0, 0);
         for seed in 0..40 {
             let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());

@@ -45,7 +45,7 @@ fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
 }
 
 #[test]
-fn a_disk_without_room_refuses_before_anything_is_begun() {
+fn a_disk_without_space_refuses_before_anything_is_begun() {
     let disk = MemoryDisk::new();
     let base = new_base(&disk);
     base.flush(&part(1, -1, changes(2, 1000)), Garbage::Drop).unwrap();
@@ -100,7 +100,7 @@ fn a_halted_base_writes_nothing_when_it_is_dropped() {
 }
 
 #[test]
-fn a_snapshot_outlives_base_and_flushes() {
+fn a_reader_outlives_base_and_flushes() {
     fn shared<T: Send + Sync>(value: T) -> T {
         value
     }

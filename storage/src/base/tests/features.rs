@@ -101,12 +101,12 @@ impl TrialDirectory {
         crate::salvage(Path::new("/data"), Path::new("/saved"), &TrialDirectory::options(), &self.environment)
     }
 
-    fn pieces(&self) -> Vec<Vec<u8>> {
+    fn chunks(&self) -> Vec<Vec<u8>> {
         StatePieces::new(self.base("/data/base.redb").reader().unwrap()).map(Result::unwrap).collect()
     }
 
-    fn receive(&self, file: &str, pieces: &[Vec<u8>]) -> Result<Position, Error> {
-        transfer::receive(&self.environment.fs, Path::new(file), CACHE_BYTES, pieces.iter().map(Ok))
+    fn receive(&self, file: &str, chunks: &[Vec<u8>]) -> Result<Position, Error> {
+        transfer::receive(&self.environment.fs, Path::new(file), CACHE_BYTES, chunks.iter().map(Ok))
     }
 
     /// Overwrites a row of `meta`.
@@ -139,7 +139,7 @@ fn set_trial(base: &Base, is_used: bool) {
 }
 
 #[test]
-fn a_named_feature_outlives_flush_rewrite_transfer_and_salvage() {
+fn a_named_feature_outlives_flush_defragmentation_transfer_and_salvage() {
     let directory = TrialDirectory::new();
     let both = [Feature::KeptHistory, Feature::Trial];
     directory.check("/data/base.redb", &both);
@@ -151,10 +151,10 @@ fn a_named_feature_outlives_flush_rewrite_transfer_and_salvage() {
     keyspace.close().unwrap();
     directory.check("/data/base.redb", &both);
 
-    let pieces = directory.pieces();
-    directory.receive("/received", &pieces).unwrap();
+    let chunks = directory.chunks();
+    directory.receive("/received", &chunks).unwrap();
     directory.check("/received", &both);
-    assert!(matches!(directory.receive("/without-first", &pieces[1..]), Err(Error::Corrupt { .. })));
+    assert!(matches!(directory.receive("/without-first", &chunks[1..]), Err(Error::Corrupt { .. })));
 
     // A salvage leaves kept history to the first start.
     assert_eq!(directory.salvage().unwrap().lost, []);
@@ -168,9 +168,9 @@ fn a_file_returns_to_its_old_format_when_the_feature_goes() {
     set_trial(&base, false);
     assert_eq!(announcement(&base), BTreeMap::from([("format", vec![0, 0, 0, 5])]));
     drop(base);
-    let pieces = directory.pieces();
-    assert_eq!(pieces[0][0], TableId::Index as u8);
-    assert_eq!(pieces.last().unwrap()[..5], [255, 0, 0, 0, 5]);
+    let chunks = directory.chunks();
+    assert_eq!(chunks[0][0], TableId::Index as u8);
+    assert_eq!(chunks.last().unwrap()[..5], [255, 0, 0, 0, 5]);
 }
 
 #[test]
@@ -193,14 +193,14 @@ fn what_a_newer_release_wrote_is_refused_by_name_and_stays_unchanged() {
 #[test]
 fn a_state_with_an_unknown_feature_is_refused_before_its_rows() {
     let directory = TrialDirectory::new();
-    let mut first = directory.pieces().remove(0);
+    let mut first = directory.chunks().remove(0);
     first.extend(b"\0\0\0\x06sealed");
     let said = directory.receive("/received", &[first]).unwrap_err().to_string();
     assert!(said.contains("another member") && said.contains("the feature \"sealed\""), "{said}");
 }
 
 #[test]
-fn a_list_of_features_that_is_cut_short_is_damage() {
+fn a_list_of_features_that_is_cut_short_is_corrupt() {
     let directory = TrialDirectory::new();
     directory.alter("features", b"\0\0\0\x05tri");
     assert!(matches!(directory.open("/data"), Err(Error::Corrupt { .. })));
@@ -214,5 +214,5 @@ fn two_states_differ_in_words() {
     found.applied.revision = Revision(7);
     found.sums.set(TableId::Leases, tables::Sum { rows: 2, checksums: 255 });
     let said = "revision 7 instead of 1; in leases 2 rows with the checksum ff instead of 0 rows with the checksum 0";
-    assert_eq!(found.deltas_from(&Meta::NEW), said);
+    assert_eq!(found.diff_from(&Meta::NEW), said);
 }

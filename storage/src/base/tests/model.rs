@@ -333,7 +333,7 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
     reader.verify().unwrap();
     for version in 1..=1000 {
         let (place, found) = reader.get(&name, at(1 + version, 5)).unwrap().unwrap();
-        assert_eq!((place, found), layout::placed(&change(version)));
+        assert_eq!((place, found), layout::version_at(&change(version)));
     }
     drop(reader);
     // The row in which the compacted revision lies begins with the version that is left, the rows behind it are gone.

@@ -55,10 +55,10 @@ fn restarted(fs: &Arc<dyn FileSystem>, base: Base) -> Base {
 /// The bytes that a walk over all history finds.
 fn walked(base: &Base, upto: i64) -> u64 {
     let reader = base.reader().unwrap();
-    let retained = reader.kept().unwrap().retained(Revision(upto));
-    let (mut behind, mut bytes) = (retained.of_all_keys.max(Revision::FIRST), 0);
+    let oldest_by_key = reader.kept().unwrap().retained(Revision(upto));
+    let (mut behind, mut bytes) = (oldest_by_key.of_all_keys.max(Revision::FIRST), 0);
     while behind.0 < upto {
-        let stretch = reader.count_kept_history(&retained, behind, Revision(upto)).unwrap();
+        let stretch = reader.count_kept_history(&oldest_by_key, behind, Revision(upto)).unwrap();
         bytes += stretch.counts.iter().map(|count| count.bytes.total()).sum::<u64>();
         behind = stretch.upto;
     }
@@ -111,7 +111,7 @@ fn a_sweep_counts_the_history_and_a_start_reads_none_of_it() {
 }
 
 #[test]
-fn a_long_count_is_stored_at_once_and_survives_a_rewrite() {
+fn a_long_count_is_stored_at_once_and_survives_a_defragmentation() {
     let fs = disk();
     let base = Arc::new(swept(&fs, false, 4100, 1, 10_000));
     let bytes = counted(&base, 4100);

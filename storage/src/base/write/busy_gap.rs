@@ -25,10 +25,10 @@ impl Base {
             let visited = i64::from(keeps_deletions);
             let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + visited), sub: 0 };
 
-            let retained =
+            let oldest_retained =
                 OldestRetained { of_all_keys: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
             let (swept, report) =
-                sweep::advance(txn, &Meta { cursor, ..*before }, &retained, versions, target, rows_max)?;
+                sweep::advance(txn, &Meta { cursor, ..*before }, &oldest_retained, versions, target, rows_max)?;
             let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };
 
             kept.add_busy_gap(HistoryGap { range: range.clone(), begins, is_busy: true, keeps_deletions });

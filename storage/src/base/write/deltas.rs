@@ -47,15 +47,15 @@ impl Base {
             return Ok(None);
         }
         let reader = self.reader()?;
-        let Some(retained) = reader.kept().map(|kept| kept.retained(compacted)) else { return Ok(None) };
-        let behind = reader.compression().deltas_upto.max(retained.of_all_keys).max(Revision::FIRST);
+        let Some(oldest_by_key) = reader.kept().map(|kept| kept.retained(compacted)) else { return Ok(None) };
+        let behind = reader.compression().deltas_upto.max(oldest_by_key.of_all_keys).max(Revision::FIRST);
         let upto = compacted.min(reader.applied().revision);
         if behind >= upto {
             return Ok(None);
         }
         let mut plan =
             Deltas { reached: behind, is_cut_short: false, rows: Vec::new(), read_bytes: 0, counted: Vec::new() };
-        plan.walk(&reader, &retained, upto, changes_max)?;
+        plan.walk(&reader, &oldest_by_key, upto, changes_max)?;
         // On a full disk the sweep must go on, so these versions stay whole.
         let new_bytes: usize = plan.rows.iter().flat_map(|(_, rows)| rows).map(|(_, row)| row.len()).sum();
         let worst = worst_sweep_bytes(changes_max + plan.rows.len(), self.size_bytes()) + 2 * new_bytes as u64;
@@ -93,7 +93,7 @@ impl Deltas {
     fn walk(
         &mut self,
         base: &BaseReader,
-        retained: &OldestRetained,
+        oldest_by_key: &OldestRetained,
         upto: Revision,
         changes_max: usize,
     ) -> Result<(), Error> {
@@ -117,7 +117,7 @@ impl Deltas {
                 changes += 1;
                 self.reached = at.main;
                 self.read_bytes += key.len() as u64;
-                if at.main > retained.of(key) {
+                if at.main > oldest_by_key.of(key) {
                     replaced = self.add(base, key, at);
                 }
             }
@@ -125,7 +125,7 @@ impl Deltas {
             if matches!(replaced, Err(Error::Corrupt { .. })) {
                 replaced = Ok(Replaced::Unknown);
             }
-            failure = replaced.and_then(|replaced| counter.add(base, retained, key, at, replaced)).err();
+            failure = replaced.and_then(|replaced| counter.add(base, oldest_by_key, key, at, replaced)).err();
             failure.is_none()
         })?;
         failure.map_or(Ok(()), Err)?;
@@ -169,13 +169,13 @@ impl Deltas {
         self.read_bytes += len + next_len;
         let (Ok(value), Ok(next_value)) = (base.value(at), base.value(next)) else { return Ok(Replaced::Unknown) };
         let replaced_len = usize::try_from(stored_len).unwrap_or(value.len());
-        let Some(difference) = EncodedValue::difference(&value, replaced_len, next, &next_value) else {
+        let Some(delta) = EncodedValue::delta(&value, replaced_len, next, &next_value) else {
             return Ok(Replaced::Value(stored_len));
         };
         let mut rows = Vec::new();
         let mut page = Page::EMPTY;
-        history_rows::push_encoded(at, key, &difference, &mut page, &mut rows);
+        history_rows::push_encoded(at, key, &delta, &mut page, &mut rows);
         self.rows.push((at, rows));
-        Ok(Replaced::Value(difference.encoding.steps_len))
+        Ok(Replaced::Value(delta.encoding.steps_len))
     }
 }

@@ -33,8 +33,8 @@ impl CompressedValues {
     }
 
     pub(super) fn into_values(self, part: &PartData) -> impl Iterator<Item = Option<EncodedValue>> + use<> {
-        let places = self.0.iter().map(|(at, _)| *at);
-        assert!(places.eq(part.changes.iter().map(|change| change.at)), "the values are those of another part");
+        let revision_pairs = self.0.iter().map(|(at, _)| *at);
+        assert!(revision_pairs.eq(part.changes.iter().map(|change| change.at)), "the values are those of another part");
         self.0.into_iter().map(|(_, value)| value)
     }
 }
@@ -57,7 +57,7 @@ impl EncodedValue {
     }
 
     /// The difference from the version at `next`, for a value that takes `stored_len` bytes now.
-    pub(crate) fn difference(
+    pub(crate) fn delta(
         value: &[u8],
         stored_len: usize,
         next: RevisionPair,

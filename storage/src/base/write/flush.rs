@@ -239,7 +239,7 @@ impl FlushWork<'_> {
         let mut gone: Vec<RevisionPair> = plan.remove.iter().map(|version| version.at).collect();
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
-        let added = changes.iter().filter(stays).map(|change| layout::placed(change));
+        let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
         index_rows::change(&mut self.index, &prefix, base.rows, &gone, added)?;
         self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
         self.removed.extend(gone);

@@ -20,7 +20,7 @@ pub(crate) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 // A value in `index` has no pieces.
 const _: () = assert!(CUT_MIN_BYTES > layout::INLINE_MAX_BYTES, "values that lie in `index` would be cut");
 /// The smallest piece worth placing at the end of a page.
-const PIECE_MIN_BYTES: usize = 256;
+const CHUNK_MIN_BYTES: usize = 256;
 
 /// The largest page for pieces is 4 KiB times two to the power of this.
 const LARGEST_PAGE_ORDER: u32 = 4;
@@ -51,13 +51,13 @@ impl Page {
         let mut page = Page::EMPTY;
         let mut behind = None;
         while let Some((key, row)) = end.prev().in_table("history")? {
-            let place = row.value().as_ptr_range();
+            let row_key = row.value().as_ptr_range();
             let bytes = row.value().len();
-            if behind.is_some_and(|behind| !ptr::eq(place.end, behind)) {
+            if behind.is_some_and(|behind| !ptr::eq(row_key.end, behind)) {
                 break;
             }
             page.used += ROW_BYTES + key.value().len() + bytes;
-            behind = Some(place.start);
+            behind = Some(row_key.start);
         }
         Ok(page)
     }
@@ -69,13 +69,13 @@ impl Page {
     }
 
     /// The bytes left for a row with a key of this length.
-    pub(crate) fn room(self, key_len: usize) -> usize {
+    pub(crate) fn capacity(self, key_len: usize) -> usize {
         let page = small!(PAGE_BYTES, 256);
         page.saturating_sub(self.used + ROW_BYTES + key_len)
     }
 
     fn fits(self, key_len: usize, row_len: usize) -> bool {
-        row_len <= self.room(key_len)
+        row_len <= self.capacity(key_len)
     }
 
     /// Counts a row, which begins the next page if it does not fit.
@@ -96,12 +96,12 @@ impl Page {
 
 /// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
 pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
-    let place = layout::history_key(change.at);
+    let row_key = layout::history_key(change.at);
     match &change.kind {
         ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
             push_value(change.at, &change.key, value, page, rows)
         }
-        _ => page.push((place.to_vec(), layout::history_row(&place, change)), rows),
+        _ => page.push((row_key.to_vec(), layout::history_row(&row_key, change)), rows),
     }
 }
 
@@ -113,14 +113,14 @@ pub(crate) fn push_value(
     page: &mut Page,
     rows: &mut Vec<Row>,
 ) -> usize {
-    let place = layout::history_key(at);
+    let row_key = layout::history_key(at);
     let heads = Heads { whole: layout::head_len(user_key, None), cut: layout::head_len(user_key, Some(value.len())) };
-    let Some(first) = first_chunk(heads, value, page, place.len()) else {
-        return page.push((place.to_vec(), layout::value_row(&place, user_key, value)), rows);
+    let Some(first) = first_chunk(heads, value, page, row_key.len()) else {
+        return page.push((row_key.to_vec(), layout::value_row(&row_key, user_key, value)), rows);
     };
     let (chunk, rest) = value.split_at(first);
-    let row = layout::cut_row(&place, user_key, value.len(), chunk);
-    page.push((place.to_vec(), row), rows) + push_pieces(at, rest, page, rows)
+    let row = layout::cut_row(&row_key, user_key, value.len(), chunk);
+    page.push((row_key.to_vec(), row), rows) + push_chunks(at, rest, page, rows)
 }
 
 /// The same for an encoded value.
@@ -131,20 +131,20 @@ pub(crate) fn push_encoded(
     page: &mut Page,
     rows: &mut Vec<Row>,
 ) -> usize {
-    let place = layout::history_key(at);
+    let row_key = layout::history_key(at);
     let head = encoding.head_len(user_key);
-    let first = first_chunk(Heads { whole: head, cut: head }, steps, page, place.len()).unwrap_or(steps.len());
+    let first = first_chunk(Heads { whole: head, cut: head }, steps, page, row_key.len()).unwrap_or(steps.len());
     let (chunk, rest) = steps.split_at(first);
-    page.push((place.to_vec(), encoding.row(&place, user_key, chunk)), rows) + push_pieces(at, rest, page, rows)
+    page.push((row_key.to_vec(), encoding.row(&row_key, user_key, chunk)), rows) + push_chunks(at, rest, page, rows)
 }
 
-fn push_pieces(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
+fn push_chunks(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
     let mut bytes = 0;
     let mut number = 0;
     while !rest.is_empty() {
         number += 1;
         let key = layout::chunk_key(at, number);
-        let (chunk, behind) = rest.split_at(piece_len(rest.len(), key.len()));
+        let (chunk, behind) = rest.split_at(chunk_len(rest.len(), key.len()));
         bytes += page.push((key.to_vec(), layout::chunk_row(&key, chunk)), rows);
         rest = behind;
     }
@@ -153,10 +153,10 @@ fn push_pieces(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Ve
 
 /// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
 /// Each page costs one read, so large pages are cheaper.
-fn piece_len(rest: usize, key_len: usize) -> usize {
+fn chunk_len(rest: usize, key_len: usize) -> usize {
     let page = small!(PAGE_BYTES, 256);
-    let room = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
-    (0..=LARGEST_PAGE_ORDER).rev().map(room).find(|room| *room <= rest).unwrap_or(rest)
+    let capacity = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
+    (0..=LARGEST_PAGE_ORDER).rev().map(capacity).find(|capacity| *capacity <= rest).unwrap_or(rest)
 }
 
 /// The length of a value's first row without the value's bytes, if the value is whole and if it is cut.
@@ -171,10 +171,10 @@ fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Optio
     if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
         return None;
     }
-    let least = small!(PIECE_MIN_BYTES, 16);
+    let least = small!(CHUNK_MIN_BYTES, 16);
     let whole = heads.whole + value.len();
     for page in [*page, Page::EMPTY] {
-        let chunk = page.room(key_len).saturating_sub(heads.cut);
+        let chunk = page.capacity(key_len).saturating_sub(heads.cut);
         if page.fits(key_len, whole) {
             return None;
         }

@@ -10,7 +10,7 @@ use crate::base::schema::transaction::Rows;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyRow {
     /// The revision in the row's key; `None` for a new row.
-    place: Option<RevisionPair>,
+    oldest: Option<RevisionPair>,
     /// Oldest first.
     pub(crate) versions: Vec<VersionAt>,
     changed: bool,
@@ -19,12 +19,12 @@ pub(crate) struct KeyRow {
 impl KeyRow {
     /// A row of the table. Errors: `Corrupt`.
     pub(crate) fn read(key: &[u8], row: &[u8]) -> Result<KeyRow, Error> {
-        let (_, place) = layout::split_index_key(key)?;
-        Ok(KeyRow { place: Some(place), versions: layout::versions_of(key, row)?, changed: false })
+        let (_, oldest) = layout::split_index_key(key)?;
+        Ok(KeyRow { oldest: Some(oldest), versions: layout::versions_of(key, row)?, changed: false })
     }
 
     fn new(version: VersionAt) -> KeyRow {
-        KeyRow { place: None, versions: vec![version], changed: true }
+        KeyRow { oldest: None, versions: vec![version], changed: true }
     }
 
     fn remove(&mut self, gone: &[RevisionPair]) {
@@ -37,12 +37,12 @@ impl KeyRow {
         if !self.changed {
             return Ok(());
         }
-        let place = self.versions.first().map(|(at, _)| *at);
-        if let Some(old) = self.place.filter(|_| self.place != place) {
+        let oldest = self.versions.first().map(|(at, _)| *at);
+        if let Some(old) = self.oldest.filter(|_| self.oldest != oldest) {
             index.remove_known(&layout::index_key(prefix, old))?;
         }
-        let Some(place) = place else { return Ok(()) };
-        let key = layout::index_key(prefix, place);
+        let Some(oldest) = oldest else { return Ok(()) };
+        let key = layout::index_key(prefix, oldest);
         index.put(&key, &layout::index_row(&key, &self.versions))
     }
 }
@@ -62,8 +62,8 @@ pub(crate) fn change(
         let before = versions(&rows);
         rows.iter_mut().for_each(|row| row.remove(gone));
         if before - versions(&rows) < gone.len() {
-            let place = gone.first().copied().unwrap_or(RevisionPair::MAX);
-            return Err(layout::missing(TableId::Index.name(), &layout::index_key(prefix, place)));
+            let oldest = gone.first().copied().unwrap_or(RevisionPair::MAX);
+            return Err(layout::missing(TableId::Index.name(), &layout::index_key(prefix, oldest)));
         }
     }
     let mut fresh: Vec<KeyRow> = Vec::new();

@@ -21,7 +21,7 @@ use crate::base::{Base, BaseReader, open};
 /// Adjacent versions of `history` in new rows. Those that need no change are among them, which keeps the pages full.
 #[derive(Debug, Default)]
 pub(crate) struct Recoded {
-    places: Vec<RevisionPair>,
+    revision_pairs: Vec<RevisionPair>,
     pub(crate) rows: Vec<Row>,
     bytes: usize,
     is_changed: bool,
@@ -46,12 +46,13 @@ impl BaseReader {
         while let Some(version) = PinnedValue::next(&mut versions, |_| true)? {
             let revision = version.at.main;
             if revision >= end
-                || (recoded.bytes >= bytes_max && recoded.places.last().is_some_and(|last| last.main < revision))
+                || (recoded.bytes >= bytes_max
+                    && recoded.revision_pairs.last().is_some_and(|last| last.main < revision))
             {
                 recoded.next = Some(revision);
                 break;
             }
-            recoded.places.push(version.at);
+            recoded.revision_pairs.push(version.at);
             recoded.bytes += recoded.add(self, &version, compresses, &mut page)?.max(version.row_bytes());
         }
         Ok(recoded)
@@ -122,7 +123,7 @@ impl Base {
             let mut meta = *before;
             if step.is_changed {
                 let mut history = Rows::open(txn, TableId::History, &before.sums)?;
-                step.places.iter().try_for_each(|at| history.remove_version(*at))?;
+                step.revision_pairs.iter().try_for_each(|at| history.remove_version(*at))?;
                 history.fill_gap(&step.rows)?;
                 history.close(&mut meta.sums);
             }

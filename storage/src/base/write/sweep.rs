@@ -132,16 +132,16 @@ fn to_visit(
     let start = layout::history_key(cursor);
     let end = layout::history_key(RevisionPair::last_of(upto));
     for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
-        let (place, row) = row.in_table("history")?;
-        if layout::is_chunk(place.value()) {
+        let (row_key, row) = row.in_table("history")?;
+        if layout::is_chunk(row_key.value()) {
             continue;
         }
-        let at = layout::read_history_key(place.value())?;
+        let at = layout::read_history_key(row_key.value())?;
         let enough = (visits.len() >= rows_max || key_bytes >= KEY_BYTES_MAX) && at.main < upto;
         if enough && visits.last().is_some_and(|last| last.at.main != at.main) {
             break;
         }
-        let owner = RowOwner::of(&index.table, place.value(), row.value())?;
+        let owner = RowOwner::of(&index.table, row_key.value(), row.value())?;
         key_bytes += owner.key.len();
         visits.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
     }
@@ -170,8 +170,8 @@ fn outdated(
     let mut outdated = Vec::new();
     let mut newer_is_deletion = false;
     for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
-        let (place, row) = row.in_table("index")?;
-        let Ok(row) = KeyRow::read(place.value(), row.value()) else {
+        let (row_key, row) = row.in_table("index")?;
+        let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
             outdated.retain(|version: &VersionSummary| version.at != visit.at);
             break;
         };

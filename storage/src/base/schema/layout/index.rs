@@ -94,7 +94,7 @@ impl Indexed<'_> {
 pub(crate) type VersionAt = (RevisionPair, Version);
 
 /// The fields of a change that `index` stores.
-pub(crate) fn placed(change: &Change) -> VersionAt {
+pub(crate) fn version_at(change: &Change) -> VersionAt {
     let version = match &change.kind {
         ChangeKind::Tombstone => Version::Tombstone,
         ChangeKind::Put { create, version, lease, value } => {
@@ -168,15 +168,15 @@ fn read_single<'a>(kind: u8, reader: &mut Fields<'a>) -> Result<Indexed<'a>, Err
 fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[VersionAt]) {
     out.push(RUN);
     let mut newer: Option<&VersionAt> = None;
-    for placed in versions.iter().rev() {
-        push_of_run(out, oldest, newer, placed);
-        newer = Some(placed);
+    for version_at in versions.iter().rev() {
+        push_of_run(out, oldest, newer, version_at);
+        newer = Some(version_at);
     }
 }
 
-fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, placed): &VersionAt) {
+fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, stored): &VersionAt) {
     let start = out.len();
-    out.push(Indexed::of(placed).kind());
+    out.push(Indexed::of(stored).kind());
     let mut flags = 0;
     let distance = match newer {
         Some((newer, _)) => newer.main.0.wrapping_sub(at.main.0),
@@ -188,7 +188,7 @@ fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt
     } else {
         push_varint(out, at.sub.cast_unsigned());
     }
-    if let Version::Put { create, version, lease, value } = placed {
+    if let Version::Put { create, version, lease, value } = stored {
         let newer =
             newer.and_then(|(_, newer)| if let Version::Put { .. } = newer { Some(numbers(newer)) } else { None });
         if newer.is_some_and(|newer| newer.create == create.0 && newer.version.checked_sub(1) == Some(*version)) {
@@ -277,7 +277,7 @@ enum RunState {
 impl<'a> Versions<'a> {
     /// The newest version at or below `at`, which must not be below the row's oldest version.
     pub(crate) fn newest(mut self, at: RevisionPair) -> Result<(RevisionPair, Indexed<'a>), Error> {
-        self.find(|version| version.as_ref().map_or(true, |(place, _)| *place <= at)).unwrap_or_else(|| {
+        self.find(|version| version.as_ref().map_or(true, |(written_at, _)| *written_at <= at)).unwrap_or_else(|| {
             Err(Error::corrupt("index", format!("a row has no version at or below {}, change {}", at.main, at.sub)))
         })
     }

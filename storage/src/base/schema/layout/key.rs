@@ -44,24 +44,24 @@ pub(crate) fn index_key(prefix: &[u8], at: RevisionPair) -> Vec<u8> {
 
 /// An index key's prefix and revision.
 pub(crate) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPair), Error> {
-    let damaged = || Error::corrupt("index", format!("the row with the bytes {} has no revision", Hex(key)));
-    let (prefix, pair) = key.split_last_chunk::<PAIR_BYTES>().ok_or_else(damaged)?;
+    let corrupt = || Error::corrupt("index", format!("the row with the bytes {} has no revision", Hex(key)));
+    let (prefix, pair) = key.split_last_chunk::<PAIR_BYTES>().ok_or_else(corrupt)?;
     let mut reader = Fields::new("index", pair);
     let at = RevisionPair { main: Revision(!reader.i64()?), sub: !reader.i64()? };
-    if prefix.ends_with(&END) && at.main.0 >= 0 && at.sub >= 0 { Ok((prefix, at)) } else { Err(damaged()) }
+    if prefix.ends_with(&END) && at.main.0 >= 0 && at.sub >= 0 { Ok((prefix, at)) } else { Err(corrupt()) }
 }
 
 /// Decodes the user key from a prefix.
 pub(crate) fn unescape(prefix: &[u8]) -> Result<Bytes, Error> {
-    let damaged = || Error::corrupt("index", format!("the key with the bytes {} is not escaped", Hex(prefix)));
-    let mut rest = prefix.strip_suffix(&END).ok_or_else(damaged)?;
+    let corrupt = || Error::corrupt("index", format!("the key with the bytes {} is not escaped", Hex(prefix)));
+    let mut rest = prefix.strip_suffix(&END).ok_or_else(corrupt)?;
     if !rest.contains(&0) {
         return Ok(Bytes::copy_from_slice(rest));
     }
     let mut key = Vec::with_capacity(rest.len());
     while let Some((&byte, tail)) = rest.split_first() {
         key.push(byte);
-        rest = if byte == 0 { tail.strip_prefix(&[0xFF]).ok_or_else(damaged)? } else { tail };
+        rest = if byte == 0 { tail.strip_prefix(&[0xFF]).ok_or_else(corrupt)? } else { tail };
     }
     Ok(Bytes::from(key))
 }

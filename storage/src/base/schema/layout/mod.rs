@@ -52,8 +52,8 @@ mod tests;
 pub(crate) use crate::recent::cost::INLINE_MAX_BYTES;
 pub(crate) use encoded::{Encoding, encoding};
 pub(crate) use index::{
-    Indexed, Stored, VersionAt, begins_row, ends_in_put, index_row, placed, push_indexed, read_index_row, read_indexed,
-    versions_of,
+    Indexed, Stored, VersionAt, begins_row, ends_in_put, index_row, push_indexed, read_index_row, read_indexed,
+    version_at, versions_of,
 };
 pub(crate) use key::{
     PAIR_BYTES, after_key, chunk_key, history_key, index_key, is_chunk, key_prefix, read_history_key,
@@ -269,17 +269,17 @@ pub(crate) fn correct_byte(key: &[u8], row: &mut [u8]) {
     const POLYNOMIAL: u32 = 0xedb8_8320;
     let Some((head, payload)) = row.split_first_chunk_mut::<4>() else { return };
     let found = checksum(key, payload);
-    let mut difference = u32::from_be_bytes(*head) ^ found;
-    if difference.to_be_bytes().iter().filter(|byte| **byte != 0).count() <= 1 {
+    let mut mismatch = u32::from_be_bytes(*head) ^ found;
+    if mismatch.to_be_bytes().iter().filter(|byte| **byte != 0).count() <= 1 {
         *head = found.to_be_bytes();
         return;
     }
 
     for byte in payload.iter_mut().rev() {
         for _ in 0..8 {
-            difference = if difference >> 31 == 1 { (difference ^ POLYNOMIAL) << 1 | 1 } else { difference << 1 };
+            mismatch = if mismatch >> 31 == 1 { (mismatch ^ POLYNOMIAL) << 1 | 1 } else { mismatch << 1 };
         }
-        if let Ok(wrong_bits) = u8::try_from(difference) {
+        if let Ok(wrong_bits) = u8::try_from(mismatch) {
             *byte ^= wrong_bits;
             return;
         }
@@ -307,7 +307,7 @@ pub(crate) fn out_of_order(table: &'static str, key: &[u8]) -> Error {
 }
 
 /// The checksum stored in a row, unverified. A table's sum adds these up.
-pub(crate) fn carried_checksum(row: &[u8]) -> u64 {
+pub(crate) fn stored_checksum(row: &[u8]) -> u64 {
     row.first_chunk::<4>().map_or(0, |head| u64::from(u32::from_be_bytes(*head)))
 }
 

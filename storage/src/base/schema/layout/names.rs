@@ -53,11 +53,11 @@ fn subject(table: &str, key: &[u8]) -> Option<String> {
     Some(match (table, key, number) {
         ("index", ..) => {
             let (prefix, at) = split_index_key(key).ok()?;
-            format!("key {} at {}", Quoted(&unescape(prefix).ok()?), place(at))
+            format!("key {} at {}", Quoted(&unescape(prefix).ok()?), revision_name(at))
         }
         ("history", ..) => match read_revision_key(key).ok()? {
-            (at, 0) => place(at),
-            (at, chunk) => format!("piece {chunk} of {}", place(at)),
+            (at, 0) => revision_name(at),
+            (at, chunk) => format!("piece {chunk} of {}", revision_name(at)),
         },
         ("leases", _, Some((id, []))) => format!("lease {}", LeaseId(id.cast_signed())),
         ("lease_keys", _, Some((id, key))) => format!("key {} on lease {}", Quoted(key), LeaseId(id.cast_signed())),
@@ -72,7 +72,7 @@ fn subject(table: &str, key: &[u8]) -> Option<String> {
 }
 
 /// Changes count from 1, and the first change of a revision needs no number.
-fn place(at: RevisionPair) -> String {
+fn revision_name(at: RevisionPair) -> String {
     match at.sub {
         0 => format!("revision {}", at.main),
         sub => format!("revision {} (change {})", at.main, sub.saturating_add(1)),

@@ -28,7 +28,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn single(key: &[u8], change: &Change) -> Vec<u8> {
-    index_row(key, &[placed(change)])
+    index_row(key, &[version_at(change)])
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn rows_of_a_cut_value_are_these_bytes() {
     assert_eq!(read, HistoryRow { key: b"k\0", value: HistoryValue::Cut { len: 300, chunk: &[7; 2] } });
     assert_eq!(checked_history_row(&row).unwrap(), read);
     let chunk = chunk_row(&second, &[7; 3]);
-    assert_eq!(hex(&chunk), PIECE);
+    assert_eq!(hex(&chunk), CHUNK);
     assert_eq!(read_chunk(&second, &chunk).unwrap(), [7; 3]);
     let tried = damaged(&row, |row| read_history_row(&history, row).is_err())
         + damaged(&history, |key| read_history_row(key, &row).is_err())
@@ -87,7 +87,7 @@ fn rows_of_a_cut_value_are_these_bytes() {
 }
 
 const CUT_HISTORY: &str = "0f1d482703026b00ac020707";
-const PIECE: &str = "b594e0df070707";
+const CHUNK: &str = "b594e0df070707";
 const TOMBSTONE_INDEX: &str = "55db5ec200";
 const INLINE_INDEX: &str = "f0ba97c80102ac02ffffffffffffffffff0176";
 const LARGE_INDEX: &str = "597a58be0202ac02ffffffffffffffffff0141";
@@ -162,7 +162,7 @@ fn rows_do_not_depend_on_where_parts_end() {
 }
 
 #[test]
-fn runs_that_make_no_sense_are_damage() {
+fn runs_that_make_no_sense_are_corrupt() {
     let key = index_key(&key_prefix(b"k"), at(5, 0));
     let read = |payload: &[u8]| versions_of(&key, &seal(&key, |out| out.extend_from_slice(payload)));
     // A deletion at 7, one at 5.
@@ -192,12 +192,12 @@ fn runs_that_make_no_sense_are_damage() {
 #[test]
 fn order_of_bytes_is_order_of_keys_then_newest_first() {
     let keys: [&[u8]; 9] = [b"\0", b"\0\0", b"\0\x01", b"\0\xFF", b"\x01", b"a", b"a\0", b"a\x01", b"\xFF"];
-    let places = [at(i64::MAX, i64::MAX), at(3, 1), at(3, 0), at(2, i64::MAX), at(0, 0)];
+    let revision_pairs = [at(i64::MAX, i64::MAX), at(3, 1), at(3, 0), at(2, i64::MAX), at(0, 0)];
     let mut encoded = Vec::new();
     for key in keys {
         let prefix = key_prefix(key);
         encoded.push(prefix.clone());
-        encoded.extend(places.map(|at| index_key(&prefix, at)));
+        encoded.extend(revision_pairs.map(|at| index_key(&prefix, at)));
         encoded.push(after_key(&prefix));
         assert_eq!(unescape(&prefix).unwrap(), key);
     }
@@ -205,7 +205,7 @@ fn order_of_bytes_is_order_of_keys_then_newest_first() {
 }
 
 #[test]
-fn shorter_rows_and_flipped_bits_are_damage() {
+fn shorter_rows_and_flipped_bits_are_corrupt() {
     let index = index_key(&key_prefix(b"k\0"), at(258, 3));
     let history = history_key(at(258, 3));
     let mut tried = 0;
@@ -242,7 +242,7 @@ fn damaged(bytes: &[u8], refused: impl Fn(&[u8]) -> bool) -> usize {
 }
 
 #[test]
-fn payloads_that_carry_a_right_checksum_but_make_no_sense_are_damage() {
+fn payloads_that_have_a_right_checksum_but_make_no_sense_are_corrupt() {
     let index = index_key(&key_prefix(b"k"), at(2, 0));
     let refused = |payload: &[u8]| {
         let fill = |out: &mut Vec<u8>| out.extend_from_slice(payload);
