@@ -67,85 +67,6 @@ pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
 
-/// The contents of the small tables, loaded into memory at startup.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SmallTables {
-    /// Every lease.
-    pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
-    /// Every alarm raised.
-    pub(crate) alarms: Vec<(MemberId, AlarmRow)>,
-    /// Every member's last frame.
-    pub(crate) writers: BTreeMap<MemberId, WriterRow>,
-    /// Users and roles.
-    pub(crate) access: Access,
-    /// The newest mark, if any: wall-clock milliseconds.
-    pub(crate) last_mark_ms: u64,
-    /// How far the log was applied.
-    pub(crate) applied: Applied,
-}
-
-/// A version of a key, without its value if that is stored in `history`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Version {
-    /// A deletion.
-    Tombstone,
-    /// A put.
-    Put {
-        /// The create revision.
-        create: Revision,
-        /// The version number.
-        version: i64,
-        /// The lease; 0 if none.
-        lease: i64,
-        /// The value, or where it is.
-        value: IndexValue,
-    },
-}
-
-/// The value of a put, as its row of `index` has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum IndexValue {
-    /// Beside the key.
-    Inline(Bytes),
-    /// In `history` at the version's revision; its length.
-    History(u64),
-}
-
-/// The result of a flush.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FlushReport {
-    /// Versions written.
-    pub(crate) versions_written: u64,
-    /// Compacted versions that were removed from base or never written.
-    pub(crate) versions_dropped: u64,
-}
-
-/// The result of a sweep step.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SweepReport {
-    /// Rows of `history` visited.
-    pub(crate) rows_visited: u64,
-    /// Versions dropped.
-    pub(crate) versions_dropped: u64,
-    /// True if the sweep has reached the compacted revision or the end of base.
-    pub(crate) done: bool,
-}
-
-/// Bytes of user data in base, kept with every commit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Totals {
-    /// Bytes of keys and values of the newest version of every living key.
-    pub(crate) live_bytes: u64,
-    /// Bytes of keys and values of all other versions, deletions included.
-    pub(crate) dead_bytes: u64,
-}
-
-impl std::fmt::Display for Totals {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} current and {} old bytes", self.live_bytes, self.dead_bytes)
-    }
-}
-
 /// An open base.
 #[derive(Debug)]
 pub(crate) struct Base {
@@ -195,25 +116,9 @@ impl Base {
         open::open(fs, file, cache_bytes).map_err(|error| name_file(file, error))
     }
 
-    /// Reads the small tables. Errors: `Io`, `Corrupt`.
-    pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
-        self.reader().and_then(|reader| reader.small_tables()).map_err(|error| self.named(error))
-    }
-
     /// Base as it is now. Only the thread that removes value files may call this. Errors: `Io`, `Corrupt`.
     pub(crate) fn reader(&self) -> Result<Arc<BaseReader>, Error> {
         BaseReader::new(&self.database, &self.files).map(Arc::new)
-    }
-
-    /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
-    /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
-    pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
-        let free = self.free_bytes()?;
-        let in_use = self.size_bytes();
-        let fits = |choice: &Garbage| write::flush::worst_flush_bytes(part, *choice, in_use) <= free;
-        let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
-        self.backend.allow_ahead(free - write::flush::worst_flush_bytes(part, garbage, in_use));
-        Ok(garbage)
     }
 
     /// Writes a part and its log position in one durable commit. `Garbage::Drop` also compacts the part's keys;
@@ -224,40 +129,70 @@ impl Base {
     ///
     /// If the part does not follow the contents of base.
     pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
-        self.flush_with(part, garbage, LargeValues::Copy)
+        self.commit(|txn, before| write::flush::write(txn, before, part, garbage, LargeValues::Copy, None))
     }
 
-    /// The same, with a choice for the values whose places in the log are known.
-    pub(crate) fn flush_with(
-        &self,
-        part: &PartData,
-        garbage: Garbage,
-        values: LargeValues,
-    ) -> Result<FlushReport, Error> {
-        let values =
-            if self.files.is_closed_for(part.segment_lens.keys().copied()) { LargeValues::Copy } else { values };
-        let write = |txn: &BaseTxn<'_>, meta: &Meta| {
-            if values == LargeValues::Leave {
-                txn.used_files.borrow_mut().admit(part, &self.files);
-            }
-            write::flush::write(txn, meta, part, garbage, values, None)
-        };
-        let report = self.commit(write)?;
-        if values == LargeValues::Leave {
-            self.prefetch_values(part);
+    pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
+        let rows_max = rows_max.max(1);
+        match self.plan_deltas(compacted, rows_max)? {
+            None => self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max)),
+            Some(deltas) => self.sweep_with_deltas(deltas, compacted, rows_max),
         }
+    }
 
+    /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
+    fn commit<T>(&self, work: impl FnOnce(&BaseTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
+        self.commit_with_tally(|txn, before, _| work(txn, before).map(|(after, report)| (after, Vec::new(), report)))
+    }
+
+    /// The same for work that also returns the stretches of kept history that it has counted.
+    fn commit_with_tally<T>(
+        &self,
+        work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut KeptHistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
+    ) -> Result<T, Error> {
+        let _commits = lock(&self.commits);
+        self.check_name()?;
+        let _commit = self.guard.begin_commit()?;
+
+        let before = *self.meta();
+        let mut tally = self.tally();
+        let scrub = lock(&self.scrub);
+        let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
+        let (after, used_files, count, report) = schema::transaction::durably(&self.database, |redb| {
+            let encoded = before.compression.bytes.into();
+            let count = (*self.row_count()).into();
+            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
+            let basis = CountBasis::read(redb, &before)?;
+
+            let (mut after, counted, report) = work(&txn, &before, &mut tally)?;
+
+            txn.write_counts(&before, &mut after, &self.files)?;
+            tally.follow(redb, &basis, &CountBasis::read(redb, &after)?, counted)?;
+            Ok((after, txn.used_files.into_inner(), txn.count.into_inner(), report))
+        })?;
+
+        // The commit is durable, so the copies in memory may follow it.
+        *self.meta() = after;
+        *self.used_files() = used_files;
+        *self.row_count() = count;
+        *lock(&self.tally) = tally;
+
+        // The WAL is trimmed next. So check again that the file was not deleted or replaced: the commit must be in the
+        // file that the next start opens.
+        self.check_name()?;
         Ok(report)
     }
 
-    /// Like `flush`, with values that another thread has compressed. It writes the same bytes.
-    pub(crate) fn flush_compressed(
-        &self,
-        part: &PartData,
-        garbage: Garbage,
-        values: CompressedValues,
-    ) -> Result<FlushReport, Error> {
-        self.commit(|txn, meta| write::flush::write(txn, meta, part, garbage, LargeValues::Copy, Some(values)))
+    /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
+    /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
+    pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
+        let free = self.free_bytes()?;
+        let in_use = self.size_bytes();
+
+        let fits = |choice: &Garbage| write::flush_size::worst_flush_bytes(part, *choice, in_use) <= free;
+        let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
+        self.backend.allow_ahead(free - write::flush_size::worst_flush_bytes(part, garbage, in_use));
+        Ok(garbage)
     }
 
     /// Returns how many rows a sweep step may visit: `rows_max`, or fewer if disk space is short.
@@ -280,62 +215,9 @@ impl Base {
         Ok(rows)
     }
 
-    /// Runs one sweep step in one durable commit. Visits the next `rows_max` or so versions up to `compacted` and drops
-    /// those below the floors of their keys. Kept ones may become differences. Errors, all fatal: `Io`, `Corrupt`.
-    pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
-        let rows_max = rows_max.max(1);
-        let mut deltas = self.plan_deltas(compacted, rows_max)?;
-        let counted = deltas.as_mut().map(|plan| std::mem::take(&mut plan.counted)).unwrap_or_default();
-        let early_end = deltas.as_ref().and_then(write::deltas::Deltas::early_end);
-        let step = |txn: &BaseTxn<'_>, before: &Meta| {
-            let meta = deltas.as_ref().map_or(Ok(*before), |deltas| deltas.write(txn, before))?;
-            write::sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)
-        };
-        let report =
-            self.commit_with_tally(|txn, before, _| step(txn, before).map(|(after, report)| (after, counted, report)))?;
-        Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
-    }
-
-    /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
-    fn commit<T>(&self, work: impl FnOnce(&BaseTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
-        self.commit_with_tally(|txn, before, _| work(txn, before).map(|(after, report)| (after, Vec::new(), report)))
-    }
-
-    /// The same for work that also returns the stretches of kept history that it has counted.
-    fn commit_with_tally<T>(
-        &self,
-        work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut KeptHistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
-    ) -> Result<T, Error> {
-        let _commits = lock(&self.commits);
-        self.check_name()?;
-        let _commit = self.guard.begin_commit()?;
-        let before = *self.meta();
-        let mut tally = self.tally();
-        let scrub = lock(&self.scrub);
-        let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
-        let (after, used_files, count, report) = schema::transaction::durably(&self.database, |redb| {
-            let encoded = before.compression.bytes.into();
-            let count = (*self.row_count()).into();
-            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
-            let basis = CountBasis::read(redb, &before)?;
-            let (mut after, counted, report) = work(&txn, &before, &mut tally)?;
-            if *txn.encoded.get_mut() != before.compression.bytes {
-                after.compression = after.compression.with_bytes(*txn.encoded.get_mut());
-                after.write(redb)?;
-            }
-            txn.used_files.get_mut().write(redb, &mut after, &self.files)?;
-            txn.count.get_mut().write(redb, &after.sums)?;
-            tally.follow(redb, &basis, &CountBasis::read(redb, &after)?, counted)?;
-            Ok((after, txn.used_files.into_inner(), txn.count.into_inner(), report))
-        })?;
-        *self.meta() = after;
-        *self.used_files() = used_files;
-        *self.row_count() = count;
-        *lock(&self.tally) = tally;
-
-        // The log is trimmed next, so the commit must be in the file that a start would open.
-        self.check_name()?;
-        Ok(report)
+    /// Reads the small tables. Errors: `Io`, `Corrupt`.
+    pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
+        self.reader().and_then(|reader| reader.small_tables()).map_err(|error| self.named(error))
     }
 
     fn meta(&self) -> MutexGuard<'_, Meta> {
@@ -488,5 +370,84 @@ impl BaseReader {
 impl std::fmt::Debug for BaseReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Snapshot").field("meta", &self.meta).finish_non_exhaustive()
+    }
+}
+
+/// A version of a key, without its value if that is stored in `history`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// A deletion.
+    Tombstone,
+    /// A put.
+    Put {
+        /// The create revision.
+        create: Revision,
+        /// The version number.
+        version: i64,
+        /// The lease; 0 if none.
+        lease: i64,
+        /// The value, or where it is.
+        value: IndexValue,
+    },
+}
+
+/// The value of a put, as its row of `index` has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum IndexValue {
+    /// Beside the key.
+    Inline(Bytes),
+    /// In `history` at the version's revision; its length.
+    History(u64),
+}
+
+/// The contents of the small tables, loaded into memory at startup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SmallTables {
+    /// Every lease.
+    pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
+    /// Every alarm raised.
+    pub(crate) alarms: Vec<(MemberId, AlarmRow)>,
+    /// Every member's last frame.
+    pub(crate) writers: BTreeMap<MemberId, WriterRow>,
+    /// Users and roles.
+    pub(crate) access: Access,
+    /// The newest mark, if any: wall-clock milliseconds.
+    pub(crate) last_mark_ms: u64,
+    /// How far the log was applied.
+    pub(crate) applied: Applied,
+}
+
+/// The result of a flush.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FlushReport {
+    /// Versions written.
+    pub(crate) versions_written: u64,
+    /// Compacted versions that were removed from base or never written.
+    pub(crate) versions_dropped: u64,
+}
+
+/// The result of a sweep step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SweepReport {
+    /// Rows of `history` visited.
+    pub(crate) rows_visited: u64,
+    /// Versions dropped.
+    pub(crate) versions_dropped: u64,
+    /// True if the sweep has reached the compacted revision or the end of base.
+    pub(crate) done: bool,
+}
+
+/// Bytes of user data in base, kept with every commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Totals {
+    /// Bytes of keys and values of the newest version of every living key.
+    pub(crate) live_bytes: u64,
+    /// Bytes of keys and values of all other versions, deletions included.
+    pub(crate) dead_bytes: u64,
+}
+
+impl std::fmt::Display for Totals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} current and {} old bytes", self.live_bytes, self.dead_bytes)
     }
 }

@@ -12,6 +12,23 @@ use crate::read::Sources;
 const STEP: usize = 64;
 
 impl Sources {
+    /// Two keys that enclose all keys of a lease; `None` if it has none.
+    pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Option<(Bytes, Bytes)>, Error> {
+        let mut keys = self.base.lease_bounds(lease)?;
+        keys.extend(self.parts().flat_map(|part| part.lease_bounds(lease)));
+        Ok(keys.iter().min().cloned().zip(keys.iter().max().cloned()))
+    }
+
+    /// The keys attached to a lease after the last change applied, in key order.
+    pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
+        let mut keys = Vec::new();
+        self.visit_lease_keys(lease, &[], &mut |key| {
+            keys.push(key);
+            Ok(true)
+        })?;
+        Ok(keys)
+    }
+
     /// Visits the keys attached to a lease, in key order, from `start` on. `visit` returns false to stop, and may detach
     /// the key that it gets.
     pub(crate) fn visit_lease_keys(

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use super::range::RangeReader;
 use super::*;
+use crate::api::change::ChangeKind;
 use crate::api::permit::ToTheEnd;
+use crate::api::reply::KeyValue;
 use crate::api::request::{Content, Key, KeyRange, RangeEnd, RangeRequest};
-use crate::api::types::Position;
-use crate::base::Base;
+use crate::api::types::{Position, Revision};
+use crate::base::{BackwardReader, Base};
 use crate::fs::sim::Prng;
 use crate::fs::{FileSystem, SimFs};
 use crate::read::tally::RangeCounts;

@@ -1,5 +1,6 @@
 //! The changes of every table that are not yet in base.
 
+mod bounds;
 pub(crate) mod cost;
 pub(crate) mod cuts;
 pub(crate) mod key_changes;
@@ -14,14 +15,21 @@ use bytes::Bytes;
 use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::history::HistoryGap;
-use crate::api::options::Options;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
+pub(crate) use crate::recent::bounds::Bounds;
 use crate::recent::cuts::Cut;
 use crate::recent::key_changes::KeyChanges;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValueLocation, WriterRow};
 
 /// The least time between two marks, in milliseconds.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
+
+/// A part with one writer and any number of readers. Readers ignore changes above their revision, so an insert needs
+/// only the lock. The lock is held no longer than a bounded copy takes.
+#[derive(Debug, Default)]
+pub(crate) struct Part {
+    data: RwLock<PartData>,
+}
 
 /// The contents of one part of `recent`: the changes to every table since the previous part.
 #[derive(Debug, Default)]
@@ -73,9 +81,11 @@ impl PartData {
 
     pub(crate) fn push_shared(&mut self, change: Arc<Change>) {
         debug_assert!(self.changes.last().is_none_or(|last| last.at < change.at), "changes come in order");
+
         self.weight += change.weight();
         self.page_bytes += cost::change_bytes(&change);
         self.reserved_bytes += cost::reserved_bytes(&change);
+
         self.keys.entry(change.key.clone()).or_default().push(change.clone());
         self.changes.push(change);
     }
@@ -83,7 +93,9 @@ impl PartData {
     /// Records a lease, or that it is gone.
     pub(crate) fn set_lease(&mut self, id: LeaseId, row: Option<LeaseRow>) {
         self.weight += SMALL_ROW;
-        self.page_bytes += if row.is_some() { cost::small_row_bytes(0) } else { 0 };
+        if row.is_some() {
+            self.page_bytes += cost::small_row_bytes(0);
+        }
         self.leases.insert(id, row);
         self.lease_rows.push((id, row));
     }
@@ -91,29 +103,10 @@ impl PartData {
     /// Records that a key is attached to a lease or detached from it.
     pub(crate) fn set_lease_key(&mut self, id: LeaseId, key: &Bytes, attached: bool) {
         self.weight += lease_key_weight(key);
-        self.page_bytes += if attached { cost::small_row_bytes(key.len()) } else { 0 };
+        if attached {
+            self.page_bytes += cost::small_row_bytes(key.len());
+        }
         self.lease_keys.insert((id, key.clone()), attached);
-    }
-}
-
-/// The memory that a row of a small table takes, in bytes, rounded up.
-const SMALL_ROW: usize = 96;
-
-/// The memory of the row that attaches a key to a lease or detaches it, in bytes.
-pub(crate) fn lease_key_weight(key: &[u8]) -> usize {
-    SMALL_ROW + key.len()
-}
-
-/// A part with one writer and any number of readers. Readers ignore changes above their revision, so an insert needs
-/// only the lock. The lock is held no longer than a bounded copy takes.
-#[derive(Debug, Default)]
-pub(crate) struct Part {
-    data: RwLock<PartData>,
-}
-
-impl From<PartData> for Part {
-    fn from(data: PartData) -> Part {
-        Part { data: RwLock::new(data) }
     }
 }
 
@@ -150,12 +143,15 @@ impl Part {
         if end.is_some_and(|end| end <= start) {
             return scanned;
         }
+
         for (visited, (key, versions)) in data.keys.range::<[u8], _>(bounds).enumerate() {
             if visited == limit {
                 scanned.horizon = Some(key.clone());
                 break;
             }
-            scanned.found.extend(newest(versions, at).cloned());
+            if let Some(change) = newest(versions, at) {
+                scanned.found.push(Arc::clone(change));
+            }
         }
         scanned
     }
@@ -172,12 +168,13 @@ impl Part {
     ) -> Vec<Arc<Change>> {
         let data = self.read();
         let begin = data.changes.partition_point(|change| change.at < from);
+
         let mut bytes = 0;
         let mut taken: Vec<Arc<Change>> = Vec::new();
         for change in data.changes.iter().skip(begin) {
             let new_revision = taken.last().is_none_or(|last| last.at.main != change.at.main);
-            if change.at.main > upto || bytes >= cut_bytes || (new_revision && bytes >= max_bytes && !taken.is_empty())
-            {
+            let has_enough = bytes >= cut_bytes || (new_revision && bytes >= max_bytes && !taken.is_empty());
+            if change.at.main > upto || has_enough {
                 break;
             }
             bytes += change.weight();
@@ -190,16 +187,17 @@ impl Part {
     pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Vec<Arc<Change>> {
         let data = self.read();
         let end = data.changes.partition_point(|change| change.at < below);
+
         let mut bytes = 0;
-        let before = data.changes.iter().take(end).rev();
-        let mut taken: Vec<Arc<Change>> = before
-            .take_while(|change| {
-                let wanted = bytes < max_bytes;
-                bytes += change.weight();
-                wanted
-            })
-            .cloned()
-            .collect();
+        let mut taken: Vec<Arc<Change>> = Vec::new();
+        for change in data.changes.iter().take(end).rev() {
+            if bytes >= max_bytes {
+                break;
+            }
+            bytes += change.weight();
+            taken.push(Arc::clone(change));
+        }
+
         taken.reverse();
         taken
     }
@@ -223,6 +221,11 @@ impl Part {
     }
 }
 
+fn newest(versions: &[Arc<Change>], at: RevisionPair) -> Option<&Arc<Change>> {
+    let above = versions.partition_point(|change| change.at <= at);
+    above.checked_sub(1).and_then(|index| versions.get(index))
+}
+
 /// A bounded piece of a part.
 #[derive(Debug, Default)]
 pub(crate) struct Scanned {
@@ -231,54 +234,18 @@ pub(crate) struct Scanned {
     pub(crate) horizon: Option<Bytes>,
 }
 
-fn newest(versions: &[Arc<Change>], at: RevisionPair) -> Option<&Arc<Change>> {
-    let above = versions.partition_point(|change| change.at <= at);
-    above.checked_sub(1).and_then(|index| versions.get(index))
+impl From<PartData> for Part {
+    fn from(data: PartData) -> Part {
+        Part { data: RwLock::new(data) }
+    }
 }
 
-/// The limits of `recent`. At half of `bytes` or `changes` a part is flushed; at the full limit frames wait.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
-    pub(crate) bytes: usize,
-    pub(crate) changes: usize,
-    pub(crate) batch_bytes: usize,
-}
+/// The memory that a row of a small table takes, in bytes, rounded up.
+const SMALL_ROW: usize = 96;
 
-/// Changes in memory that follow the data may take `1 / LIVE_SHARE` of the live data, and at least the standard size.
-/// A larger part saves writes only if the index is large.
-const LIVE_SHARE: u64 = 4;
-
-impl Bounds {
-    /// The bounds for a store with so many bytes of live keys and values; at most these bounds.
-    pub(crate) fn following(self, live_bytes: u64) -> Bounds {
-        let share = usize::try_from(live_bytes / LIVE_SHARE).unwrap_or(usize::MAX);
-        Bounds { bytes: share.max(Options::standard().recent_bytes).min(self.bytes), ..self }
-    }
-
-    /// The bounds for a store that has so much disk space; at most these bounds.
-    pub(crate) fn within(self, available: u64) -> Bounds {
-        let (bytes, changes) = Options::recent_for(available);
-        Bounds { bytes: bytes.min(self.bytes), changes: changes.min(self.changes), ..self }
-    }
-
-    /// The bytes by which parts of this weight together exceed the bounds. Only a large frame causes that.
-    pub(crate) fn excess(&self, weight: usize) -> usize {
-        weight.saturating_sub(self.bytes)
-    }
-
-    /// True if the part is large enough to be flushed.
-    pub(crate) fn reached(&self, part: &Part) -> bool {
-        self.fill(part) >= 1.0
-    }
-
-    /// How full a part is. 1.0 means half the limit; the other half is reserved for the part being flushed.
-    pub(crate) fn fill(&self, part: &Part) -> f64 {
-        let part = part.read();
-        let share = |value: usize, bound: usize| value as f64 / (bound.max(2) / 2) as f64;
-        // Frames that change nothing still fill the log. Ordinary puts reach the other limits first.
-        let log = share(part.log_bytes, self.bytes.saturating_mul(2));
-        share(part.weight, self.bytes).max(share(part.changes.len(), self.changes)).max(log)
-    }
+/// The memory of the row that attaches a key to a lease or detaches it, in bytes.
+pub(crate) fn lease_key_weight(key: &[u8]) -> usize {
+    SMALL_ROW + key.len()
 }
 
 #[cfg(test)]
@@ -301,15 +268,6 @@ mod tests {
 
     fn revision_pairs(changes: &[Arc<Change>]) -> Vec<(i64, i64)> {
         changes.iter().map(|change| (change.at.main.0, change.at.sub)).collect()
-    }
-
-    #[test]
-    fn bounds_follow_the_live_data_from_the_standard_size_up_to_their_own() {
-        let following = |limit_mib: usize, live_mib: u64| {
-            Bounds { bytes: limit_mib << 20, changes: 1, batch_bytes: 1 }.following(live_mib << 20).bytes >> 20
-        };
-        assert_eq!([0, 256, 1024, 100_000].map(|live| following(512, live)), [64, 64, 256, 512]);
-        assert_eq!(following(16, 1024), 16);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::ops::Bound;
 use bytes::BytesMut;
 use redb::ReadableTable;
 
+use super::changes::joined;
 use super::index_extract::{IndexExtract, NextVersion};
-use super::scan::joined;
 use super::value_chunks::PinnedValue;
 use crate::api::change::Change;
 use crate::api::error::Error;

@@ -36,6 +36,12 @@ impl BaseReader {
         Ok(version.with_value(value))
     }
 
+    /// True if the version is stored as a delta, and a compaction has hidden it from etcd's calls.
+    pub(super) fn is_compacted_delta(&self, version: &PinnedValue<'_>) -> Result<bool, Error> {
+        let replaced_at = version.encoding()?.and_then(|encoding| encoding.next);
+        Ok(replaced_at.is_some_and(|next| next.main <= self.applied().compacted))
+    }
+
     /// The rows of the version at `at`, if base has it. Errors: `Corrupt`, `Io`.
     pub(crate) fn pinned(&self, at: RevisionPair) -> Result<Option<PinnedValue<'_>>, Error> {
         let row_key = layout::history_key(at);

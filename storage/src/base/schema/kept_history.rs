@@ -115,6 +115,20 @@ impl KeptHistory {
         KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
     }
 
+    /// Reads the row, if base keeps history, and stores a gap for each of the `forgotten` ranges in it.
+    pub(crate) fn store_forgotten(
+        txn: &WriteTransaction,
+        meta: &Meta,
+        forgotten: &[HistoryGap],
+    ) -> Result<Option<KeptHistory>, Error> {
+        let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
+        if !forgotten.is_empty() {
+            kept.forget(forgotten);
+            kept.write(txn)?;
+        }
+        Ok(Some(kept))
+    }
+
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
         write_row(&mut txn.open_table(META).in_table("meta")?, NAME, |out| self.encode(out))
     }

@@ -12,9 +12,11 @@ use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
+use crate::base::schema::meta::Meta;
 use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::{Sum, Sums, TableId};
 use crate::base::schema::value_files::UsedValueFiles;
+use crate::log::ValueFiles;
 
 /// A table open for writing.
 pub(crate) struct Rows<'t> {
@@ -125,6 +127,17 @@ pub(crate) struct BaseTxn<'a> {
 }
 
 impl<'a> BaseTxn<'a> {
+    /// Stores what this transaction has counted in `meta`: the bytes of encoded values, the use of value files, and the
+    /// space of all rows. Call it last before the commit.
+    pub(crate) fn write_counts(&mut self, before: &Meta, after: &mut Meta, files: &ValueFiles) -> Result<(), Error> {
+        if *self.encoded.get_mut() != before.compression.bytes {
+            after.compression = after.compression.with_bytes(*self.encoded.get_mut());
+            after.write(self.redb)?;
+        }
+        self.used_files.get_mut().write(self.redb, after, files)?;
+        self.count.get_mut().write(self.redb, &after.sums)
+    }
+
     /// A transaction on a file that no scrub walks over.
     pub(crate) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
         let encoded = EncodedBytes::NONE.into();

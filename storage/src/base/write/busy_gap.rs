@@ -5,6 +5,7 @@ use crate::api::error::Error;
 use crate::api::history::{HistoryGap, OldVersions, OldestRetained};
 use crate::api::request::KeyRange;
 use crate::api::types::{Revision, RevisionPair};
+use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::meta::Meta;
 use crate::base::{Base, KeptHistory};
 
@@ -37,4 +38,10 @@ impl Base {
             meta.write(txn.redb).map(|()| (meta, begins))
         })
     }
+}
+
+/// True if a sweep that deletes only `versions` must keep this version. A sweep of replaced versions keeps each
+/// tombstone and the put before it, so that a deleted key can still be restored.
+pub(super) fn spares(versions: OldVersions, version: VersionSummary, newer_is_tombstone: bool) -> bool {
+    versions == OldVersions::Replaced && (version.tombstone || newer_is_tombstone)
 }

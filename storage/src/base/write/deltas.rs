@@ -11,6 +11,7 @@ use std::ops::Bound;
 
 use super::encoded_value::EncodedValue;
 use super::history_rows::{self, Page};
+use super::sweep;
 use crate::api::error::Error;
 use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
@@ -21,7 +22,7 @@ use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::usage::worst_sweep_bytes;
-use crate::base::{Base, BaseReader, IndexValue, Version};
+use crate::base::{Base, BaseReader, IndexValue, SweepReport, Version};
 
 /// A step ends when it has read this many bytes of keys and values, so that a flush does not wait long for it.
 const STEP_BYTES: u64 = 64 << 20;
@@ -36,10 +37,28 @@ pub(crate) struct Deltas {
     rows: Vec<(RevisionPair, Vec<Row>)>,
     read_bytes: u64,
     /// The kept history of the visited revisions, once the rows are written.
-    pub(crate) counted: Vec<CountedStretch>,
+    counted: Vec<CountedStretch>,
 }
 
 impl Base {
+    /// Writes the planned deltas and runs a step of the sweep, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn sweep_with_deltas(
+        &self,
+        mut deltas: Deltas,
+        compacted: Revision,
+        rows_max: usize,
+    ) -> Result<SweepReport, Error> {
+        let counted = std::mem::take(&mut deltas.counted);
+        let early_end = deltas.early_end();
+
+        let report = self.commit_with_tally(|txn, before, _| {
+            let meta = deltas.write(txn, before)?;
+            let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)?;
+            Ok((after, counted, report))
+        })?;
+        Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
+    }
+
     /// Plans the next differences from about `changes_max` changes, and changes nothing. `None` if there is no such
     /// work. Errors: `Io`, `Corrupt`.
     pub(crate) fn plan_deltas(&self, compacted: Revision, changes_max: usize) -> Result<Option<Deltas>, Error> {
@@ -72,12 +91,12 @@ impl Base {
 
 impl Deltas {
     /// The revision at which the sweep must stop, if that is before the compacted revision.
-    pub(crate) fn early_end(&self) -> Option<Revision> {
+    fn early_end(&self) -> Option<Revision> {
         self.is_cut_short.then_some(self.reached)
     }
 
     /// Writes the rows. No commit may lie between the plan and this. Returns the new `meta`, which is not written yet.
-    pub(crate) fn write(&self, txn: &BaseTxn<'_>, before: &Meta) -> Result<Meta, Error> {
+    fn write(&self, txn: &BaseTxn<'_>, before: &Meta) -> Result<Meta, Error> {
         let mut meta = *before;
         let mut history = Rows::open(txn, TableId::History, &before.sums)?;
         for (at, rows) in &self.rows {

@@ -1,28 +1,52 @@
-//! Bounds the disk space of a flush by looking at the tables, where the bound from the part alone is too high.
+//! Upper bounds for the disk space of a flush.
 //!
-//! `worst_flush_bytes` assumes a page for each key. But keys with few stored rows between them share their pages: a
-//! range of 100,000 deleted keys rewrites 2,000 pages, and 100,000 new keys of one prefix rewrite two.
+//! `worst_flush_bytes` reads nothing, and assumes a page for each key. `measured_flush_bytes` looks at the tables, and
+//! is often far lower, because keys with few stored rows between them share their pages: a range of 100,000 deleted
+//! keys changes 2,000 pages, and 100,000 new keys of one prefix change two.
 
 use redb::ReadableTable;
 
 use crate::api::error::Error;
 use crate::base::file::errors::InTable;
-use crate::base::schema::layout;
 use crate::base::schema::tables::TableId;
-use crate::base::usage::PAGE_BYTES;
-use crate::base::write::flush::{self, Garbage};
+use crate::base::schema::{access_rows, layout, small_tables};
+use crate::base::usage::{PAGE_BYTES, scattered_bytes};
+use crate::base::write::flush::{Garbage, drops_max};
 use crate::base::{Base, BaseReader};
-use crate::recent::PartData;
+use crate::recent::{PartData, cost};
 
 /// The least bytes of rows in a leaf. redb merges a leaf that is less than a third full.
 const LEAF_BYTES_MIN: u64 = PAGE_BYTES / 4;
 /// redb's overhead per row.
 const ROW_BYTES: u64 = 8;
 
+/// The most disk space that flushing this memtable needs: the scattered rows, plus twice the data, because split pages
+/// are half full.
+pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
+    bytes_with_leaves(part, scattered_rows_max(part, garbage), in_use)
+}
+
+/// Like `worst_flush_bytes`, for a flush that changes at most `leaves` leaf pages.
+fn bytes_with_leaves(part: &PartData, leaves: usize, in_use: u64) -> u64 {
+    let data = part.changes.iter().map(|change| cost::change_bytes(change)).sum::<u64>().max(part.page_bytes);
+    scattered_bytes(leaves, in_use) + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
+}
+
+/// The most rows that flushing this part touches, apart from appends to `history`. Each may be on a different page. In
+/// `index` each key counts once, because its versions are adjacent. A dropped version counts twice: it can be anywhere
+/// in `history` and shares its first and last page with other rows.
+fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
+    let drops = if garbage == Garbage::Drop { drops_max(part) } else { 0 };
+    part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + MARK_PAGES_MAX
+}
+
+/// The most pages of `marks` that a flush changes. Marks are sorted by time, added at one end and removed at the other.
+const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
+
 impl Base {
     /// The most disk space that flushing this part needs if it drops no version. Reads nothing.
     pub(crate) fn worst_flush_bytes(&self, part: &PartData) -> u64 {
-        flush::worst_flush_bytes(part, Garbage::Keep, self.size_bytes())
+        worst_flush_bytes(part, Garbage::Keep, self.size_bytes())
     }
 
     /// The same, after looking up each key of the part. Errors: `Io`, `Corrupt`.
@@ -35,7 +59,7 @@ impl Base {
         let leaves = reader.leaves_max(TableId::Index, keys)?
             + reader.leaves_max(TableId::Leases, leases)?
             + reader.leaves_max(TableId::LeaseKeys, lease_keys)?;
-        Ok(flush::bytes_with_leaves(part, leaves + flush::MARK_PAGES_MAX, self.size_bytes()))
+        Ok(bytes_with_leaves(part, leaves + MARK_PAGES_MAX, self.size_bytes()))
     }
 
     /// Lets the next commit take only the blocks that it writes.

@@ -29,6 +29,102 @@ const LARGEST_PAGE_ORDER: u32 = 4;
 const HEADER_BYTES: usize = 4;
 const ROW_BYTES: usize = 8;
 
+/// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
+pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
+    let row_key = layout::history_key(change.at);
+    match &change.kind {
+        ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
+            push_value(change.at, &change.key, value, page, rows)
+        }
+        _ => page.push((row_key.to_vec(), layout::history_row(&row_key, change)), rows),
+    }
+}
+
+/// The same for a value that does not lie in `index`.
+pub(crate) fn push_value(
+    at: RevisionPair,
+    user_key: &[u8],
+    value: &[u8],
+    page: &mut Page,
+    rows: &mut Vec<Row>,
+) -> usize {
+    let row_key = layout::history_key(at);
+    let heads = Heads { whole: layout::head_len(user_key, None), cut: layout::head_len(user_key, Some(value.len())) };
+
+    let Some(first) = first_chunk(heads, value, page, row_key.len()) else {
+        return page.push((row_key.to_vec(), layout::value_row(&row_key, user_key, value)), rows);
+    };
+
+    let (chunk, rest) = value.split_at(first);
+    let row = layout::cut_row(&row_key, user_key, value.len(), chunk);
+    page.push((row_key.to_vec(), row), rows) + push_chunks(at, rest, page, rows)
+}
+
+/// The same for an encoded value.
+pub(crate) fn push_encoded(
+    at: RevisionPair,
+    user_key: &[u8],
+    EncodedValue { encoding, steps }: &EncodedValue,
+    page: &mut Page,
+    rows: &mut Vec<Row>,
+) -> usize {
+    let row_key = layout::history_key(at);
+    let head = encoding.head_len(user_key);
+    let first = first_chunk(Heads { whole: head, cut: head }, steps, page, row_key.len()).unwrap_or(steps.len());
+    let (chunk, rest) = steps.split_at(first);
+    page.push((row_key.to_vec(), encoding.row(&row_key, user_key, chunk)), rows) + push_chunks(at, rest, page, rows)
+}
+
+fn push_chunks(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
+    let mut bytes = 0;
+    let mut number = 0;
+    while !rest.is_empty() {
+        number += 1;
+        let key = layout::chunk_key(at, number);
+        let (chunk, after) = rest.split_at(chunk_len(rest.len(), key.len()));
+        bytes += page.push((key.to_vec(), layout::chunk_row(&key, chunk)), rows);
+        rest = after;
+    }
+    bytes
+}
+
+/// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
+/// Each page costs one read, so large pages are cheaper.
+fn chunk_len(rest: usize, key_len: usize) -> usize {
+    let page = small!(PAGE_BYTES, 256);
+    let capacity = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
+    (0..=LARGEST_PAGE_ORDER).rev().map(capacity).find(|capacity| *capacity <= rest).unwrap_or(rest)
+}
+
+/// The length of a value's first row without the value's bytes, if the value is whole and if it is cut.
+#[derive(Clone, Copy)]
+struct Heads {
+    whole: usize,
+    cut: usize,
+}
+
+/// The length of the value's first piece; `None` if the value is not cut.
+fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
+    if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
+        return None;
+    }
+
+    let least = small!(CHUNK_MIN_BYTES, 16);
+    let whole = heads.whole + value.len();
+    for page in [*page, Page::EMPTY] {
+        let chunk = page.capacity(key_len).saturating_sub(heads.cut);
+        if page.fits(key_len, whole) {
+            return None;
+        }
+        if chunk >= least {
+            return Some(chunk);
+        }
+    }
+
+    // The key is too long to leave room even in an empty page.
+    Some(least)
+}
+
 /// The page that redb fills while rows are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
@@ -49,15 +145,16 @@ impl Page {
     pub(crate) fn last_of(table: &Table<'_, &'static [u8], &'static [u8]>) -> Result<Page, Error> {
         let mut end = table.upper_bound(Bound::<&[u8]>::Unbounded).in_table("history")?;
         let mut page = Page::EMPTY;
-        let mut behind = None;
+        let mut next_row_start = None;
+
         while let Some((key, row)) = end.prev().in_table("history")? {
-            let row_key = row.value().as_ptr_range();
+            let addresses = row.value().as_ptr_range();
             let bytes = row.value().len();
-            if behind.is_some_and(|behind| !ptr::eq(row_key.end, behind)) {
+            if next_row_start.is_some_and(|next_row_start| !ptr::eq(addresses.end, next_row_start)) {
                 break;
             }
             page.used += ROW_BYTES + key.value().len() + bytes;
-            behind = Some(row_key.start);
+            next_row_start = Some(addresses.start);
         }
         Ok(page)
     }
@@ -92,96 +189,4 @@ impl Page {
         rows.push((key, row));
         bytes
     }
-}
-
-/// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
-pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
-    let row_key = layout::history_key(change.at);
-    match &change.kind {
-        ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
-            push_value(change.at, &change.key, value, page, rows)
-        }
-        _ => page.push((row_key.to_vec(), layout::history_row(&row_key, change)), rows),
-    }
-}
-
-/// The same for a value that does not lie in `index`.
-pub(crate) fn push_value(
-    at: RevisionPair,
-    user_key: &[u8],
-    value: &[u8],
-    page: &mut Page,
-    rows: &mut Vec<Row>,
-) -> usize {
-    let row_key = layout::history_key(at);
-    let heads = Heads { whole: layout::head_len(user_key, None), cut: layout::head_len(user_key, Some(value.len())) };
-    let Some(first) = first_chunk(heads, value, page, row_key.len()) else {
-        return page.push((row_key.to_vec(), layout::value_row(&row_key, user_key, value)), rows);
-    };
-    let (chunk, rest) = value.split_at(first);
-    let row = layout::cut_row(&row_key, user_key, value.len(), chunk);
-    page.push((row_key.to_vec(), row), rows) + push_chunks(at, rest, page, rows)
-}
-
-/// The same for an encoded value.
-pub(crate) fn push_encoded(
-    at: RevisionPair,
-    user_key: &[u8],
-    EncodedValue { encoding, steps }: &EncodedValue,
-    page: &mut Page,
-    rows: &mut Vec<Row>,
-) -> usize {
-    let row_key = layout::history_key(at);
-    let head = encoding.head_len(user_key);
-    let first = first_chunk(Heads { whole: head, cut: head }, steps, page, row_key.len()).unwrap_or(steps.len());
-    let (chunk, rest) = steps.split_at(first);
-    page.push((row_key.to_vec(), encoding.row(&row_key, user_key, chunk)), rows) + push_chunks(at, rest, page, rows)
-}
-
-fn push_chunks(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
-    let mut bytes = 0;
-    let mut number = 0;
-    while !rest.is_empty() {
-        number += 1;
-        let key = layout::chunk_key(at, number);
-        let (chunk, behind) = rest.split_at(chunk_len(rest.len(), key.len()));
-        bytes += page.push((key.to_vec(), layout::chunk_row(&key, chunk)), rows);
-        rest = behind;
-    }
-    bytes
-}
-
-/// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
-/// Each page costs one read, so large pages are cheaper.
-fn chunk_len(rest: usize, key_len: usize) -> usize {
-    let page = small!(PAGE_BYTES, 256);
-    let capacity = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
-    (0..=LARGEST_PAGE_ORDER).rev().map(capacity).find(|capacity| *capacity <= rest).unwrap_or(rest)
-}
-
-/// The length of a value's first row without the value's bytes, if the value is whole and if it is cut.
-#[derive(Clone, Copy)]
-struct Heads {
-    whole: usize,
-    cut: usize,
-}
-
-/// The length of the value's first piece; `None` if the value is not cut.
-fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
-    if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
-        return None;
-    }
-    let least = small!(CHUNK_MIN_BYTES, 16);
-    let whole = heads.whole + value.len();
-    for page in [*page, Page::EMPTY] {
-        let chunk = page.capacity(key_len).saturating_sub(heads.cut);
-        if page.fits(key_len, whole) {
-            return None;
-        }
-        if chunk >= least {
-            return Some(chunk);
-        }
-    }
-    // The key is too long to leave room even in an empty page.
-    Some(least)
 }

@@ -1,10 +1,26 @@
-//! The sweep visits versions up to the compacted revision, in order, and drops those that can no longer be read.
+//! The sweep: the half of an MVCC compaction that deletes rows.
 //!
-//! If base keeps history, the cursor stops at the floor. A second cursor goes on to the compacted revision, and visits
-//! only skipped and forgotten keys.
+//! A compaction at revision C only records C. The sweep follows in the background, and deletes for each key:
 //!
-//! A step removes rows from each table in key order. So a commit changes each page once, however many rows it loses,
-//! and a page evicted from redb's cache is not read and written again.
+//! - every version older than its newest version at or below C, and
+//! - that newest version too, if it is a tombstone.
+//!
+//! A version written exactly at C always stays, because a watch that starts at C must see the whole revision.
+//! `is_garbage` is this rule. A deleted version loses its entry in the key's row of `index`, and its rows in `history`.
+//! A row of `index` is deleted with its last entry.
+//!
+//! | version of a key | compact 3 | compact 4 | compact 5 |
+//! |---|---|---|---|
+//! | put at 2 | deleted | deleted | deleted |
+//! | put at 3 | stays | deleted | deleted |
+//! | tombstone at 4 | stays | stays | deleted |
+//! | put at 5 | stays | stays | stays |
+//!
+//! **A flush drops versions too.** It applies the same rule to the keys that it writes anyway (`drop_plan.rs`). The
+//! sweep finds all other keys: it reads `history` in revision order, from a cursor that is stored in `meta`.
+//!
+//! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
+//! history is not kept.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -12,6 +28,7 @@ use std::collections::BTreeMap;
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
+use super::{busy_gap, gap_sweep};
 use crate::api::error::Error;
 use crate::api::history::{OldVersions, OldestRetained};
 use crate::api::types::{Revision, RevisionPair};
@@ -22,59 +39,68 @@ use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
-use crate::base::{KeptHistory, SweepReport, Totals};
+use crate::base::{KeptHistory, SweepReport};
 
-/// Bytes of keys at which a step ends early.
+/// A step ends early once the keys that it has read take this many bytes.
 const KEY_BYTES_MAX: usize = 16 << 20;
 
-/// A row of `history` to visit.
+/// A version that the sweep has read from `history`.
 struct Visit {
     at: RevisionPair,
     key: Vec<u8>,
     tombstone: bool,
 }
 
-/// Runs one step with the cursor that has work, the first one first.
+/// True if a compaction at `compacted` deletes the version at `at`. `visited` is a version of the same key, at or below
+/// `compacted`.
+fn is_garbage(at: RevisionPair, visited: &Visit, compacted: Revision) -> bool {
+    match at.cmp(&visited.at) {
+        // A newer version is decided when the sweep reaches it.
+        Ordering::Greater => false,
+        // A tombstone hides nothing once the older versions are gone.
+        Ordering::Equal => visited.tombstone && at.main < compacted,
+        // An older version is superseded. It stays only if both were written at the compacted revision.
+        Ordering::Less => at.main < visited.at.main || at.main < compacted,
+    }
+}
+
+/// Sweeps about `rows_max` versions without committing. Returns the new `meta`.
+///
+/// Sweeps up to the oldest retained revision, which without kept history is `compacted`. Once that is done, sweeps the
+/// keys whose history is not kept up to `compacted`.
 pub(crate) fn step(
     txn: &BaseTxn<'_>,
     before: &Meta,
     compacted: Revision,
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
-    let (meta, report) = match KeptHistory::read_in(txn.redb, before)? {
-        Some(mut kept) if before.cursor.main >= kept.oldest_retained.min(compacted).min(before.applied.revision) => {
-            let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
-            let retained = kept.retained(compacted);
-            let (meta, report) =
-                advance(txn, &Meta { cursor, ..*before }, &retained, OldVersions::Deleted, compacted, rows_max)?;
-            kept.gaps_swept = meta.cursor.main;
-            kept.write(txn.redb)?;
-            (Meta { cursor: before.cursor, ..meta }, report)
-        }
-        kept => {
-            let oldest_retained = kept.map_or(compacted, |kept| kept.oldest_retained.min(compacted));
-            advance(
-                txn,
-                before,
-                &OldestRetained::even(oldest_retained),
-                OldVersions::Deleted,
-                oldest_retained,
-                rows_max,
-            )?
-        }
+    let kept = KeptHistory::read_in(txn.redb, before)?;
+    let upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
+    let has_caught_up = before.cursor.main >= upto.min(before.applied.revision);
+
+    let (meta, report) = match kept {
+        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max)?,
+        _ => advance(txn, before, &OldestRetained::even(upto), OldVersions::Deleted, upto, rows_max)?,
     };
+
     failpoint!(SweepCursor, Err);
     meta.write(txn.redb)?;
     Ok((meta, report))
 }
 
-/// Moves a cursor. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
-/// at the compacted revision, unless its index is damaged. A key's last visit in a step removes its older versions, both those left by earlier steps
-/// and those visited in this one. With `OldVersions::Replaced`, deletions and the version before each stay as well.
+/// Moves the cursor of `before` towards `compacted` by about `rows_max` versions, and deletes the garbage of their keys.
+/// Each key is compacted at its revision in `oldest_retained`. `versions` is `OldVersions::Deleted`, which means all
+/// garbage, for every caller but `busy_gap.rs`.
+///
+/// Invariant: below the cursor, a key has only a single put, or versions written exactly at the compacted revision.
+/// A corrupt row of `index` is the exception.
+///
+/// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
+/// page that redb's cache has evicted is not read and written again.
 pub(super) fn advance(
     txn: &BaseTxn<'_>,
     before: &Meta,
-    retained: &OldestRetained,
+    oldest_retained: &OldestRetained,
     versions: OldVersions,
     compacted: Revision,
     rows_max: usize,
@@ -82,42 +108,55 @@ pub(super) fn advance(
     let mut meta = *before;
     let mut index = Rows::open(txn, TableId::Index, &meta.sums)?;
     let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
+
+    // Read the next versions from `history`. Revisions that are not flushed yet wait for a later step.
     let upto = compacted.min(before.applied.revision);
-    let visits = to_visit(&index, &history, meta.cursor, upto, rows_max)?;
+    let visits = next_visits(&index, &history, meta.cursor, upto, rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
-    let due = visits.iter().filter(|visit| visit.at.main <= retained.of(&visit.key));
-    // The last visit of a key counts.
-    let keys: BTreeMap<&[u8], &Visit> = due.map(|visit| (visit.key.as_slice(), visit)).collect();
+
+    // A key's newest visit supersedes its other visits, and whatever earlier steps have left of the key.
+    let due = visits.iter().filter(|visit| visit.at.main <= oldest_retained.of(&visit.key));
+    let newest_by_key: BTreeMap<&[u8], &Visit> = due.map(|visit| (visit.key.as_slice(), visit)).collect();
+
+    // Delete the garbage from `index`.
     let mut removed = Vec::new();
-    for visit in keys.into_values() {
+    for visit in newest_by_key.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let (rows, outdated) = outdated(&index, &prefix, visit, versions, retained.of(&visit.key).min(compacted))?;
-        let Totals { dead_bytes, .. } = &mut meta.totals;
-        for version in &outdated {
-            *dead_bytes = dead_bytes.saturating_sub(visit.key.len() as u64 + version.value_bytes);
+        let key_compacted = oldest_retained.of(&visit.key).min(compacted);
+        let (rows, garbage) = find_garbage(&index, &prefix, visit, versions, key_compacted)?;
+        for version in &garbage {
+            let bytes = visit.key.len() as u64 + version.value_bytes;
+            meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);
         }
-        let mut gone: Vec<RevisionPair> = outdated.iter().map(|version| version.at).collect();
+
+        let mut gone: Vec<RevisionPair> = garbage.iter().map(|version| version.at).collect();
         gone.sort_unstable();
         index_rows::change(&mut index, &prefix, rows, &gone, std::iter::empty())?;
         removed.extend(gone);
     }
+
+    // Delete the same versions from `history`.
     removed.sort_unstable();
     for at in &removed {
         history.remove_version(*at)?;
     }
+
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
     index.close(&mut meta.sums);
     history.close(&mut meta.sums);
-    // A deletion exactly at the compacted revision stays, so the next compaction must visit that revision again.
+
+    // A tombstone exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
     meta.cursor = meta.cursor.max(RevisionPair { main: next, sub: 0 });
     Ok((meta, report))
 }
 
-/// About `rows_max` rows from the cursor on. A revision is never split, so the cursor is always at the start of one. A
-/// step never stops just before `upto`, because a cursor at `upto` means that `upto` was visited.
-fn to_visit(
+/// Reads about `rows_max` versions from `history`, from the cursor up to the revision `upto`.
+///
+/// It never splits a revision, so the cursor is always at the start of one. It never stops just before `upto` either,
+/// because a cursor at `upto` means that `upto` was visited.
+fn next_visits(
     index: &Rows<'_>,
     history: &Rows<'_>,
     cursor: RevisionPair,
@@ -125,22 +164,25 @@ fn to_visit(
     rows_max: usize,
 ) -> Result<Vec<Visit>, Error> {
     let mut visits: Vec<Visit> = Vec::new();
-    let mut key_bytes = 0;
     if cursor.main > upto {
         return Ok(visits);
     }
+
     let start = layout::history_key(cursor);
     let end = layout::history_key(RevisionPair::last_of(upto));
+    let mut key_bytes = 0;
     for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
         let (row_key, row) = row.in_table("history")?;
         if layout::is_chunk(row_key.value()) {
             continue;
         }
+
         let at = layout::read_history_key(row_key.value())?;
-        let enough = (visits.len() >= rows_max || key_bytes >= KEY_BYTES_MAX) && at.main < upto;
-        if enough && visits.last().is_some_and(|last| last.at.main != at.main) {
+        let has_enough = (visits.len() >= rows_max || key_bytes >= KEY_BYTES_MAX) && at.main < upto;
+        if has_enough && visits.last().is_some_and(|last| last.at.main != at.main) {
             break;
         }
+
         let owner = RowOwner::of(&index.table, row_key.value(), row.value())?;
         key_bytes += owner.key.len();
         visits.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
@@ -148,11 +190,9 @@ fn to_visit(
     Ok(visits)
 }
 
-/// The versions that the visited version supersedes, and their rows. Includes the visited version itself if it is a
-/// deletion below the compacted revision.
-///
-/// A damaged row stays, with the older ones, and the scrub reports it. The visited deletion then stays too, to hide them.
-fn outdated(
+/// Applies `is_garbage` to the visited version and to the older versions of its key. Returns the rows of `index` that
+/// contain garbage, and the garbage itself, both newest first.
+fn find_garbage(
     index: &Rows<'_>,
     prefix: &[u8],
     visit: &Visit,
@@ -161,31 +201,29 @@ fn outdated(
 ) -> Result<(Vec<KeyRow>, Vec<VersionSummary>), Error> {
     let start = layout::index_key(prefix, visit.at);
     let end = layout::after_key(prefix);
-    let goes = |at: RevisionPair| match at.cmp(&visit.at) {
-        Ordering::Greater => false,
-        Ordering::Equal => visit.tombstone && at.main < compacted,
-        Ordering::Less => at.main < visit.at.main || at.main < compacted,
-    };
     let mut rows = Vec::new();
-    let mut outdated = Vec::new();
-    let mut newer_is_deletion = false;
+    let mut garbage: Vec<VersionSummary> = Vec::new();
+    let mut newer_is_tombstone = false;
+
     for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
         let (row_key, row) = row.in_table("index")?;
         let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
-            outdated.retain(|version: &VersionSummary| version.at != visit.at);
+            // The corrupt row stays, and so do the older rows; the scrub reports it. A visited tombstone must then
+            // stay too, or their puts would reappear.
+            garbage.retain(|version| version.at != visit.at);
             break;
         };
-        let before = outdated.len();
+
+        let found_before = garbage.len();
         for version in row.versions.iter().rev().map(VersionSummary::of_version) {
-            let is_spared = versions == OldVersions::Replaced && (version.tombstone || newer_is_deletion);
-            newer_is_deletion = version.tombstone;
-            if goes(version.at) && !is_spared {
-                outdated.push(version);
+            if is_garbage(version.at, visit, compacted) && !busy_gap::spares(versions, version, newer_is_tombstone) {
+                garbage.push(version);
             }
+            newer_is_tombstone = version.tombstone;
         }
-        if outdated.len() > before {
+        if garbage.len() > found_before {
             rows.push(row);
         }
     }
-    Ok((rows, outdated))
+    Ok((rows, garbage))
 }

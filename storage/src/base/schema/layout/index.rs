@@ -113,11 +113,11 @@ pub(crate) fn begins_row(version: &Version) -> bool {
     match version {
         Version::Tombstone => false,
         Version::Put { version, value, .. } => {
-            let most = match value {
+            let puts_max = match value {
                 IndexValue::Inline(_) => small!(RUN_PUTS_INLINE, 3),
                 IndexValue::History(_) => small!(RUN_PUTS, 4),
             };
-            *version == 1 || version % most == 0
+            *version == 1 || version % puts_max == 0
         }
     }
 }
@@ -169,15 +169,16 @@ fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[VersionAt]) {
     out.push(RUN);
     let mut newer: Option<&VersionAt> = None;
     for version_at in versions.iter().rev() {
-        push_of_run(out, oldest, newer, version_at);
+        push_next_of_run(out, oldest, newer, version_at);
         newer = Some(version_at);
     }
 }
 
-fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, stored): &VersionAt) {
+fn push_next_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, stored): &VersionAt) {
     let start = out.len();
     out.push(Indexed::of(stored).kind());
     let mut flags = 0;
+
     let distance = match newer {
         Some((newer, _)) => newer.main.0.wrapping_sub(at.main.0),
         None => at.main.0.wrapping_sub(oldest.main.0),
@@ -188,6 +189,7 @@ fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt
     } else {
         push_varint(out, at.sub.cast_unsigned());
     }
+
     if let Version::Put { create, version, lease, value } = stored {
         let newer =
             newer.and_then(|(_, newer)| if let Version::Put { .. } = newer { Some(numbers(newer)) } else { None });
@@ -211,7 +213,10 @@ fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt
             IndexValue::History(len) => push_varint(out, *len),
         }
     }
-    out.iter_mut().skip(start).take(1).for_each(|first| *first |= flags);
+
+    if let Some(first) = out.get_mut(start) {
+        *first |= flags;
+    }
 }
 
 /// The fields that a version in a run can share with the next newer version.
@@ -282,50 +287,55 @@ impl<'a> Versions<'a> {
         })
     }
 
-    fn of_run(
+    fn read_next_of_run(
         &mut self,
         newer: Option<(RevisionPair, Option<RowNumbers>)>,
     ) -> Result<(RevisionPair, Indexed<'a>, Option<RowNumbers>), Error> {
-        let odd = |what: &str| Error::corrupt("index", format!("a run of versions {what}"));
+        let corrupt = |what: &str| Error::corrupt("index", format!("a run of versions {what}"));
         let reader = &mut self.reader;
         let flags = reader.u8()?;
         if flags & !FLAGS != 0 {
-            return Err(odd(&format!("has flags {flags:#04x}")));
+            return Err(corrupt(&format!("has flags {flags:#04x}")));
         }
+
         let distance = reader.varint()?.cast_signed();
         let main = match newer {
             Some((newer, _)) => newer.main.0.checked_sub(distance),
             None => self.oldest.main.0.checked_add(distance),
         };
         let sub = if flags & FIRST_CHANGE != 0 { 0 } else { reader.varint()?.cast_signed() };
-        let at = RevisionPair { main: Revision(main.ok_or_else(|| odd("leaves the numbers"))?), sub };
+        let at = RevisionPair { main: Revision(main.ok_or_else(|| corrupt("leaves the numbers"))?), sub };
         if at < self.oldest || sub < 0 || newer.is_some_and(|(newer, _)| at >= newer) {
-            return Err(odd("is not in order"));
+            return Err(corrupt("is not in order"));
         }
+
         let newer = newer.and_then(|(_, numbers)| numbers);
-        let given = || newer.ok_or_else(|| odd("refers to a version that is not there"));
+        let newer_put = || newer.ok_or_else(|| corrupt("refers to a version that is not there"));
         let kind = flags & KIND_BITS;
         if kind == TOMBSTONE {
             return Ok((at, Indexed::Tombstone, None));
         }
+
         let (create, version) = if flags & PRECEDES != 0 {
-            let newer = given()?;
-            (newer.create, newer.version.checked_sub(1).ok_or_else(|| odd("leaves the numbers"))?)
+            let newer = newer_put()?;
+            (newer.create, newer.version.checked_sub(1).ok_or_else(|| corrupt("leaves the numbers"))?)
         } else {
             (reader.varint()?.cast_signed(), reader.varint()?.cast_signed())
         };
-        let lease = if flags & SAME_LEASE != 0 { given()?.lease } else { reader.varint()?.cast_signed() };
+        let lease = if flags & SAME_LEASE != 0 { newer_put()?.lease } else { reader.varint()?.cast_signed() };
+
         let value = match kind {
             INLINE => {
                 let len = reader.varint()?;
                 Stored::Inline(reader.take(len)?)
             }
             IN_HISTORY if flags & SAME_LENGTH != 0 => {
-                Stored::History(given()?.length.ok_or_else(|| odd("refers to a length that is not there"))?)
+                Stored::History(newer_put()?.length.ok_or_else(|| corrupt("refers to a length that is not there"))?)
             }
             IN_HISTORY => Stored::History(reader.varint()?),
-            other => return Err(odd(&format!("has a version of kind {other}"))),
+            other => return Err(corrupt(&format!("has a version of kind {other}"))),
         };
+
         let length = if let Stored::History(len) = value { Some(len) } else { None };
         let put = Indexed::Put { create: Revision(create), version, lease, value };
         Ok((at, put, Some(RowNumbers { create, version, lease, length })))
@@ -339,11 +349,14 @@ impl<'a> Iterator for Versions<'a> {
         match std::mem::replace(&mut self.state, RunState::Over) {
             RunState::Over => None,
             RunState::Single(kind) => Some(read_single(kind, &mut self.reader).map(|version| (self.oldest, version))),
-            RunState::Run { newer: Some((last, _)) } if self.reader.is_empty() => (last != self.oldest).then(|| {
+            RunState::Run { newer: Some((last, _)) } if self.reader.is_empty() => {
+                if last == self.oldest {
+                    return None;
+                }
                 let reason = format!("a run ends at {}, change {}, not where its key says", last.main, last.sub);
-                Err(Error::corrupt("index", reason))
-            }),
-            RunState::Run { newer } => Some(self.of_run(newer).map(|(at, version, numbers)| {
+                Some(Err(Error::corrupt("index", reason)))
+            }
+            RunState::Run { newer } => Some(self.read_next_of_run(newer).map(|(at, version, numbers)| {
                 self.state = RunState::Run { newer: Some((at, numbers)) };
                 (at, version)
             })),

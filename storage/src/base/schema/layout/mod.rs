@@ -33,8 +33,6 @@
 //! the newest first. The escape makes every key's rows one run: no encoded key is a prefix of another. The index row
 //! repeats the length of a value in history, so that totals are kept without fetching it.
 
-use std::borrow::Cow;
-
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
@@ -42,6 +40,7 @@ use crate::api::types::Position;
 use crate::log::ValuePointer;
 use crate::recent::rows::ValueLocation;
 
+mod correction;
 mod encoded;
 mod index;
 mod key;
@@ -50,6 +49,7 @@ mod names;
 mod tests;
 
 pub(crate) use crate::recent::cost::INLINE_MAX_BYTES;
+pub(crate) use correction::{as_written, correct_byte};
 pub(crate) use encoded::{Encoding, encoding};
 pub(crate) use index::{
     Indexed, Stored, VersionAt, begins_row, ends_in_put, index_row, push_indexed, read_index_row, read_indexed,
@@ -245,44 +245,6 @@ pub(crate) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Resu
         Some((head, payload)) if u32::from_be_bytes(*head) == checksum(key, payload) => Ok(Fields::new(table, payload)),
         Some(_) => Err(Error::corrupt(table, format!("{} does not match its checksum", row_name(table, key)))),
         None => Err(Error::corrupt(table, format!("{} has {} bytes", row_name(table, key), row.len()))),
-    }
-}
-
-/// The row as it was written, if at most one of its bytes is wrong; otherwise as it is. For counting, never for serving.
-pub(crate) fn as_written<'a>(key: &[u8], row: &'a [u8]) -> Cow<'a, [u8]> {
-    let is_intact =
-        row.split_first_chunk::<4>().is_some_and(|(head, payload)| u32::from_be_bytes(*head) == checksum(key, payload));
-    if is_intact {
-        return Cow::Borrowed(row);
-    }
-
-    let mut corrected = row.to_vec();
-    correct_byte(key, &mut corrected);
-    Cow::Owned(corrected)
-}
-
-/// Corrects one byte of a row, if that makes the row match its checksum. The result is never served.
-///
-/// The difference of two CRCs depends only on the wrong bits and their distance from the end. Undoing one step of the
-/// CRC per byte leaves those bits when their byte is reached.
-pub(crate) fn correct_byte(key: &[u8], row: &mut [u8]) {
-    const POLYNOMIAL: u32 = 0xedb8_8320;
-    let Some((head, payload)) = row.split_first_chunk_mut::<4>() else { return };
-    let found = checksum(key, payload);
-    let mut mismatch = u32::from_be_bytes(*head) ^ found;
-    if mismatch.to_be_bytes().iter().filter(|byte| **byte != 0).count() <= 1 {
-        *head = found.to_be_bytes();
-        return;
-    }
-
-    for byte in payload.iter_mut().rev() {
-        for _ in 0..8 {
-            mismatch = if mismatch >> 31 == 1 { (mismatch ^ POLYNOMIAL) << 1 | 1 } else { mismatch << 1 };
-        }
-        if let Ok(wrong_bits) = u8::try_from(mismatch) {
-            *byte ^= wrong_bits;
-            return;
-        }
     }
 }
 

@@ -1,0 +1,29 @@
+//! Versions of base that were looked up before `apply` needs them.
+//!
+//! The committer reads the rows of a frame before it logs the frame (`engine/commit/preread.rs`), and a replay reads
+//! them on several threads. Both hand their results to `apply`, so that a put costs only one lookup in base.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::types::RevisionPair;
+use crate::base::Version;
+use crate::read::Sources;
+
+/// Keys that were looked up in advance, each with its newest version in base; `None` if base lacks the key.
+pub(crate) type Known = HashMap<Bytes, Option<(RevisionPair, Version)>>;
+
+impl Sources {
+    /// The newest version of `key` at or below `at` in base. Reads the file unless the answer was read in advance.
+    pub(super) fn get_in_base(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
+        if at == RevisionPair::MAX
+            && let Some(known) = &self.known
+            && let Some(newest) = known.get(key)
+        {
+            return Ok(newest.clone());
+        }
+        self.base.get(key, at)
+    }
+}

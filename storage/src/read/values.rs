@@ -1,0 +1,69 @@
+//! Fetches the values of found versions. A scan reads only `index`; the large values follow here, from `history`.
+
+use crate::api::error::Error;
+use crate::api::permit::ReadPermit;
+use crate::api::reply::KeyValue;
+use crate::api::types::RevisionPair;
+use crate::base::BaseReader;
+use crate::read::{FoundVersion, Sources};
+
+/// The value bytes and keys fetched between two permit checks. Large, because each batch is read in disk order.
+const FETCH_BYTES: usize = 4 << 20;
+const FETCH_KEYS: usize = 16 << 10;
+
+/// The memory overhead of a key in a reply, in bytes: the struct and the key's reference count.
+pub(crate) const KEY_VALUE_BYTES: usize = std::mem::size_of::<KeyValue>() + 32;
+
+impl Sources {
+    /// One key with its value.
+    pub(crate) fn key_value(&self, found: &FoundVersion) -> Result<KeyValue, Error> {
+        let mut kv = found.without_value();
+        kv.value = match found.value_in_history() {
+            Some(at) => self.base.value(at)?,
+            None => found.value_at_hand().cloned().unwrap_or_default(),
+        };
+        Ok(kv)
+    }
+}
+
+/// Fetches the values of `found` and keeps their order. Checks `permit` between steps.
+pub(crate) fn fetched_in_steps(
+    base: &BaseReader,
+    found: &[FoundVersion],
+    permit: &dyn ReadPermit,
+) -> Result<Vec<KeyValue>, Error> {
+    permit.go_on(found.len() * KEY_VALUE_BYTES)?;
+
+    let mut kvs = Vec::with_capacity(found.len());
+    let mut rest = found;
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fits = |found: &&FoundVersion| {
+            let fits = bytes < small!(FETCH_BYTES, 1);
+            if fits && found.value_in_history().is_some() {
+                bytes += found.numbers().value_len;
+            }
+            fits
+        };
+        let (step, after) = rest.split_at(rest.iter().take(FETCH_KEYS).take_while(fits).count());
+
+        kvs.extend(fetched(base, step)?);
+        permit.go_on(bytes)?;
+        rest = after;
+    }
+    Ok(kvs)
+}
+
+/// Fetches values from `history` in revision order, and returns them in the order of `found`.
+fn fetched(base: &BaseReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
+    let in_history: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_history).collect();
+    let mut fetched = base.values(&in_history)?.into_iter();
+    let filled = found.iter().map(|found| {
+        let value = match found.value_in_history() {
+            Some(_) => fetched.next(),
+            None => found.value_at_hand().cloned(),
+        };
+        KeyValue { value: value.unwrap_or_default(), ..found.without_value() }
+    });
+    Ok(filled.collect())
+}
