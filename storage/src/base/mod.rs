@@ -1,13 +1,38 @@
-//! Base, the database file: its tables in redb, and the types that its folders share.
+//! Base, the database file: the MVCC keyspace in the tables of redb. No other module uses redb.
 //!
-//! `flush` writes every table and the log position in one commit, so after a crash base contains a part completely or
-//! not at all. redb frees a snapshot's pages only when the snapshot is dropped, so readers and flushes never wait for
-//! each other.
+//! Each put and each deletion is a *version* of its key. A `RevisionPair` identifies it: the revision, and the number
+//! of the change within that revision. Two tables store every version, and `schema/mod.rs` lists the others:
 //!
-//! The *place* of a version is its `RevisionPair`: the revision, and the number of the change within that revision.
+//! - `index` is sorted by key, and answers reads. It has the version triple, the lease and a small value.
+//! - `history` is sorted by revision, and answers watches of the past. It has the key and a large value.
 //!
-//! Each of these imports only from the ones before it: `file`, `schema`, `codec`, `usage`, `read`, `open`, `scrub`,
-//! `corruption`, `tally`, `write`, `copy`, `salvage`.
+//! Three calls do the main work:
+//!
+//! - `Base::flush` writes a memtable and its WAL position in one commit. So after a crash, base contains the memtable
+//!   completely or not at all, and the start replays the WAL from that position.
+//! - `Base::sweep` deletes the versions that a compaction has made unreadable (`write/sweep.rs`).
+//! - `Base::reader` begins a read transaction. redb frees its pages only when it is dropped, so readers and commits
+//!   never wait for each other. But a long-lived reader makes the file grow.
+//!
+//! Each of these modules imports only from those above it in the table. No script checks that.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `file` | the file below redb, and the checks that find corrupt pages |
+//! | `schema` | the tables, the bytes of their rows, and the write transaction |
+//! | `codec` | the compression of values, and deltas between them |
+//! | `usage` | the bytes in use, and the most space that a commit takes |
+//! | `read` | the reads of a `BaseReader` |
+//! | `open` | opening a file, and checking it after a crash |
+//! | `scrub` | the search for corruption in the background |
+//! | `corruption` | what base does once corruption is found |
+//! | `tally` | the count of the bytes of kept history |
+//! | `write` | flush, sweep, and the other commits |
+//! | `copy` | whole copies: a defragmentation, a snapshot transfer, an import |
+//! | `salvage` | a new file from the intact rows of a corrupt one |
+//!
+//! While a salvage replays the WAL, it keeps *hollow* versions: their key and revision are known, but their value,
+//! version triple or lease is lost (`salvage/hollow_versions.rs`). An open keyspace never has any.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -67,7 +92,7 @@ pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
 
-/// An open base.
+/// The open database file.
 #[derive(Debug)]
 pub(crate) struct Base {
     database: Arc<Database>,
@@ -79,8 +104,9 @@ pub(crate) struct Base {
     meta: Mutex<Meta>,
     /// The scrub in progress, if any.
     scrub: Mutex<scrub::ScrubState>,
+    /// The space that the rows take, as of the last commit.
     row_count: Mutex<RowCount>,
-    /// The count of the kept history. It changes only under `commits`.
+    /// The bytes of kept history. They change only while `commits` is locked.
     tally: Mutex<KeptHistoryTally>,
     /// The value files that the last commit points into.
     used_files: Mutex<UsedValueFiles>,
@@ -90,7 +116,8 @@ pub(crate) struct Base {
     cache_bytes: usize,
 }
 
-/// Base at one commit, for reading. Cheap to share; pins pages while it lives.
+/// A redb read transaction: base as one commit left it. It is cheap to share, and pins that commit's pages while it
+/// lives.
 pub(crate) struct BaseReader {
     index: read::scan::ScannedRows,
     history: read::scan::ScannedRows,
@@ -105,33 +132,37 @@ pub(crate) struct BaseReader {
 }
 
 impl Base {
-    /// Creates base in a new file and makes both durable. A crash in the middle leaves a file that `open` refuses.
-    /// Errors: `NoSpace`; `Io`, also if the file exists.
+    /// Creates an empty base in a new file, and makes the file and its name durable. A crash in the middle leaves a
+    /// file that `open` refuses. Errors: `NoSpace`; `Io`, also if the file exists.
     pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Base, Error> {
         Builder::create(fs, file, cache_bytes)?.finish(Meta::NEW.applied, Meta::NEW.cursor)
     }
 
-    /// Opens base. Errors: `Corrupt` for a missing, empty, damaged or foreign file; `Io`, also for a newer format.
+    /// Opens base. Errors: `Corrupt` for a missing, empty, corrupt or foreign file; `Io`, also for a newer format.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Base, Error> {
         open::open(fs, file, cache_bytes).map_err(|error| name_file(file, error))
     }
 
-    /// Base as it is now. Only the thread that removes value files may call this. Errors: `Io`, `Corrupt`.
+    /// Begins a read transaction at the last commit. Only the thread that removes value files may call this, so that
+    /// none is removed before the reader has pinned it. Errors: `Io`, `Corrupt`.
     pub(crate) fn reader(&self) -> Result<Arc<BaseReader>, Error> {
         BaseReader::new(&self.database, &self.files).map(Arc::new)
     }
 
-    /// Writes a part and its log position in one durable commit. `Garbage::Drop` also compacts the part's keys;
+    /// Writes a memtable and its WAL position in one durable commit. `Garbage::Drop` also compacts the memtable's keys;
     /// `Garbage::Keep` leaves them to the sweep.
-    /// Errors, all fatal: `Io`, after which the part may or may not be in base; `Corrupt`.
+    /// Errors, all fatal: `Io`, after which the memtable may or may not be in base; `Corrupt`.
     ///
     /// # Panics
     ///
-    /// If the part does not follow the contents of base.
+    /// If the memtable is not newer than the contents of base.
     pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
         self.commit(|txn, before| write::flush::write(txn, before, part, garbage, LargeValues::Copy, None))
     }
 
+    /// Runs one step of the sweep, in one durable commit. It visits the next `rows_max` or so versions up to
+    /// `compacted`, and deletes those that can no longer be read. With compression, it also stores versions of the kept
+    /// history as deltas. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let rows_max = rows_max.max(1);
         match self.plan_deltas(compacted, rows_max)? {
@@ -145,7 +176,7 @@ impl Base {
         self.commit_with_tally(|txn, before, _| work(txn, before).map(|(after, report)| (after, Vec::new(), report)))
     }
 
-    /// The same for work that also returns the stretches of kept history that it has counted.
+    /// Like `commit`, for work that also returns the stretches of kept history that it has counted.
     fn commit_with_tally<T>(
         &self,
         work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut KeptHistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
@@ -183,8 +214,9 @@ impl Base {
         Ok(report)
     }
 
-    /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
-    /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
+    /// Checks that the disk has space for the worst case of flushing this memtable. Returns the `Garbage` to flush
+    /// with: the given one, or `Keep` if space is short, because dropping versions needs extra space at first. Errors:
+    /// `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
         let free = self.free_bytes()?;
         let in_use = self.size_bytes();
@@ -201,7 +233,7 @@ impl Base {
         self.reserve_sweep_within(rows_max, self.free_bytes()?)
     }
 
-    /// The same if the step may take `free` bytes.
+    /// Like `reserve_sweep`, for a step that may take `free` bytes of the disk.
     pub(crate) fn reserve_sweep_within(&self, rows_max: usize, free: u64) -> Result<usize, Error> {
         let in_use = self.size_bytes();
         let mut rows = rows_max.max(1);
@@ -248,7 +280,7 @@ impl Base {
         self.meta().totals
     }
 
-    /// The size on disk of the file, 0 if unknown, and of its value files.
+    /// The disk space that the database file and its value files take. A file of unknown size counts as 0.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.backend.allocated_bytes().unwrap_or(0) + self.used_files().file_bytes()
     }
@@ -274,7 +306,7 @@ impl Base {
         self.backend.refuse_changes();
     }
 
-    /// Leaks the database: after a panic inside redb, dropping it would panic again.
+    /// Refuses further writes and leaks the database: after a panic inside redb, dropping it would panic again.
     pub(crate) fn keep_for_good(&self) {
         self.refuse_changes();
         std::mem::forget(Arc::clone(&self.database));
@@ -282,7 +314,8 @@ impl Base {
 }
 
 impl BaseReader {
-    /// Reads a file that no process has open; writes nothing. Errors: `Corrupt`; `Io`, also for a newer format.
+    /// Opens a database file that no process has open, and writes nothing to it. Errors: `Corrupt`; `Io`, also for a
+    /// newer format.
     pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
         open::read_only(fs, file, cache_bytes)
     }
@@ -342,7 +375,7 @@ impl BaseReader {
         self.meta.totals.live_bytes + self.meta.totals.dead_bytes
     }
 
-    /// The same for the old versions alone.
+    /// The share of `data_bytes` that belongs to old versions and tombstones.
     pub(crate) fn old_data_bytes(&self) -> u64 {
         self.meta.totals.dead_bytes
     }
@@ -356,7 +389,7 @@ impl BaseReader {
         self.meta.cursor.main
     }
 
-    /// The history below the compacted revision, if base keeps any.
+    /// The bounds of the kept history; `None` if base keeps none.
     pub(crate) fn kept(&self) -> Option<&KeptHistory> {
         self.kept.as_ref()
     }
@@ -373,7 +406,7 @@ impl std::fmt::Debug for BaseReader {
     }
 }
 
-/// A version of a key, without its value if that is stored in `history`.
+/// A version of a key, as `index` stores it. The mod revision is in the `RevisionPair` that accompanies it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     /// A deletion.
@@ -386,7 +419,7 @@ pub(crate) enum Version {
         version: i64,
         /// The lease; 0 if none.
         lease: i64,
-        /// The value, or where it is.
+        /// The value, or the length of a value in `history`.
         value: IndexValue,
     },
 }
@@ -394,9 +427,9 @@ pub(crate) enum Version {
 /// The value of a put, as its row of `index` has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IndexValue {
-    /// Beside the key.
+    /// A small value, which lies in the row itself.
     Inline(Bytes),
-    /// In `history` at the version's revision; its length.
+    /// The length of a value that lies in `history`, under the version's revision pair.
     History(u64),
 }
 
@@ -407,11 +440,11 @@ pub(crate) struct SmallTables {
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     /// Every alarm raised.
     pub(crate) alarms: Vec<(MemberId, AlarmRow)>,
-    /// Every member's last frame.
+    /// The last frame of each member.
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     /// Users and roles.
     pub(crate) access: Access,
-    /// The newest mark, if any: wall-clock milliseconds.
+    /// The wall-clock time of the newest mark, in milliseconds; 0 if there is none.
     pub(crate) last_mark_ms: u64,
     /// How far the log was applied.
     pub(crate) applied: Applied,
@@ -433,16 +466,16 @@ pub(crate) struct SweepReport {
     pub(crate) rows_visited: u64,
     /// Versions dropped.
     pub(crate) versions_dropped: u64,
-    /// True if the sweep has reached the compacted revision or the end of base.
+    /// True if the sweep has reached the compacted revision, or the last flushed one.
     pub(crate) done: bool,
 }
 
-/// Bytes of user data in base, kept with every commit.
+/// The bytes of keys and values in base, before compression. Every commit keeps them up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
-    /// Bytes of keys and values of the newest version of every living key.
+    /// The bytes of the newest version of every key that exists.
     pub(crate) live_bytes: u64,
-    /// Bytes of keys and values of all other versions, deletions included.
+    /// The bytes of all other versions, tombstones included.
     pub(crate) dead_bytes: u64,
 }
 

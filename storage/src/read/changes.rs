@@ -9,12 +9,13 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::read::Sources;
 
 impl Sources {
-    /// Changes in order, whole revisions, `from` to `upto`, about `max_bytes`; from base first, then from the parts.
+    /// The next changes from the revision `from` up to `upto`: whole revisions, of about `max_bytes`. They all come
+    /// from one source, so call again until the result is empty.
     pub(crate) fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.changes_cut(RevisionPair { main: from, sub: 0 }, upto, max_bytes, usize::MAX)
     }
 
-    /// Like `changes`, but ends even within a revision once the changes weigh `cut_bytes`, which is above 0.
+    /// Like `changes`, but stops even within a revision once the changes weigh `cut_bytes`, which must be above 0.
     pub(crate) fn changes_cut(
         &self,
         from: RevisionPair,

@@ -25,7 +25,8 @@ impl RangeReader<'_> {
         Ok(count)
     }
 
-    /// Counts the keys of a range that begins with `found`. Caches the count of the remainder for the next page.
+    /// The number of keys in a range whose first `taken` keys are `found`. Caches the count of the rest for the next
+    /// page.
     pub(super) fn total(&self, range: &KeyRange, found: &[FoundVersion], taken: i64) -> Result<i64, Error> {
         let Some((start, end)) = bounds(range) else { return Ok(taken) };
         let Some(last) = found.last() else { return Ok(taken) };
@@ -43,10 +44,12 @@ impl RangeReader<'_> {
         Ok(total)
     }
 
+    /// The cached count of [start, end), if there is one.
     fn recall(&self, start: &Bytes, end: Option<&Bytes>) -> Option<i64> {
         self.known.or_else(|| self.counts.and_then(|counts| counts.recall(start, end, self.at.main)))
     }
 
+    /// Counts the keys in [start, end) by scanning them.
     fn count_from(&self, mut start: Bytes, end: Option<&Bytes>) -> Result<i64, Error> {
         let mut count = 0;
         loop {
@@ -62,7 +65,7 @@ impl RangeReader<'_> {
     }
 }
 
-/// The first key after `key`.
+/// The lowest possible key above `key`.
 fn following(key: &Bytes) -> Bytes {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);

@@ -9,15 +9,16 @@ use crate::api::reply::KeyValue;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::{IndexValue, Version};
 
-/// The newest version of a key at some revision, its value not yet fetched if it lies in base.
+/// A put or a tombstone, as its source stores it.
 #[derive(Clone, Debug)]
 pub(crate) enum FoundVersion {
+    /// In a memtable.
     Recent(Arc<Change>),
-    /// Boxed, so that long result lists are cheap to move.
+    /// In base. Boxed, so that long result lists are cheap to move.
     Base(Box<StoredVersion>),
 }
 
-/// A version of a key in base, and its place.
+/// A version in base, with its key and its revision pair.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredVersion {
     key: Bytes,
@@ -44,7 +45,8 @@ impl FoundVersion {
         }
     }
 
-    /// The estimated memory of this entry in a result list, in bytes. Excludes a recent change, which is shared.
+    /// The estimated memory of this entry in a result list, in bytes. A change in a memtable is shared, and does not
+    /// count.
     pub(crate) fn weight(&self) -> usize {
         // The list grows by doubling.
         let slot = 2 * std::mem::size_of::<FoundVersion>();
@@ -64,7 +66,7 @@ impl FoundVersion {
         }
     }
 
-    /// Everything but the value.
+    /// The key with its version triple and lease, and an empty value.
     pub(crate) fn without_value(&self) -> KeyValue {
         let VersionNumbers { create, version, lease, .. } = self.numbers();
         KeyValue {
@@ -77,7 +79,7 @@ impl FoundVersion {
         }
     }
 
-    /// The metadata of a put; all zero for a deletion.
+    /// The numbers of a put; all zero for a tombstone.
     pub(crate) fn numbers(&self) -> VersionNumbers {
         match self {
             FoundVersion::Recent(change) => match &change.kind {
@@ -99,6 +101,7 @@ impl FoundVersion {
         }
     }
 
+    /// The revision pair under which `history` stores the value; `None` if there is nothing to fetch.
     pub(crate) fn value_in_history(&self) -> Option<RevisionPair> {
         match self {
             FoundVersion::Base(found) => match found.version {
@@ -109,7 +112,8 @@ impl FoundVersion {
         }
     }
 
-    /// The value, unless it has to be fetched.
+    /// The value, if it is in memory already. `None` for a tombstone, and for a value that must be fetched from
+    /// `history`.
     pub(crate) fn value_at_hand(&self) -> Option<&Bytes> {
         match self {
             FoundVersion::Recent(change) => match &change.kind {
@@ -124,7 +128,7 @@ impl FoundVersion {
     }
 }
 
-/// The numbers of a version, and how long its value is.
+/// The create revision, version number and lease of a put, and the length of its value.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct VersionNumbers {
     pub(crate) create: Revision,

@@ -1,4 +1,20 @@
-//! Reading: recent parts and base merged into one picture of the keys at a revision.
+//! MVCC reads: **for each key, the newest version at or below the revision wins.**
+//!
+//! If that version is a tombstone, or if there is none, the key does not exist at that revision.
+//!
+//! A version lies in one of three sources. From the newest to the oldest they are the active memtable, the frozen
+//! memtable that is being flushed, and base, the database file. Every version in one source is newer than all versions
+//! in the next. So the first source that has a version at or below the revision has the answer. `Sources::get` does
+//! that for a key, and `Sources::scan` for a range.
+//!
+//! | file | reads |
+//! |---|---|
+//! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `tally.rs` count them |
+//! | `values.rs` | the large values of the versions that were found |
+//! | `changes.rs` | changes in revision order, for a watch |
+//! | `lease_keys.rs`, `times.rs` | the keys of a lease; the time of a revision |
+//! | `preread.rs` | versions that were looked up before `apply` needs them |
+//! | `snapshot.rs` | the contents of a snapshot file |
 
 use std::sync::Arc;
 
@@ -30,23 +46,28 @@ pub(crate) use preread::Known;
 pub(crate) use snapshot::StoredSizes;
 pub(crate) use values::{KEY_VALUE_BYTES, fetched_in_steps};
 
-/// The sources of a read, newest first: the active part, the part being flushed, and base. Every version in one source
-/// is newer than all versions in the next.
+/// The sources of a read, newest first.
 #[derive(Clone, Debug)]
 pub(crate) struct Sources {
+    /// The memtable that receives new changes.
     pub(crate) active: Arc<Part>,
+    /// The memtable that is being flushed, if any.
     pub(crate) frozen: Option<Arc<Part>>,
+    /// A read transaction of the database file. It keeps old pages of the file in use, so do not keep it for long.
     pub(crate) base: Arc<BaseReader>,
-    /// The newest versions of some keys in base, looked up ahead.
+    /// Versions of base that were looked up in advance, for `apply`.
     pub(crate) known: Option<Arc<Known>>,
-    /// The versions with missing data. Set only during a salvage.
+    /// Only during a salvage: the versions of which some fields are lost. `apply` consults them; reads do
+    /// not.
     pub(crate) hollow: Option<Arc<Hollow>>,
 }
 
-/// A piece of a range: the versions found, in key order, and the key to go on from.
+/// The result of one bounded scan.
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
+    /// One version per key, in key order.
     pub(crate) found: Vec<FoundVersion>,
+    /// The key at which the next scan must start; `None` if this one reached the end of the range.
     pub(crate) next: Option<Bytes>,
 }
 
@@ -63,7 +84,7 @@ impl Sources {
         Ok(Some(FoundVersion::in_base(Bytes::copy_from_slice(key), written_at, version)))
     }
 
-    /// The key as it is at `at`; `None` if it does not exist there.
+    /// The version of `key` that a client sees at `at`; `None` if the key does not exist then.
     pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
         Ok(self.get(key, at)?.filter(|found| !found.is_tombstone()))
     }
@@ -118,11 +139,12 @@ impl Sources {
         Ok(Chunk { found, next })
     }
 
-    /// Base alone, with a new part in front of it.
+    /// Sources with an empty memtable, which read only base.
     pub(crate) fn of_base(base: Arc<BaseReader>) -> Sources {
         Sources { active: Arc::new(Part::default()), frozen: None, base, known: None, hollow: None }
     }
 
+    /// The memtables, newest first.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         std::iter::once(&self.active).chain(&self.frozen)
     }
@@ -148,7 +170,7 @@ fn merged(newer: Vec<Arc<Change>>, older: Vec<Arc<Change>>) -> Vec<Arc<Change>> 
     all
 }
 
-/// The earlier of two keys, where none means the end of the range.
+/// The lower of two keys. `None` stands for the end of the range.
 fn earlier(a: Option<Bytes>, b: Option<Bytes>) -> Option<Bytes> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),

@@ -1,4 +1,11 @@
-//! A range request evaluated at one revision: which keys, in which order, how many.
+//! Evaluates a range request at one revision.
+//!
+//! `RangeReader::select` scans the range, in which `Sources::scan` finds the newest version at or below the revision of
+//! each key. It skips the tombstones, filters and sorts the rest, and applies the limit. `Selected::into_reply` then
+//! fetches the values of the remaining keys.
+//!
+//! A long read works in chunks. Between two chunks it asks its `ReadPermit`, which stops the read if the client is gone
+//! or the memory budget is used up.
 
 use std::sync::Arc;
 
@@ -14,33 +21,33 @@ use crate::read::sort::is_in_key_order;
 use crate::read::tally::RangeCounts;
 use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetched_in_steps};
 
-/// Keys looked at in one step of a scan: enough to amortise the seek, few enough to bound memory and lock time.
+/// The keys in one chunk of a scan: enough to amortise the seek, and few enough to bound the memory and the lock time.
 pub(super) const STEP: usize = 1000;
 
 /// The most keys that a result list preallocates.
 const PREALLOCATED_KEYS_MAX: usize = 1 << 16;
 
-/// The bytes that a scan collects between two permit checks.
+/// The bytes that a scan collects between two checks of the permit.
 const PERMIT_CHECK_BYTES: usize = 64 << 10;
 
 /// Evaluates ranges at one revision.
 pub(crate) struct RangeReader<'a> {
     /// The data to read.
     pub(crate) sources: &'a Sources,
-    /// Changes above this place are invisible.
+    /// The revision pair to read at. Newer versions are invisible.
     pub(crate) at: RevisionPair,
-    /// The store's revision, for the reply.
+    /// The store's current revision, for the header of the reply.
     pub(crate) current: Revision,
-    /// Cached counts; `None` when reading the state between two revisions.
+    /// The cached counts of ranges. They are by revision, so this is `None` for a read in the middle of a transaction.
     pub(crate) counts: Option<&'a RangeCounts>,
-    /// The number of keys in the requested range, if known.
+    /// The number of keys in the requested range, if the caller knows it.
     pub(crate) known: Option<i64>,
-    /// Asked between two steps.
+    /// Is told how much memory the read takes, and may stop it.
     pub(crate) permit: &'a dyn ReadPermit,
 }
 
 impl RangeReader<'_> {
-    /// Evaluates the request.
+    /// Answers the request.
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
         self.select(request)?.into_reply(self.permit)
     }
@@ -73,7 +80,8 @@ impl RangeReader<'_> {
         Ok(selected)
     }
 
-    /// Returns at most `wanted` keys that pass the filters, and the total number of keys in the range.
+    /// Scans the range in key order, and stops after `wanted` keys. Returns those that pass the filters, and the number
+    /// of keys in the whole range, which ignores the filters.
     fn collect(&self, request: &RangeRequest, wanted: usize) -> Result<(Vec<FoundVersion>, i64), Error> {
         let range = &request.range;
         // Preallocate if the count is known: a growing list is copied repeatedly.
@@ -104,7 +112,7 @@ impl RangeReader<'_> {
         Ok((found, total))
     }
 
-    /// Visits every key in the range, without values, for conditions and deletions. `visit` returns false to stop.
+    /// Visits every key that exists in the range, in key order, and fetches no value. `visit` returns false to stop.
     pub(crate) fn visit(
         &self,
         range: &KeyRange,
@@ -113,7 +121,7 @@ impl RangeReader<'_> {
         self.visit_in_steps(range, small!(STEP, 2), visit)
     }
 
-    /// Like `visit`, scanning `step` keys at a time.
+    /// Like `visit`, in chunks of `step` keys.
     pub(crate) fn visit_in_steps(
         &self,
         range: &KeyRange,
@@ -143,8 +151,8 @@ impl RangeReader<'_> {
         }
     }
 
-    /// The first keys of a range, about `max_bytes` of memory and one at least, and the range of the others if there
-    /// are any.
+    /// The first keys of a range that fit in about `max_bytes` of memory, and at least one. If more keys follow, also
+    /// returns their range.
     pub(crate) fn window(
         &self,
         range: &KeyRange,
@@ -175,6 +183,7 @@ impl RangeReader<'_> {
         Ok((found, rest))
     }
 
+    /// The key, if the range is a single key and that key exists.
     pub(super) fn single(&self, range: &KeyRange) -> Result<Option<FoundVersion>, Error> {
         if range.end != RangeEnd::SingleKey {
             return Ok(None);
@@ -185,18 +194,23 @@ impl RangeReader<'_> {
 
 /// The keys that a request selects. Their values are not fetched yet.
 pub(crate) struct Selected {
+    /// The store's current revision.
     pub(crate) revision: Revision,
+    /// True if the limit has cut keys off.
     pub(crate) more: bool,
+    /// The number of keys in the whole range.
     pub(crate) count: i64,
     pub(crate) found: std::vec::IntoIter<FoundVersion>,
+    /// True if the request asks for values.
     pub(crate) values: bool,
-    /// The revision that it was read at.
+    /// The revision at which the keys were read.
     pub(crate) at: Revision,
+    /// The read transaction from which the values are fetched.
     pub(crate) base: Option<Arc<BaseReader>>,
 }
 
 impl Selected {
-    /// Builds the whole reply. Fetches the values in steps and checks `permit` between them.
+    /// Builds the whole reply. Fetches the values in batches, and checks `permit` after each.
     pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         let Selected { revision, more, count, values, base, found, .. } = self;
         let kvs = match base {
@@ -210,7 +224,7 @@ impl Selected {
     }
 }
 
-/// The range as bounds; `None` if it is a single key or holds none.
+/// The start and the exclusive end of a range; an open range has no end. `None` for a single key or an empty range.
 pub(crate) fn bounds(range: &KeyRange) -> Option<(Bytes, Option<Bytes>)> {
     match &range.end {
         RangeEnd::SingleKey => None,
@@ -220,8 +234,8 @@ pub(crate) fn bounds(range: &KeyRange) -> Option<(Bytes, Option<Bytes>)> {
     }
 }
 
-/// True if the limit can be applied before sorting. etcd does so for any sort target if no order is given. Ascending
-/// key order needs no sorting.
+/// True if the scan may stop at the limit, before the keys are sorted. That requires a request without filters. It must
+/// also ask for ascending key order, or name no order: etcd then applies the limit first, whatever the sort target.
 pub(crate) fn limit_comes_first(request: &RangeRequest) -> bool {
     request.filters == Filters::default() && (request.order == SortOrder::None || is_in_key_order(request))
 }
@@ -234,6 +248,7 @@ pub(crate) fn lists_whole_range(request: &RangeRequest) -> bool {
         && is_in_key_order(request)
 }
 
+/// True if the version's revisions are within the filters. A bound of 0 is no bound.
 fn passes(filters: &Filters, found: &FoundVersion) -> bool {
     let within = |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
     let numbers = found.numbers();
@@ -241,7 +256,7 @@ fn passes(filters: &Filters, found: &FoundVersion) -> bool {
         && within(numbers.create.0, filters.min_create_revision, filters.max_create_revision)
 }
 
-/// Cuts to the limit; true if something was cut off.
+/// Truncates to `limit` items, unless that is 0. True if any were removed.
 fn truncate_to_limit<T>(items: &mut Vec<T>, limit: usize) -> bool {
     let more = limit > 0 && items.len() > limit;
     if more {

@@ -7,8 +7,8 @@ use crate::base::{BackwardReader, ChangeHead, NextVersion};
 use crate::read::Sources;
 
 impl Sources {
-    /// Passes about `max_bytes` of changes, newest first, and visits those that a compaction at `compacted` leaves.
-    /// False if no change remained.
+    /// Reads the next `max_bytes` or so of changes, newest first, and visits those that a compaction at `compacted`
+    /// leaves. Returns false if there was no change left to read.
     pub(crate) fn step_back(
         &self,
         reader: &mut BackwardReader,
@@ -31,7 +31,8 @@ impl Sources {
         reader.step(&self.base, max_bytes, |head| self.outlives(head, compacted), visit)
     }
 
-    /// True if a stored change stays after a compaction: it is a put that `compacted` sees, or no older than that.
+    /// True if a change survives a compaction at `compacted`: it is no older than that revision, or it is the put that
+    /// a read at that revision sees.
     fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
         let seen = RevisionPair::last_of(compacted);
         Ok(match change.next {
@@ -46,7 +47,8 @@ impl Sources {
         })
     }
 
-    /// Counts the stored data for a snapshot. Reads `index` only if kept history is more than 3 % of the data.
+    /// Upper bounds for the contents of a snapshot file. Reads `index` only if old versions are more than 3 % of the
+    /// data.
     pub(crate) fn sizes(&self, compacted: Revision) -> StoredSizes {
         let base = &self.base;
         let mut sizes =
@@ -66,11 +68,11 @@ impl Sources {
     }
 }
 
-/// Upper bounds for the readable data.
+/// Upper bounds for the data that can be read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredSizes {
     pub(crate) versions: u64,
-    /// Of keys and values.
+    /// The bytes of keys and values.
     pub(crate) data_bytes: u64,
     pub(crate) marks: u64,
 }

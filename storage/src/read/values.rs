@@ -7,7 +7,8 @@ use crate::api::types::RevisionPair;
 use crate::base::BaseReader;
 use crate::read::{FoundVersion, Sources};
 
-/// The value bytes and keys fetched between two permit checks. Large, because each batch is read in disk order.
+/// The most bytes of values, and the most keys, that are fetched between two checks of the permit. The limits are high,
+/// because each batch is read in disk order.
 const FETCH_BYTES: usize = 4 << 20;
 const FETCH_KEYS: usize = 16 << 10;
 
@@ -15,7 +16,7 @@ const FETCH_KEYS: usize = 16 << 10;
 pub(crate) const KEY_VALUE_BYTES: usize = std::mem::size_of::<KeyValue>() + 32;
 
 impl Sources {
-    /// One key with its value.
+    /// The key with its value, which is fetched if necessary.
     pub(crate) fn key_value(&self, found: &FoundVersion) -> Result<KeyValue, Error> {
         let mut kv = found.without_value();
         kv.value = match found.value_in_history() {
@@ -26,7 +27,7 @@ impl Sources {
     }
 }
 
-/// Fetches the values of `found` and keeps their order. Checks `permit` between steps.
+/// The keys of `found` with their values, in the same order. Fetches in batches, and checks `permit` after each.
 pub(crate) fn fetched_in_steps(
     base: &BaseReader,
     found: &[FoundVersion],

@@ -3,7 +3,7 @@
 use crate::api::options::Options;
 use crate::recent::Part;
 
-/// The limits of `recent`. At half of `bytes` or `changes` a part is flushed; at the full limit frames wait.
+/// The limits of both memtables together. The active one is flushed when it reaches half of `bytes` or of `changes`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) bytes: usize,
@@ -11,24 +11,24 @@ pub(crate) struct Bounds {
     pub(crate) batch_bytes: usize,
 }
 
-/// Changes in memory that follow the data may take `1 / LIVE_SHARE` of the live data, and at least the standard size.
-/// A larger part saves writes only if the index is large.
+/// Where the limit follows the size of the store, the memtables may take `1 / LIVE_SHARE` of the live data, and at
+/// least the standard size. Larger memtables save disk writes only if `index` is large.
 const LIVE_SHARE: u64 = 4;
 
 impl Bounds {
-    /// The bounds for a store with so many bytes of live keys and values; at most these bounds.
+    /// The bounds for a store with `live_bytes` of current keys and values. They never exceed `self`.
     pub(crate) fn following(self, live_bytes: u64) -> Bounds {
         let share = usize::try_from(live_bytes / LIVE_SHARE).unwrap_or(usize::MAX);
         Bounds { bytes: share.max(Options::standard().recent_bytes).min(self.bytes), ..self }
     }
 
-    /// The bounds for a store that has so much disk space; at most these bounds.
+    /// The bounds for a store with `available` bytes of disk space. They never exceed `self`.
     pub(crate) fn within(self, available: u64) -> Bounds {
         let (bytes, changes) = Options::recent_for(available);
         Bounds { bytes: bytes.min(self.bytes), changes: changes.min(self.changes), ..self }
     }
 
-    /// The bytes by which parts of this weight together exceed the bounds. Only a large frame causes that.
+    /// The bytes by which memtables of this total weight exceed the bounds. Only a large frame causes that.
     pub(crate) fn excess(&self, weight: usize) -> usize {
         weight.saturating_sub(self.bytes)
     }
@@ -38,7 +38,8 @@ impl Bounds {
         self.fill(part) >= 1.0
     }
 
-    /// How full a part is. 1.0 means half the limit; the other half is reserved for the part being flushed.
+    /// How full a memtable is. 1.0 means half the limit; the other half is reserved for the memtable that is being
+    /// flushed.
     pub(crate) fn fill(&self, part: &Part) -> f64 {
         let part = part.read();
         let share = |value: usize, bound: usize| value as f64 / (bound.max(2) / 2) as f64;

@@ -1,4 +1,23 @@
-//! The changes of every table that are not yet in base.
+//! The memtables: the changes that are in the WAL, but not yet in base, the database file.
+//!
+//! There are at most two. `apply` adds each change to the *active* memtable. When that is full, the committer freezes
+//! it and starts a new one. A flush then writes the *frozen* memtable to base in one commit. A crash loses both, and
+//! the next start rebuilds them by replaying the WAL. In the code a memtable is a `Part`, and both together are
+//! `recent`.
+//!
+//! A memtable is multi-versioned (MVCC): no version is overwritten. A put adds a version with its version triple
+//! (create revision, mod revision, version), and a deletion adds a tombstone. Each is listed twice: by key for reads,
+//! and in revision order for watches. A reader ignores the versions above its revision, so it sees a fixed state while
+//! the committer adds more.
+//!
+//! A memtable also has the changes to leases, alarms, users and the other small tables.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `bounds.rs` | when a memtable is full |
+//! | `cost.rs` | the space that its changes will take in base |
+//! | `cuts.rs` | splitting it for a nearly full disk |
+//! | `rows.rs` | the rows of the small tables |
 
 mod bounds;
 pub(crate) mod cost;
@@ -21,66 +40,71 @@ use crate::recent::cuts::Cut;
 use crate::recent::key_changes::KeyChanges;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValueLocation, WriterRow};
 
-/// The least time between two marks, in milliseconds.
+/// The least interval between two marks, in milliseconds. A mark records the wall-clock time of a revision.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
 
-/// A part with one writer and any number of readers. Readers ignore changes above their revision, so an insert needs
-/// only the lock. The lock is held no longer than a bounded copy takes.
+/// A memtable. The committer is its only writer, and there may be any number of readers. Nobody holds the lock for
+/// longer than it takes to copy a bounded number of entries.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     data: RwLock<PartData>,
 }
 
-/// The contents of one part of `recent`: the changes to every table since the previous part.
+/// The contents of a memtable: the changes to every table since the previous memtable was frozen.
 #[derive(Debug, Default)]
 pub(crate) struct PartData {
-    /// Per key its changes, oldest first. A hash table beside this tree makes puts no faster.
+    /// The versions of each key, oldest first. A hash table beside this tree makes puts no faster.
     pub(crate) keys: BTreeMap<Bytes, KeyChanges>,
-    /// All changes, in order.
+    /// The same versions, in revision order.
     pub(crate) changes: Vec<Arc<Change>>,
-    /// Where large values lie in the log, by ascending index in `changes`.
+    /// Where the large values lie in the WAL, each with the index of its change in `changes`, in ascending order.
     pub(crate) value_locations: Vec<(usize, ValueLocation)>,
-    /// The file length of each segment in `value_locations`.
+    /// The file length of each WAL segment that `value_locations` names.
     pub(crate) segment_lens: BTreeMap<Position, u64>,
-    /// Leases granted or altered (`Some`) and gone (`None`).
+    /// The leases that were granted or altered (`Some`), and those that were revoked or expired (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,
-    /// Every row that `leases` has had, in order.
+    /// Every update of `leases`, in order, so that the memtable can be split at a cut.
     pub(crate) lease_rows: Vec<(LeaseId, Option<LeaseRow>)>,
     /// Keys attached to (`true`) and detached from (`false`) a lease.
     pub(crate) lease_keys: BTreeMap<(LeaseId, Bytes), bool>,
     /// Alarms raised (`true`) and cleared (`false`).
     pub(crate) alarms: BTreeMap<(MemberId, AlarmRow), bool>,
-    /// Writers' last frames.
+    /// The last frame of each member that has written one.
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     /// All users and roles, if any of them changed.
     pub(crate) access: Option<Arc<Access>>,
-    /// Wall-clock milliseconds to revision.
+    /// The marks: the revision at each of these wall-clock times, in milliseconds.
     pub(crate) marks: BTreeMap<u64, Revision>,
-    /// Ranges whose history was ended.
+    /// The key ranges whose kept history a `forget` has dropped.
     pub(crate) forgotten: Vec<HistoryGap>,
-    /// How far the log was applied when the part was frozen.
+    /// How far the WAL was applied when the memtable was frozen.
     pub(crate) applied: Applied,
-    /// The memory that the part takes, in bytes.
+    /// The memory that the memtable takes, in bytes.
     pub(crate) weight: usize,
-    /// The estimated page bytes that the part will use in base.
+    /// The estimated bytes of pages that the memtable will take in base.
     pub(crate) page_bytes: u64,
-    /// The estimated space that is reserved for the part's deletions until they are flushed.
+    /// The estimated disk space that stays reserved for the memtable's deletions until they are flushed.
     pub(crate) reserved_bytes: u64,
-    /// The estimated disk bytes of the part's log frames, including frames that changed nothing.
+    /// The estimated bytes of the memtable's frames in the WAL, including frames that changed nothing.
     pub(crate) log_bytes: usize,
-    /// The places at which the part can be cut, oldest first, and its weight at the last one.
+    /// The points between two frames at which the memtable can be split, oldest first.
     pub(crate) cuts: Vec<Cut>,
+    /// The value of `weight` at the last cut.
     pub(crate) weight_at_cut: usize,
 }
 
 impl PartData {
-    /// Adds a change, which must be newer than all before it.
+    /// Adds a version. It must be newer than all versions in the memtable.
     pub(crate) fn push(&mut self, change: Change) {
         self.push_shared(Arc::new(change));
     }
 
+    /// Like `push`, for a change that another memtable shares.
     pub(crate) fn push_shared(&mut self, change: Arc<Change>) {
-        debug_assert!(self.changes.last().is_none_or(|last| last.at < change.at), "changes come in order");
+        debug_assert!(
+            self.changes.last().is_none_or(|last| last.at < change.at),
+            "a change must be newer than all changes in the memtable"
+        );
 
         self.weight += change.weight();
         self.page_bytes += cost::change_bytes(&change);
@@ -90,7 +114,7 @@ impl PartData {
         self.changes.push(change);
     }
 
-    /// Records a lease, or that it is gone.
+    /// Records the new state of a lease, or with `None` its end.
     pub(crate) fn set_lease(&mut self, id: LeaseId, row: Option<LeaseRow>) {
         self.weight += SMALL_ROW;
         if row.is_some() {
@@ -111,30 +135,30 @@ impl PartData {
 }
 
 impl Part {
-    /// The part, for reading a bounded piece of it.
+    /// Locks the memtable for reading. The committer waits meanwhile, so read only a bounded amount.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, PartData> {
-        // Nothing is left half-done by a panic: an insert either happened or not, and readers look below their
-        // revision.
+        // A poisoned lock is safe to use. A panic can leave only an unpublished revision incomplete, and readers ignore
+        // the versions above their revision.
         self.data.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The part, for the committer.
+    /// Locks the memtable for writing. Only the committer does that.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, PartData> {
         self.data.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest change of `key` at or below `at`.
+    /// The newest version of `key` at or below `at`, which may be a tombstone.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
         let data = self.read();
         data.keys.get(key).and_then(|versions| newest(versions, at)).cloned()
     }
 
-    /// The places of all changes of `key`.
+    /// The revision pairs of all versions of `key`, oldest first.
     pub(crate) fn places_of(&self, key: &[u8]) -> Vec<RevisionPair> {
         self.read().keys.get(key).into_iter().flat_map(|changes| changes.iter()).map(|change| change.at).collect()
     }
 
-    /// The newest change at or below `at` of each key in [start, end), in key order. Visits at most `limit` keys and
+    /// The newest version at or below `at` of each key in [start, end), in key order. Visits at most `limit` keys, and
     /// reports where it stopped.
     pub(crate) fn scan(&self, start: &[u8], end: Option<&[u8]>, at: RevisionPair, limit: usize) -> Scanned {
         let data = self.read();
@@ -156,9 +180,9 @@ impl Part {
         scanned
     }
 
-    /// The changes with `from` ≤ main revision ≤ `upto`, whole revisions, until `max_bytes` are reached, one revision
-    /// at least.
-    /// Ends even within a revision once the changes weigh `cut_bytes`.
+    /// The changes from `from` up to the revision `upto`, in order.
+    /// Stops after the revision in which their weight reaches `max_bytes`, and so returns at least one revision. Stops
+    /// even within a revision once their weight reaches `cut_bytes`.
     pub(crate) fn changes(
         &self,
         from: RevisionPair,
@@ -183,7 +207,8 @@ impl Part {
         taken
     }
 
-    /// The last changes before a place, in ascending order, until `max_bytes` are reached, one at least.
+    /// The newest changes below `below`, oldest first. Stops once their weight reaches `max_bytes`, so any limit above
+    /// 0 returns at least one.
     pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Vec<Arc<Change>> {
         let data = self.read();
         let end = data.changes.partition_point(|change| change.at < below);
@@ -202,7 +227,7 @@ impl Part {
         taken
     }
 
-    /// The lowest and the highest key that this part attaches to a lease or detaches from it.
+    /// The lowest and the highest key that this memtable attaches to a lease or detaches from it.
     pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Vec<Bytes> {
         let data = self.read();
         let end =
@@ -211,8 +236,8 @@ impl Part {
         [rows.next(), rows.next_back()].into_iter().flatten().map(|((_, key), _)| key.clone()).collect()
     }
 
-    /// The keys that this part attaches to (`true`) or detaches from (`false`) a lease, in key order: at most
-    /// `limit`, from `start` on.
+    /// The keys that this memtable attaches to a lease (`true`) or detaches from it (`false`), in key order. Returns at
+    /// most `limit` keys, from `start` on.
     pub(crate) fn lease_keys_from(&self, lease: LeaseId, start: &Bytes, limit: usize) -> Vec<(Bytes, bool)> {
         let data = self.read();
         let bounds = (lease, start.clone())..;
@@ -221,16 +246,17 @@ impl Part {
     }
 }
 
+/// The newest of a key's `versions` at or below `at`. They are sorted oldest first.
 fn newest(versions: &[Arc<Change>], at: RevisionPair) -> Option<&Arc<Change>> {
     let above = versions.partition_point(|change| change.at <= at);
     above.checked_sub(1).and_then(|index| versions.get(index))
 }
 
-/// A bounded piece of a part.
+/// The result of one bounded scan of a memtable.
 #[derive(Debug, Default)]
 pub(crate) struct Scanned {
     pub(crate) found: Vec<Arc<Change>>,
-    /// The first key that was not looked at; `None` if the range is exhausted.
+    /// The first key that the scan did not visit; `None` if it reached the end of the range.
     pub(crate) horizon: Option<Bytes>,
 }
 
@@ -254,7 +280,7 @@ mod tests {
     use super::*;
     use crate::api::change::ChangeKind;
 
-    /// A part with changes at these places, each of a key of its own and as heavy as any other.
+    /// A memtable with changes at these revision pairs, and the weight of each change. Each has a key of its own.
     fn part(revision_pairs: &[(i64, i64)]) -> (Part, usize) {
         let part = Part::default();
         let change = |(main, sub): (i64, i64)| Change {

@@ -1,7 +1,25 @@
-//! The edge to redb: the file below it, the checks of its pages, its errors and panics, and the pace of background work.
+//! The edge to redb: the file below it, the checks of its pages, its errors and panics, and the pace of background
+//! work.
 //!
-//! redb promises only its file format. This code also relies on the following behaviour of redb 4.6.0, so `Cargo.toml` admits no
-//! other version. If a row stopped holding, a sound file could count as corrupt. The tests are in `base/tests/`.
+//! # A corrupt database file
+//!
+//! redb stores a checksum for every page, but verifies none on a read. So our backend for it does:
+//!
+//! 1. `backend.rs` passes each page that redb reads to `guard.rs`.
+//! 2. `checksums.rs` compares the page with the checksum in its parent. For that, `page.rs` parses redb's file format.
+//! 3. The guard withholds a corrupt page from redb. Only the reads that need that page fail, unless a commit met it:
+//!    then the file takes no more commits.
+//! 4. Each finding goes into the file's one verdict (`verdict.rs`), which keeps the worst.
+//!
+//! The engine acts on that. `engine/commit/preread.rs` refuses a write to a corrupt row before the write is logged. If
+//! the file takes no more commits, `engine/corruption.rs` turns a single node read-only; a member fails instead, and
+//! resyncs.
+//!
+//! # What this code assumes of redb
+//!
+//! redb promises only its file format. This code also relies on the following behaviour of redb 4.6.0, so `Cargo.toml`
+//! admits no other version. If one of these assumptions broke, a sound file could count as corrupt. The tests are in
+//! `base/tests/`.
 //!
 //! | redb | so | test |
 //! |---|---|---|

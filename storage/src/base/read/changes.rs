@@ -19,9 +19,11 @@ use crate::base::schema::layout::{self, HistoryRow, HistoryValue, Indexed, Store
 use crate::base::schema::tables::TableId;
 
 impl BaseReader {
-    /// The changes from revision `from` on, in order, whole revisions, until about `max_bytes` of keys and values are
-    /// reached (one revision at least if there is one), none above `upto`. Compacted versions that are differences
-    /// are left out: they are slow to read, and the version that they copy from may be gone. Errors: `Io`, `Corrupt`.
+    /// The changes from the revision `from` up to `upto`, in order. Stops after the revision in which their keys and
+    /// values reach about `max_bytes`.
+    ///
+    /// Leaves out compacted versions that are stored as deltas: they are slow to read, and their source may be gone.
+    /// Errors: `Io`, `Corrupt`.
     pub(crate) fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.changes_cut(RevisionPair { main: from, sub: 0 }, upto, max_bytes, usize::MAX)
     }
@@ -76,13 +78,14 @@ impl BaseReader {
         self.meta.sums.of(TableId::History).rows
     }
 
-    /// Joins a version in history with its index row, which has the numbers.
+    /// Joins a version in `history` with its entry in `index`.
     pub(super) fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
         self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut BytesMut::new()))
     }
 }
 
-/// A version in history with its numbers. Key and value lie in the spare capacity of `buffer` as far as they fit.
+/// Builds a change from a version's rows in `history` and its entry in `index`. Key and value are copied into the spare
+/// capacity of `buffer` if they fit, which saves two allocations.
 pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mut BytesMut) -> Result<Change, Error> {
     let at = stored.at;
     let HistoryRow { key, value: in_history } = stored.row()?;

@@ -34,7 +34,7 @@ impl BaseReader {
         self.lease_keys_from(lease, &[], usize::MAX)
     }
 
-    /// The same from `start` on, and at most `limit` keys.
+    /// At most `limit` keys attached to a lease, in key order, from `start` on. Errors: `Io`, `Corrupt`.
     pub(crate) fn lease_keys_from(&self, lease: LeaseId, start: &[u8], limit: usize) -> Result<Vec<Bytes>, Error> {
         let prefix = lease.0.to_be_bytes();
         let first = [&prefix, start].concat();

@@ -1,4 +1,12 @@
-//! Reads of base. `scan` serves requests; the other files serve snapshots, kept history, checks and copies.
+//! Reads of base. Clients' requests use four files:
+//!
+//! - `scan.rs` finds the newest version at or below a revision, in `index`.
+//! - `values.rs` fetches the large values, from `history`.
+//! - `changes.rs` reads changes in revision order, for a watch.
+//! - `lease_keys.rs` lists the keys of a lease.
+//!
+//! `value_chunks.rs` and `decoding.rs` assemble a value from its rows. The other files serve snapshot files, kept
+//! history, checks and copies.
 
 pub(super) mod backward_reader;
 mod changes;

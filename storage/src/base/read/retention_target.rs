@@ -1,4 +1,5 @@
-//! Chooses the floor that frees a number of bytes. Reads only the changes that the sweep will visit for that floor.
+//! Chooses how far the oldest retained revision must rise to free a number of bytes. Reads only the changes that the
+//! sweep will then visit.
 
 use std::ops::Bound;
 
@@ -14,23 +15,27 @@ use crate::base::{BaseReader, Version};
 /// One choice reads about this many changes, so that a flush does not wait long for it.
 const CHANGES_MAX: usize = 100_000;
 
-/// A walk through the changes from the floor on, which adds up the bytes that each higher floor would drop.
+/// A walk through the changes from the oldest retained revision on. It adds up the bytes that each higher target would
+/// free.
 struct TargetWalk {
     versions: OldVersions,
     oldest_retained: Revision,
     /// The revision of the last change.
     revision: Revision,
     changes: usize,
-    /// The bytes that a floor at `revision` drops.
+    /// The bytes that a target at `revision` frees.
     freed: u64,
-    /// The further bytes that a floor above `revision` drops: a floor keeps all changes of its own revision.
+    /// The further bytes that a target above `revision` frees: the oldest retained revision keeps all of its own
+    /// changes.
     freed_above: u64,
 }
 
 impl BaseReader {
-    /// The lowest floor above `floor` that drops `wanted` bytes of a range, or else `compacted`. If that floor is far
-    /// away, the answer is a step towards it. Also returns the bytes that it drops, counted at least up to `wanted`.
-    /// They include the deletions at `compacted`, which the next floor drops. Errors: `Io`, `Corrupt`.
+    /// The lowest revision to which `oldest_retained` must rise to free `wanted` bytes of a range, or else `compacted`.
+    /// If that target is far away, the answer is a step towards it.
+    ///
+    /// Also returns the bytes that this frees, counted at least up to `wanted`. They include the deletions at
+    /// `compacted`, which only the next rise drops. Errors: `Io`, `Corrupt`.
     pub(crate) fn oldest_retained_freeing(
         &self,
         wanted: u64,
@@ -93,7 +98,7 @@ pub(super) fn version_bytes(key: &[u8], stored_len: u64) -> u64 {
 }
 
 impl TargetWalk {
-    /// The floor, if the walk has gone far enough. It must stand at the end of a revision.
+    /// The target, if the walk has gone far enough. The walk must stand at the end of a revision.
     fn choice(&self, wanted: u64) -> Option<Revision> {
         if self.revision > self.oldest_retained && (self.freed >= wanted || self.changes >= small!(CHANGES_MAX, 3)) {
             return Some(self.revision);

@@ -1,4 +1,8 @@
-//! Reads of base: the newest version at or below a revision, for one key, for a range, and changes in order.
+//! Finds the newest version at or below a revision in `index`, for one key or for a range.
+//!
+//! A key's rows are adjacent and sorted newest first, and each row's key names its oldest version. So the first row
+//! whose oldest version is at or below the revision contains the answer. That answer may be a tombstone; the caller
+//! skips those.
 
 use std::ops::Bound;
 
@@ -11,14 +15,16 @@ use crate::base::file::errors::InTable;
 use crate::base::schema::layout::{self, Indexed};
 use crate::base::{BaseReader, Version};
 
-/// Rows of one key that a scan steps over before it seeks. A seek costs as much as many steps.
-/// This limit keeps the worst case close to an immediate seek, and avoids the seek for keys with few versions.
+/// The rows of one key that a scan skips one by one before it seeks instead. A seek costs as much as skipping many
+/// rows. With this limit, a key with few versions needs no seek, and one with many costs little more than an immediate
+/// seek.
 pub(crate) const SEEK_AFTER_ROWS: usize = 8;
 
+/// A table that is open for reading.
 pub(crate) type ScannedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 impl BaseReader {
-    /// The newest version of `key` at or below `at`, with its place. Errors: `Io`, `Corrupt`.
+    /// The newest version of `key` at or below `at`, with its revision pair. Errors: `Io`, `Corrupt`.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
         let prefix = layout::key_prefix(key);
         let mut rows = self.index_from(&layout::index_key(&prefix, at))?;
@@ -32,9 +38,8 @@ impl BaseReader {
         Ok(Some((at, version.to_version())))
     }
 
-    /// For each key from `start` on (inclusive) and below `end` (no end if `None`) that has a version at or below `at`:
-    /// the newest such version, tombstones included, in key order. `visit` returns false to stop; the key it stopped at
-    /// was visited. Errors: `Io`, `Corrupt`, at the first row concerned.
+    /// Visits the newest version at or below `at` of each key in [start, end), in key order, tombstones included.
+    /// `visit` returns false to stop. Errors: `Io`; `Corrupt` when the scan reaches a corrupt row that it needs.
     pub(crate) fn scan(
         &self,
         start: &[u8],
@@ -51,7 +56,7 @@ impl BaseReader {
         let mut current = CurrentKey::default();
 
         while let Some((key, row)) = rows.next().in_table("index")? {
-            // Kept history makes such older rows the most frequent ones.
+            // Skip the older rows of a key that is done. This test comes first, because with kept history most rows are such.
             if current.is_visited && key.value().starts_with(&current.prefix) {
                 if current.skip_row() {
                     rows = self.index_from(&layout::after_key(&current.prefix))?;
@@ -71,18 +76,20 @@ impl BaseReader {
                     return Ok(());
                 }
             } else if current.skip_row() {
+                // The key has many rows that are too new.
                 rows = self.index_from(&layout::index_key(prefix, at))?;
             }
         }
         Ok(())
     }
 
-    /// A cursor in `index` at `start`. Cheaper than a range, which also looks up its end.
+    /// A cursor in `index` at the row key `start`. It is cheaper than a range, which also looks up its end.
     pub(crate) fn index_from(&self, start: &[u8]) -> Result<Cursor<'_, &'static [u8], &'static [u8]>, Error> {
         self.index.lower_bound(Bound::Included(start)).in_table("index")
     }
 
-    /// Calls `read` with a version borrowed from its index page. Errors: `Io`; `Corrupt`, also if it is missing.
+    /// Calls `read` with the version of `key` that was written exactly at `at`, borrowed from its page. Errors: `Io`;
+    /// `Corrupt`, also if there is no such version.
     pub(crate) fn indexed<T>(
         &self,
         key: &[u8],
@@ -103,11 +110,12 @@ impl BaseReader {
     }
 }
 
-/// The state of a scan within the rows of one key.
+/// The key whose rows a scan is passing.
 #[derive(Default)]
 struct CurrentKey {
     prefix: Vec<u8>,
     rows_skipped: usize,
+    /// True once the key's version was found, so that its remaining rows are older ones.
     is_visited: bool,
 }
 
@@ -122,7 +130,7 @@ impl CurrentKey {
         }
     }
 
-    /// Counts a row rows_skipped over; true if it is time to seek.
+    /// Counts a skipped row. True if it is time to seek.
     fn skip_row(&mut self) -> bool {
         self.rows_skipped = (self.rows_skipped + 1) % SEEK_AFTER_ROWS;
         self.rows_skipped == 0

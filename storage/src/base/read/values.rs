@@ -18,12 +18,12 @@ use crate::base::schema::layout::{self, HistoryValue};
 type HistoryCursor<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
 
 impl BaseReader {
-    /// The value of the put at `at`, wherever it lies. Errors: `Io`; `Corrupt`, also if there is none.
+    /// The value of the put at `at`, wherever it is stored. Errors: `Io`; `Corrupt`, also if there is no such put.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
         self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)
     }
 
-    /// The values of the puts at these places. Reads them in disk order and returns them in the order given.
+    /// The values of the puts at these revision pairs. Reads them in disk order, and returns them in the given order.
     /// Errors: as `value`.
     pub(crate) fn values(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
         let mut last = None;
@@ -58,8 +58,8 @@ impl BaseReader {
         }
     }
 
-    /// Reads the version at `at` from `history`. `last` holds the revision and cursor of the previous read, which saves
-    /// the lookup if the versions are adjacent. Errors: `Io`; `Corrupt`, also if the version is missing.
+    /// Reads the version at `at` from `history`. `last` has the revision and the cursor of the previous read, which
+    /// saves a seek if the two versions are adjacent. Errors: `Io`; `Corrupt`, also if the version is missing.
     fn read_version<'s>(
         &'s self,
         last: &mut Option<(Revision, HistoryCursor<'s>)>,
@@ -81,7 +81,7 @@ impl BaseReader {
     }
 }
 
-/// Calls `fetch` for each place in ascending order. Returns the results in the order of `revision_pairs`.
+/// Calls `fetch` for each revision pair in ascending order. Returns the results in the given order.
 fn in_disk_order<T>(
     revision_pairs: &[RevisionPair],
     mut fetch: impl FnMut(RevisionPair) -> Result<T, Error>,

@@ -1,4 +1,8 @@
-//! The rows of the table `meta` that every commit writes: features, log position, totals, sweep cursor and sums.
+//! The state of base as a whole, which the table `meta` stores: the WAL position, the revisions, the sweep's cursor and
+//! the counts.
+//!
+//! A commit writes these rows in the same transaction as the data that they describe. So after a crash, `applied` says
+//! exactly where the replay of the WAL must begin.
 
 use redb::{ReadableTable, WriteTransaction};
 
@@ -13,15 +17,16 @@ use crate::base::Totals;
 use crate::base::file::errors::InTable;
 use crate::recent::rows::Applied;
 
-/// Everything in `meta` but the rows of `kept_history.rs` and `value_files.rs`.
+/// The main rows of `meta`. Kept history, its tally, value files and the row count have rows and modules of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
+    /// How far the WAL is contained in base, with the current and the compacted revision at that position.
     pub(crate) applied: Applied,
     pub(crate) totals: Totals,
     /// Where the sweep resumes.
     pub(crate) cursor: RevisionPair,
     pub(crate) sums: Sums,
-    /// The features in use, but for those that follow from `sums` and `compression`.
+    /// The features in use, except those that follow from `sums` and `compression`. `all_features` adds those.
     pub(crate) features: Features,
     pub(crate) compression: Compression,
 }
@@ -71,7 +76,8 @@ impl Meta {
             .with(Feature::CompressedValues, self.compression.is_used())
     }
 
-    /// Writes all fields, with the lowest format that announces the features.
+    /// Writes all fields. The format number is the lowest that announces the features in use, so that as many earlier
+    /// releases as possible can open the file.
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
         let table = &mut txn.open_table(META).in_table("meta")?;
         self.all_features().write(table)?;
@@ -88,7 +94,7 @@ impl Meta {
         })
     }
 
-    /// The fields that differ from `expected`, for a message: `revision 7 instead of 9`.
+    /// Lists the fields that differ from `expected`, for a message: `revision 7 instead of 9`.
     pub(crate) fn diff_from(&self, expected: &Meta) -> String {
         let pairs = self.described().into_iter().zip(expected.described());
         let diffs: Vec<String> = pairs

@@ -1,4 +1,8 @@
-//! The tables of base, and their sums.
+//! The names of base's tables, and the sum that `meta` stores for each: its number of rows, and the total of their
+//! checksums.
+//!
+//! A row's own checksum cannot show that the row is missing or stale, but the table's sum does. `mod.rs` says what each
+//! table contains.
 
 use std::fmt;
 
@@ -11,17 +15,19 @@ pub(crate) type Definition = TableDefinition<'static, &'static [u8], &'static [u
 
 pub(crate) const META: Definition = TableDefinition::new("meta");
 
-/// A table with a count and a sum in `meta`; the numbers are the order in which `meta` holds them.
+/// Every table except `meta`. The numbers are the order in which `meta` stores the tables' sums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableId {
+    /// The versions of all keys, sorted by key.
     Index = 0,
+    /// The same versions, sorted by revision.
     History = 1,
     Leases = 2,
     LeaseKeys = 3,
     Alarms = 4,
     Writers = 5,
     Marks = 6,
-    /// Exists only in a file that has rows for it.
+    /// Users and roles. A file without any lacks this table.
     Access = 7,
 }
 
@@ -50,7 +56,7 @@ impl TableId {
         }
     }
 
-    /// True for a row that continues the value of the previous row.
+    /// True if the row with this key is no version of its own, but continues the value of the previous row.
     pub(crate) fn is_chunk(self, key: &[u8]) -> bool {
         self == TableId::History && layout::is_chunk(key)
     }
@@ -60,8 +66,8 @@ impl TableId {
     }
 }
 
-/// A table's number of rows (for `history`, of versions) and the wrapping sum of all row checksums. Neither depends on
-/// the order of writing.
+/// A table's number of rows, and the wrapping sum of their checksums. Neither depends on the order of writing. In
+/// `history`, the rows of one version count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sum {
     pub(crate) rows: u64,
@@ -86,6 +92,7 @@ impl fmt::Display for Sum {
     }
 }
 
+/// What a row adds to `Sum::rows`.
 fn counted(table: TableId, key: &[u8]) -> u64 {
     u64::from(!table.is_chunk(key))
 }

@@ -1,8 +1,9 @@
-//! Cuts values into rows of `history` that fill redb's pages: a value that overflows a page continues in the next.
+//! Builds the rows of a version in `history`. A version is one row, unless its value overflows redb's current page. The
+//! value is then split into *chunks*: the first fills that page, and the others follow in rows of their own.
 //!
-//! redb gives a row above 4 KiB its own page, rounded up to a power of two. It also starts a new page when a row does
-//! not fit into the current one. Uncut, a 10 KiB value would occupy 16 KiB, a 4 KiB value 8 KiB, and a page would hold
-//! only three 1 KiB values.
+//! Splitting saves space. redb gives a row above 4 KiB its own page, rounded up to a power of two, and it starts a new
+//! page when a row does not fit into the current one. Unsplit, a 10 KiB value would occupy 16 KiB, a 4 KiB value 8 KiB,
+//! and a page would contain only three 1 KiB values.
 
 use std::ops::Bound;
 use std::ptr;
@@ -17,12 +18,12 @@ use crate::base::file::errors::InTable;
 use crate::base::schema::layout::{self, Row};
 pub(crate) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 
-// A value in `index` has no pieces.
+// A value in `index` is never split.
 const _: () = assert!(CUT_MIN_BYTES > layout::INLINE_MAX_BYTES, "values that lie in `index` would be cut");
-/// The smallest piece worth placing at the end of a page.
+/// The smallest first chunk that is worth storing at the end of a page.
 const CHUNK_MIN_BYTES: usize = 256;
 
-/// The largest page for pieces is 4 KiB times two to the power of this.
+/// The largest page for a chunk has `PAGE_BYTES << LARGEST_PAGE_ORDER` bytes.
 const LARGEST_PAGE_ORDER: u32 = 4;
 
 /// redb's overhead: a header per page, and the end offsets of key and value per row.
@@ -40,7 +41,7 @@ pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -
     }
 }
 
-/// The same for a value that does not lie in `index`.
+/// Like `push_rows`, for a value that is too large for `index`.
 pub(crate) fn push_value(
     at: RevisionPair,
     user_key: &[u8],
@@ -60,7 +61,7 @@ pub(crate) fn push_value(
     page.push((row_key.to_vec(), row), rows) + push_chunks(at, rest, page, rows)
 }
 
-/// The same for an encoded value.
+/// Like `push_rows`, for a compressed value or a delta.
 pub(crate) fn push_encoded(
     at: RevisionPair,
     user_key: &[u8],
@@ -75,6 +76,7 @@ pub(crate) fn push_encoded(
     page.push((row_key.to_vec(), encoding.row(&row_key, user_key, chunk)), rows) + push_chunks(at, rest, page, rows)
 }
 
+/// Adds the rows for what remains of a value after its first chunk. Returns their size in bytes.
 fn push_chunks(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Vec<Row>) -> usize {
     let mut bytes = 0;
     let mut number = 0;
@@ -88,22 +90,23 @@ fn push_chunks(at: RevisionPair, mut rest: &[u8], page: &mut Page, rows: &mut Ve
     bytes
 }
 
-/// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
-/// Each page costs one read, so large pages are cheaper.
+/// The length of the next chunk: enough for the largest page that `rest` bytes can fill, or all of them if they fill
+/// none. Each page costs one read, so large pages are cheaper.
 fn chunk_len(rest: usize, key_len: usize) -> usize {
     let page = small!(PAGE_BYTES, 256);
     let capacity = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
     (0..=LARGEST_PAGE_ORDER).rev().map(capacity).find(|capacity| *capacity <= rest).unwrap_or(rest)
 }
 
-/// The length of a value's first row without the value's bytes, if the value is whole and if it is cut.
+/// The length of a version's first row without the bytes of the value: for a whole value, and for a split one.
 #[derive(Clone, Copy)]
 struct Heads {
     whole: usize,
     cut: usize,
 }
 
-/// The length of the value's first piece; `None` if the value is not cut.
+/// The length of the value's first chunk; `None` if the value stays whole. Tries the current page, and then an empty
+/// one.
 fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
     if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
         return None;
@@ -121,11 +124,11 @@ fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Optio
         }
     }
 
-    // The key is too long to leave room even in an empty page.
+    // The user key is so long that even an empty page has no space for a chunk.
     Some(least)
 }
 
-/// The page that redb fills while rows are appended.
+/// A model of the last page of `history`, which redb fills while rows are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
     used: usize,
@@ -175,7 +178,7 @@ impl Page {
         row_len <= self.capacity(key_len)
     }
 
-    /// Counts a row, which begins the next page if it does not fit.
+    /// Counts a row. If the row does not fit, it begins the next page.
     pub(crate) fn take(&mut self, key_len: usize, row_len: usize) {
         if !self.fits(key_len, row_len) {
             *self = Page::EMPTY;
@@ -183,6 +186,7 @@ impl Page {
         self.used += ROW_BYTES + key_len + row_len;
     }
 
+    /// Counts a row and adds it to `rows`. Returns its size in bytes.
     pub(crate) fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
         self.take(key.len(), row.len());
         let bytes = key.len() + row.len();

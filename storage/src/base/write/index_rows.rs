@@ -1,4 +1,7 @@
-//! Updates the index rows of one key: removes old versions and appends new ones.
+//! Updates the rows of one key in `index`: removes compacted versions, and appends new ones.
+//!
+//! A row contains a run of the key's versions. So removing a version replaces its row, and the row is deleted with its
+//! last version. A new version joins the key's newest row, unless `layout::begins_row` starts another.
 
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
@@ -41,10 +44,10 @@ pub(crate) fn change(
     new_rows.into_iter().rev().chain(rows).try_for_each(|row| row.write(index, prefix))
 }
 
-/// A decoded index row, stored or about to be stored.
+/// A decoded row of `index`, stored or about to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyRow {
-    /// The revision in the row's key; `None` for a new row.
+    /// The revision pair in the key of the stored row; `None` for a new row.
     stored_at: Option<RevisionPair>,
     /// Oldest first.
     pub(crate) versions: Vec<VersionAt>,
@@ -52,7 +55,7 @@ pub(crate) struct KeyRow {
 }
 
 impl KeyRow {
-    /// A row of the table. Errors: `Corrupt`.
+    /// Verifies and decodes a stored row. Errors: `Corrupt`.
     pub(crate) fn read(key: &[u8], row: &[u8]) -> Result<KeyRow, Error> {
         let (_, oldest) = layout::split_index_key(key)?;
         Ok(KeyRow { stored_at: Some(oldest), versions: layout::versions_of(key, row)?, changed: false })

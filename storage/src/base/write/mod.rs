@@ -1,4 +1,13 @@
-//! Changes of base: flush, sweep, carry and recode, and how they fill the rows of `index` and `history`.
+//! The commits that change base.
+//!
+//! | file | does |
+//! |---|---|
+//! | `flush.rs` | writes a memtable. `drop_plan.rs` chooses the versions to drop, `value_form.rs` the form of each value, and `flush_size.rs` bounds the disk space |
+//! | `sweep.rs` | deletes the versions that a compaction has made unreadable |
+//! | `index_rows.rs`, `history_rows.rs` | build the rows of the two main tables |
+//! | `gap_sweep.rs`, `busy_gap.rs` | drop the kept history of some keys early |
+//! | `deltas.rs`, `recode.rs`, `encoded_value.rs` | store values as deltas or compressed, or decode them again |
+//! | `relocation.rs` | copies the values of a value file into `history` |
 
 mod busy_gap;
 pub(super) mod commit_size;

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use super::checksum;
 
-/// The row as it was written, if at most one of its bytes is wrong; otherwise as it is. For counting, never for serving.
+/// The row as it was written, if at most one of its bytes is wrong. Otherwise the row as it is.
 pub(crate) fn as_written<'a>(key: &[u8], row: &'a [u8]) -> Cow<'a, [u8]> {
     let is_intact =
         row.split_first_chunk::<4>().is_some_and(|(head, payload)| u32::from_be_bytes(*head) == checksum(key, payload));
@@ -20,10 +20,10 @@ pub(crate) fn as_written<'a>(key: &[u8], row: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(corrected)
 }
 
-/// Corrects one byte of a row, if that makes the row match its checksum. The result is never served.
+/// Corrects one byte of a row, if that makes the row match its checksum.
 ///
-/// The difference of two CRCs depends only on the wrong bits and their distance from the end. Undoing one step of the
-/// CRC per byte leaves those bits when their byte is reached.
+/// The XOR of the stored and the computed CRC depends only on the wrong bits and their distance from the end. Running
+/// the CRC backwards, byte by byte, leaves exactly those bits when it reaches their byte.
 pub(crate) fn correct_byte(key: &[u8], row: &mut [u8]) {
     const POLYNOMIAL: u32 = 0xedb8_8320;
     let Some((head, payload)) = row.split_first_chunk_mut::<4>() else { return };

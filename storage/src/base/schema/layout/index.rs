@@ -1,4 +1,8 @@
-//! Rows of `index`: the versions of a key, a bounded run of them in one row.
+//! Encodes and decodes the rows of `index`. `mod.rs` has the diagrams.
+//!
+//! A row contains a *run*: consecutive versions of one key, newest first. Each is a tombstone, or a put with its
+//! version triple, its lease, and its value or the value's length. So a key is stored once per run, and an entry omits
+//! the fields that follow from the next newer one. A row with a single version has a simpler encoding.
 
 use bytes::Bytes;
 
@@ -9,35 +13,37 @@ use crate::api::fields::Fields;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::{IndexValue, Version};
 
-/// Several versions in one row, newest first.
+/// The kind of a row with several versions.
 const RUN: u8 = 3;
 
-/// The first byte of a version in a run has the kind in these bits. The other bits flag omitted fields.
+/// The first byte of an entry in a run has the kind in these bits. Each other bit says that a field is omitted.
 const KIND_BITS: u8 = 0x03;
-/// The same create revision as the next newer version, and a version number one lower.
+/// The create revision is that of the next newer version, and the version number is one lower.
 const PRECEDES: u8 = 0x04;
+/// The lease is that of the next newer version.
 const SAME_LEASE: u8 = 0x08;
-/// The first change of its revision.
+/// The version is the first change of its revision, so `sub` is 0.
 const FIRST_CHANGE: u8 = 0x10;
-/// A value of the same length, in `history`.
+/// The value lies in `history`, and is as long as that of the next newer version.
 const SAME_LENGTH: u8 = 0x20;
 const FLAGS: u8 = KIND_BITS | PRECEDES | SAME_LEASE | FIRST_CHANGE | SAME_LENGTH;
 
-/// The most puts of one key in a row; a deletion may follow them. Not part of the format.
+/// A put starts a new row if its version number is a multiple of this. So a row has at most this many puts, and a
+/// tombstone may follow them. The limit is no part of the format.
 const RUN_PUTS: i64 = 64;
-/// The same limit for puts with inline values.
+/// The same limit for a put whose value lies in the row.
 const RUN_PUTS_INLINE: i64 = 16;
 
 /// Where a put's value lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stored<'a> {
-    /// In the index row.
+    /// In the row of `index`.
     Inline(&'a [u8]),
-    /// In `history`, this many bytes.
+    /// In `history`. The number is the value's length.
     History(u64),
 }
 
-/// A version as stored in an index row.
+/// A `Version` that borrows its value from a row of `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Indexed<'a> {
     Tombstone,
@@ -75,7 +81,7 @@ impl Indexed<'_> {
         matches!(self, Indexed::Tombstone)
     }
 
-    /// The version that readers get, with a copy of an inline value.
+    /// An owned version, with a copy of an inline value.
     pub(crate) fn to_version(self) -> Version {
         match self {
             Indexed::Tombstone => Version::Tombstone,
@@ -90,10 +96,10 @@ impl Indexed<'_> {
     }
 }
 
-/// A version of a key and its place.
+/// A version of a key, with the revision pair at which it was written.
 pub(crate) type VersionAt = (RevisionPair, Version);
 
-/// The fields of a change that `index` stores.
+/// The entry of a change in `index`. This decides whether the value lies there or in `history`.
 pub(crate) fn version_at(change: &Change) -> VersionAt {
     let version = match &change.kind {
         ChangeKind::Tombstone => Version::Tombstone,
@@ -107,8 +113,8 @@ pub(crate) fn version_at(change: &Change) -> VersionAt {
     (change.at, version)
 }
 
-/// True if this version starts a new row. Only the version itself decides: rows must not depend on how changes were
-/// grouped into parts, because a copy of base is compared with the original row by row.
+/// True if this version starts a new row. That depends on the version alone, and not on which changes were flushed
+/// together, because a copy of base is compared with the original row by row.
 pub(crate) fn begins_row(version: &Version) -> bool {
     match version {
         Version::Tombstone => false,
@@ -145,7 +151,7 @@ pub(crate) fn push_indexed(out: &mut Vec<u8>, only: Indexed<'_>) {
     }
 }
 
-/// Reads such a payload.
+/// Decodes a payload that `push_indexed` has written.
 pub(crate) fn read_indexed(payload: &[u8]) -> Result<Indexed<'_>, Error> {
     let mut reader = Fields::new("index", payload);
     read_single(reader.u8()?, &mut reader)
@@ -174,6 +180,8 @@ fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[VersionAt]) {
     }
 }
 
+/// Appends one entry to a run. `newer` is the version of the previous entry, and `oldest` the revision pair in the
+/// row's key.
 fn push_next_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&VersionAt>, (at, stored): &VersionAt) {
     let start = out.len();
     out.push(Indexed::of(stored).kind());
@@ -239,7 +247,7 @@ fn numbers(version: &Version) -> RowNumbers {
     }
 }
 
-/// True if the newest version of a row is a put. Verifies nothing.
+/// True if the newest version in a row is a put. Does not verify the row's checksum.
 pub(crate) fn ends_in_put(row: &[u8]) -> bool {
     match row.get(super::CHECKSUM_BYTES..) {
         Some([RUN, flags, ..]) => flags & KIND_BITS != TOMBSTONE,
@@ -261,7 +269,8 @@ pub(crate) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<Versions<'
     Ok(Versions { reader, oldest, state })
 }
 
-/// Iterates over a row's versions, newest first, and stops after an error. The last has the revision in the row's key.
+/// Iterates over a row's versions, newest first, and ends after an error. The last one must have the revision pair that
+/// the row's key names.
 #[derive(Debug)]
 pub(crate) struct Versions<'a> {
     reader: Fields<'a>,
@@ -271,8 +280,9 @@ pub(crate) struct Versions<'a> {
 
 #[derive(Debug)]
 enum RunState {
+    /// The row has one version of this kind, which is still to be read.
     Single(u8),
-    /// The version before, and its numbers if it was a put.
+    /// The row is a run. `newer` is the entry that was read last, with its numbers if it is a put.
     Run {
         newer: Option<(RevisionPair, Option<RowNumbers>)>,
     },
@@ -287,6 +297,7 @@ impl<'a> Versions<'a> {
         })
     }
 
+    /// Decodes the next entry of a run, and takes its omitted fields from `newer`.
     fn read_next_of_run(
         &mut self,
         newer: Option<(RevisionPair, Option<RowNumbers>)>,

@@ -1,37 +1,73 @@
-//! The bytes of the rows of base: the checksum of every row, and the rows of `index` and `history`.
+//! The bytes of base's rows. Each version of a key has an entry in `index`, by key, and a row in `history`, by
+//! revision.
 //!
-//! Every row value begins with a CRC-32 over the row's key and the payload behind it:
+//! An entry in `index` is a tombstone, or a put with its version triple: the create revision and the version are in the
+//! payload, and the mod revision is `main`. A value of up to `INLINE_MAX_BYTES` lies in `index` too, and a larger one
+//! in `history`. `main` and `sub` are the revision, and the number of the change within it.
+//!
+//! In the diagrams, `·` separates fields, and a number without a type is a varint. Fixed-width numbers are big-endian,
+//! so their bytes sort as the numbers do. Every row of every table begins with a CRC-32 of its key and payload:
 //!
 //! ```text
-//! row value      crc u32 · payload
-//!
-//! index key      user key with 0x00 → 0x00 0xFF · 0x00 0x01 · !main i64 · !sub i64     (newest version first)
-//! index payload  0 | 1 · create · version · lease · value | 2 · create · version · lease · value length
-//!                tombstone | value inline                | value in history            (numbers are varints)
-//!                3 · versions, newest first               (since format 3; the key has the place of the oldest)
-//! in a run       kind and flags u8 · distance · [sub] · [create · version] · [lease] · [value length · [value]]
-//!                distance: in revisions, to the next newer version; for the newest, to the oldest.
-//!                Flags omit fields: 0x04 same create, version one less · 0x08 same lease · 0x10 sub is 0 ·
-//!                0x20 same length, in history
-//! history key    main i64 · sub i64
-//! history payload  kind as in index · key length varint · key · value, if kind is 2
-//!                  3 · key length varint · key · value length varint · first piece of the value
-//!                  4 · key length varint · key · segment varint · offset varint · length u32 · crc u32  (in the log)
-//!                  5 · key length varint · key · value length varint · crc u32 · steps length varint · first piece of the steps
-//!                  6 · key length varint · key · main varint · sub varint · the rest as in 5      (compressed | a difference)
-//! further pieces   main i64 · sub i64 · number u32 → piece    (1, 2, … directly behind the row that they continue)
-//! leases         id i64                  → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · flags u8    (1 renewed, 2 expiring)
-//! lease_keys     id i64 · user key       → nothing
-//! alarms         member u64 · kind u8    → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
-//! writers        member u64              → generation u64 · writer u64 · number u64
-//! marks          milliseconds u64        → revision i64
-//! access         a kind · a name         → see `access_rows.rs`
-//! meta           a name                  → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs` and `value_files.rs`
+//! row      crc u32 · payload
 //! ```
 //!
-//! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
-//! the newest first. The escape makes every key's rows one run: no encoded key is a prefix of another. The index row
-//! repeats the length of a value in history, so that totals are kept without fetching it.
+//! # `index`
+//!
+//! ```text
+//! key      user key with 0x00 → 0x00 0xFF · 0x00 0x01 · !main i64 · !sub i64
+//! payload  0                                              a tombstone
+//!          1 · create · version · lease · value           a put with a small value
+//!          2 · create · version · lease · value length    a put with its value in history
+//!          3 · entries, newest first                      a run of versions (since format 3)
+//! entry    kind and flags u8 · distance · [sub] · [create · version] · [lease] · [value length · [value]]
+//! ```
+//!
+//! The escaping keeps the rows of a key together, because no escaped key is a prefix of another. Inverting the revision
+//! puts the newest row first. So one seek to (key, revision) finds the row with the newest version at or below that
+//! revision. The row repeats the length of a value in `history`, so that bytes are counted without fetching the value.
+//!
+//! The key of a run names its oldest version. An entry's `distance` is the number of revisions to the next newer
+//! version; for the newest entry, to the oldest. Each flag omits a field:
+//!
+//! | flag | meaning |
+//! |---|---|
+//! | 0x04 | `create` is that of the next newer version, and `version` is one less |
+//! | 0x08 | `lease` is that of the next newer version |
+//! | 0x10 | `sub` is 0 |
+//! | 0x20 | the value lies in `history`, and is as long as that of the next newer version |
+//!
+//! # `history`
+//!
+//! ```text
+//! key      main i64 · sub i64
+//! payload  kind u8 · key length · user key · and then, by kind:
+//!          0  nothing                                            a tombstone
+//!          1  nothing                                            the value lies in index
+//!          2  value
+//!          3  value length · first chunk                         the value continues in further rows
+//!          4  segment · offset · length u32 · crc u32            the value lies in a value file
+//!          5  value length · crc u32 · steps length · first chunk of the steps    compressed; see `codec`
+//!          6  main · sub · the fields of kind 5                  a delta from the version at main and sub
+//!
+//! further chunks, numbered from 1, directly after the row that they continue:
+//! key      main i64 · sub i64 · number u32
+//! payload  chunk
+//! ```
+//!
+//! # The small tables
+//!
+//! ```text
+//! leases      id i64                → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · flags u8
+//!                                     (flags: 1 renewed, 2 expiring)
+//! lease_keys  id i64 · user key     → nothing
+//! alarms      member u64 · kind u8  → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
+//! writers     member u64            → generation u64 · writer u64 · number u64
+//! marks       milliseconds u64      → revision i64
+//! access      a kind · a name       → see `access_rows.rs`
+//! meta        a name                → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs`,
+//!                                     `row_count.rs`, `value_files.rs` and `tally/rows.rs`
+//! ```
 
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
@@ -61,6 +97,7 @@ pub(crate) use key::{
 };
 pub(crate) use names::{Quoted, row_name};
 
+// The kinds of rows in `history`. `index` shares the first three.
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
 const IN_HISTORY: u8 = 2;
@@ -74,22 +111,25 @@ pub(crate) const CHECKSUM_BYTES: usize = 4;
 /// The initial buffer for a row of unknown length; most rows fit.
 const SMALL_ROW_BYTES: usize = 64;
 
-/// A key and a row.
+/// A row's key and its sealed value.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
-/// The value field of a history row.
+/// What the first row of a version in `history` says about the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HistoryValue<'a> {
     Tombstone,
+    /// The value is small, and lies in `index`.
     InIndex,
+    /// The whole value.
     Here(&'a [u8]),
+    /// The value lies in a segment of the WAL.
     InValueFile(ValuePointer),
-    /// The first piece of a value of `len` bytes; the following rows hold the rest.
+    /// The first chunk of a value of `len` bytes. The following rows contain the rest.
     Cut {
         len: u64,
         chunk: &'a [u8],
     },
-    /// The first piece of the steps that make the value; the following rows hold the rest.
+    /// The first chunk of a compressed value or a delta. The following rows contain the rest.
     Encoded {
         encoding: Encoding,
         chunk: &'a [u8],
@@ -97,7 +137,7 @@ pub(crate) enum HistoryValue<'a> {
 }
 
 impl<'a> HistoryValue<'a> {
-    /// The length of the whole value, if it lies in `history` or in the log.
+    /// The length of the whole value; `None` for a tombstone, and for a value in `index`.
     pub(crate) fn len(&self) -> Option<u64> {
         match self {
             HistoryValue::Tombstone | HistoryValue::InIndex => None,
@@ -108,7 +148,7 @@ impl<'a> HistoryValue<'a> {
         }
     }
 
-    /// The part of the value, or of its steps, that this row holds.
+    /// The bytes of the value, plain or encoded, that lie in this row.
     pub(crate) fn chunk(&self) -> &'a [u8] {
         match self {
             HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::InValueFile(_) => &[],
@@ -124,7 +164,7 @@ pub(crate) struct HistoryRow<'a> {
     pub(crate) value: HistoryValue<'a>,
 }
 
-/// The history row of a change, with all of its value.
+/// Encodes a change as a single row of `history`. Here and below, `key` is the row's key, which the checksum covers.
 pub(crate) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
     let kind = match &change.kind {
         ChangeKind::Tombstone => TOMBSTONE,
@@ -134,7 +174,7 @@ pub(crate) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
     sealed(key, head_len(&change.key, None), |out| push_head(out, kind, &change.key))
 }
 
-/// The history row of a whole value.
+/// Encodes a row of `history` that contains a whole value.
 pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
     sealed(key, head_len(user_key, None) + value.len(), |out| {
         push_head(out, IN_HISTORY, user_key);
@@ -142,7 +182,7 @@ pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
     })
 }
 
-/// The history row of a value that lies in the log.
+/// Encodes a row of `history` that points into a value file.
 pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
         push_head(out, IN_VALUE_FILE, user_key);
@@ -152,7 +192,7 @@ pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> V
     })
 }
 
-/// The value that an intact history row points to. Cheap for other rows.
+/// The pointer in a row of `history`; `None` if the row has none or is corrupt. Verifies only the rows that have one.
 pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
     if is_chunk(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
         return None;
@@ -160,7 +200,7 @@ pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
     if let HistoryValue::InValueFile(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
 }
 
-/// The first history row of a cut value; `len` is the length of the whole value.
+/// Encodes the first row of a value that is split into chunks. `len` is the length of the whole value.
 pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, chunk: &[u8]) -> Vec<u8> {
     sealed(key, head_len(user_key, Some(len)) + chunk.len(), |out| {
         push_head(out, CUT, user_key);
@@ -169,7 +209,8 @@ pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, chunk: &[u8]) -> 
     })
 }
 
-/// The length of a history row without its value bytes. `len` is the length of a cut value; `None` if it is uncut.
+/// The length of a row of `history` without the bytes of its value. `len` is the value's length if the value is split
+/// into chunks, because only then the row stores it.
 pub(crate) fn head_len(user_key: &[u8], len: Option<usize>) -> usize {
     let lengths = varint_len(user_key.len() as u64) + len.map_or(0, |len| varint_len(len as u64));
     CHECKSUM_BYTES + 1 + lengths + user_key.len()
@@ -181,17 +222,17 @@ fn push_head(out: &mut Vec<u8>, kind: u8, user_key: &[u8]) {
     out.extend_from_slice(user_key);
 }
 
-/// A row with a further piece of a value.
+/// Encodes a row with a further chunk of a value.
 pub(crate) fn chunk_row(key: &[u8], chunk: &[u8]) -> Vec<u8> {
     sealed(key, CHECKSUM_BYTES + chunk.len(), |out| out.extend_from_slice(chunk))
 }
 
-/// Checks and reads a history row.
+/// Verifies and decodes the first row of a version in `history`.
 pub(crate) fn read_history_row<'a>(key: &[u8], row: &'a [u8]) -> Result<HistoryRow<'a>, Error> {
     history_payload(unseal("history", key, row)?)
 }
 
-/// Reads a history row that was checked before.
+/// Decodes such a row without verifying its checksum. The caller must have done that.
 pub(crate) fn checked_history_row(row: &[u8]) -> Result<HistoryRow<'_>, Error> {
     history_payload(Fields::new("history", row.get(CHECKSUM_BYTES..).unwrap_or_default()))
 }
@@ -218,7 +259,7 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
     Ok(HistoryRow { key, value })
 }
 
-/// Checks and reads a row with a further piece of a value.
+/// Verifies a row with a further chunk of a value, and returns the chunk.
 pub(crate) fn read_chunk<'a>(key: &[u8], row: &'a [u8]) -> Result<&'a [u8], Error> {
     Ok(unseal("history", key, row)?.rest())
 }
