@@ -10,7 +10,7 @@ use crate::base::{Base, BaseReader, open};
 use crate::data_dir::Entry;
 use crate::locks::lock;
 
-/// Whether a start has found the note of an earlier verdict.
+/// Whether a start has found the marker of an earlier verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VerdictMarker {
     Exists,
@@ -22,7 +22,7 @@ impl Base {
         self.guard.verdict()
     }
 
-    /// Adds the file and the offset to the error of a read that has met a damaged page.
+    /// Adds the file and the offset to the error of a read that has met a corrupt page.
     pub(crate) fn explained(&self, error: Error) -> Error {
         match (self.verdict().worst(), &error) {
             (Some((Severity::Rows, _)), Error::Corrupt { .. }) => self.named(error),
@@ -60,7 +60,7 @@ impl Base {
         }
     }
 
-    /// From now on a verdict is stored, and each commit checks that the file is still in its place.
+    /// From now on a verdict is stored, and each commit checks that the file is still at its path.
     pub(crate) fn keep_verdict(&self, marker: VerdictMarker) {
         self.verdict().keep_in(&self.fs, self.marker_path(), marker == VerdictMarker::Exists);
     }
@@ -77,7 +77,7 @@ impl Base {
         }
     }
 
-    /// Errors: `Corrupt` if the file takes no more commits, because of a damaged page or because it was cut short or
+    /// Errors: `Corrupt` if the file takes no more commits, because of a corrupt page or because it was cut short or
     /// overwritten; `Io` if it has lost its name.
     pub(crate) fn check_writable(&self) -> Result<(), Error> {
         let _commits = lock(&self.commits);
@@ -96,7 +96,7 @@ impl Base {
         self.guard.check_name(self.fs.as_ref())
     }
 
-    /// A snapshot for the readers, if damage during a commit has ended the database. Only the thread that removes value
+    /// A `BaseReader`, if corruption during a commit has ended the database. Only the thread that removes value
     /// files may call this.
     pub(crate) fn snapshot_after_damage(&self) -> Option<Arc<BaseReader>> {
         if !self.guard.has_failed() {

@@ -157,6 +157,19 @@ impl Base {
     ///
     /// If the memtable is not newer than the contents of base.
     pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
+        self.flush_with(part, garbage, LargeValues::Copy)
+    }
+
+    /// Like `flush`. With `LargeValues::Leave`, large values may stay in the WAL, whose segments become value files.
+    pub(crate) fn flush_with(
+        &self,
+        part: &PartData,
+        garbage: Garbage,
+        values: LargeValues,
+    ) -> Result<FlushReport, Error> {
+        if self.may_leave_values(part) && values == LargeValues::Leave {
+            return self.flush_leaving_values(part, garbage);
+        }
         self.commit(|txn, before| write::flush::write(txn, before, part, garbage, LargeValues::Copy, None))
     }
 
@@ -394,7 +407,7 @@ impl BaseReader {
         self.kept.as_ref()
     }
 
-    /// How far the log was applied at this commit.
+    /// How far the WAL was applied at this commit.
     pub(crate) fn applied(&self) -> Applied {
         self.meta.applied
     }
@@ -446,7 +459,7 @@ pub(crate) struct SmallTables {
     pub(crate) access: Access,
     /// The wall-clock time of the newest mark, in milliseconds; 0 if there is none.
     pub(crate) last_mark_ms: u64,
-    /// How far the log was applied.
+    /// How far the WAL was applied.
     pub(crate) applied: Applied,
 }
 

@@ -58,7 +58,7 @@ pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) ->
     base(fs, path, database, backend, cache_bytes)
 }
 
-/// Closes a base that has no snapshot. A drop would ignore the errors of redb's last commit.
+/// Closes a base that has no reader. A drop would ignore the errors of redb's last commit.
 pub(super) fn close(base: Base) -> Result<(), Error> {
     let database = Arc::into_inner(base.database).expect("no snapshot is left");
     database.close().map_err(|error| file_fault(&format!("closing {}", base.file.display()), &base.file, error))
@@ -92,7 +92,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     Err(Error::corrupt(path.display().to_string(), reason))
 }
 
-/// Like `read_only`, for a salvage. It passes damaged pages to redb, which may panic: their intact rows are wanted.
+/// Like `read_only`, for a salvage. It passes corrupt pages to redb, which may panic: their intact rows are wanted.
 pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
@@ -101,7 +101,7 @@ pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes:
         .or_else(|_| BaseReader::new(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
-/// Like `read_unchecked`, but ignores `meta`, which may be damaged.
+/// Like `read_unchecked`, but ignores `meta`, which may be corrupt.
 pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
@@ -122,7 +122,7 @@ fn repaired(
     let (database, _) = hand_over(Arc::new(overlay), path, cache_bytes, guard)?;
     let database = Arc::new(database);
     if guard.is_none() {
-        // Never dropped: redb would make a last commit, over pages that may be damaged.
+        // Never dropped: redb would make a last commit, over pages that may be corrupt.
         std::mem::forget(Arc::clone(&database));
     }
     Ok(database)
@@ -239,7 +239,7 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
 /// read.
 ///
 /// redb lets readers share a file with a writer only if file locks announce the writer; otherwise it repairs a file
-/// that was not closed. Here no lock is needed: the caller commits nothing meanwhile, or holds a data directory that no
+/// that was not closed. Here no lock is needed: the caller commits nothing meanwhile, or has a data directory that no
 /// process has open. And every commit leaves a file that needs no repair. Errors: `Corrupt`, `Io`.
 pub(super) fn beside(
     fs: &Arc<dyn FileSystem>,
@@ -283,7 +283,7 @@ pub(super) fn database_beside(
     Ok((Arc::new(database), backend))
 }
 
-/// The log position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
+/// The WAL position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
     let Applied { position, digest, .. } = closed_reader(fs, path)?.applied();
     Ok(Held { position, digest })

@@ -1,4 +1,4 @@
-//! Looks for damage in the database file: the scrub in steps between other work, and `verify` all at once.
+//! Looks for corruption in the database file: the scrub in steps between other work, and `verify` all at once.
 //!
 //! Each step reopens the file with its own small cache. So it bypasses redb's main cache, evicts nothing that requests
 //! use, and pins no page. No commit runs during a step, because the same caller runs both.
@@ -8,10 +8,10 @@
 //! appeared on disk, even though the walk spanned many commits. Fingerprints of the versions in `index` and in
 //! `history` are summed in the same way, and compared after both tables.
 //!
-//! A rewritten base holds the same rows, so a scrub continues there from the same key. Only the pointers into the log
+//! A defragmented base has the same rows, so a scrub continues there from the same key. Only the pointers into the WAL
 //! have become values, so a walk of `history` that may have passed some begins again.
 //!
-//! The scrub also looks up each row by its key, checks the pieces of long values, and checks the values in the log
+//! The scrub also looks up each row by its key, checks the chunks of long values, and checks the values in the WAL
 //! against the checksums in their rows. Its findings enter the verdict on the file; a whole scrub without one ends it.
 
 use std::cell::RefCell;
@@ -48,7 +48,7 @@ pub(crate) struct Scrubbed {
     pub(crate) rows: u64,
     /// Bytes read from the file.
     pub(crate) bytes_read: u64,
-    /// Damaged rows that cannot cause a wrong answer.
+    /// Corrupt rows that cannot cause a wrong answer.
     pub(crate) damage: Vec<Error>,
     /// True if the walk is over.
     pub(crate) done: bool,
@@ -141,7 +141,7 @@ impl Scrub {
             && table == TableId::History
             && let Ok((at, _)) = layout::read_revision_key(&self.behind)
         {
-            // Carrying may give the last version pieces. They count as passed.
+            // A relocation may give the last version chunks. They count as passed.
             self.behind = layout::chunk_key(at, u32::MAX).to_vec();
         }
         if !more {
@@ -187,7 +187,7 @@ impl Scrub {
     }
 }
 
-/// Names the key and the revision of a value that cannot be read from the log.
+/// Names the key and the revision of a value that cannot be read from the WAL.
 fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
     match (error, layout::read_history_key(key), layout::read_history_row(key, row)) {
         (Error::Corrupt { place, reason }, Ok(at), Ok(row)) => {
@@ -226,11 +226,11 @@ fn check_row(
     }
 }
 
-/// True if every read that needs this damaged row finds it and fails. That requires an intact key; with a damaged key
+/// True if every read that needs this corrupt row finds it and fails. That requires an intact key; with a corrupt key
 /// the version would silently disappear.
 fn is_harmless(reader: &BaseReader, table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
-        // A history row is found through `index`, by a scan, or as the next piece. None of these skips it.
+        // A history row is found through `index`, by a scan, or as the next chunk. None of these skips it.
         TableId::History => layout::read_revision_key(key).is_ok(),
         TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(reader, key).unwrap_or(false),
         TableId::LeaseKeys => has_only_a_wrong_value(table, key, row),
@@ -301,7 +301,7 @@ fn missing_of(reader: &BaseReader, versions: &[VersionAt]) -> Result<Option<Vec<
 
 /// The sum of the hashes of a row's versions. A version has the same hash in `index` and `history`.
 fn fingerprint(table: TableId, key: &[u8], row: &[u8]) -> u64 {
-    // A damaged row adds nothing; `altered` counts it.
+    // A corrupt row adds nothing; `altered` counts it.
     versions_of(table, key, row).unwrap_or_default()
 }
 
@@ -365,7 +365,7 @@ impl Base {
 
         let did = result.map_err(|error| self.named(error)).inspect_err(|error| {
             if matches!(error, Error::Corrupt { .. }) {
-                // Reads notice a damaged page too, but not a contradiction among intact pages.
+                // Reads notice a corrupt page too, but not a contradiction among intact pages.
                 let is_page_corrupt = matches!(verdict.worst(), Some((Severity::Unwritable, _)));
                 verdict.record(if is_page_corrupt { Severity::Unwritable } else { Severity::Inconsistent }, error);
             }
@@ -378,7 +378,7 @@ impl Base {
         Ok(Scrubbed { damage, ..did })
     }
 
-    /// Puts the file before a place that is only one of its tables.
+    /// Puts the file before an error's location that names only a table.
     pub(crate) fn named(&self, error: Error) -> Error {
         name_file(&self.file, error)
     }
@@ -465,7 +465,7 @@ impl BaseReader {
         }
         let found = self.get(key, RevisionPair::MAX);
         if matches!(found, Err(Error::Corrupt { .. })) {
-            // The walk of `index` judges that row.
+            // The walk of `index` checks that row.
             return Ok(());
         }
 

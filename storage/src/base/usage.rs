@@ -1,6 +1,6 @@
-//! The bytes in use, which the quota limits and a rewrite copies, and the most space that a commit takes.
+//! The bytes in use, which the quota limits and a defragmentation copies, and the most space that a commit takes.
 //!
-//! Free pages and half-empty pages do not count: a rewrite removes them.
+//! Free pages and half-empty pages do not count: a defragmentation removes them.
 
 use crate::api::error::Error;
 use crate::base::file::backend::Backend;
@@ -22,7 +22,7 @@ pub(super) const SMALL: [TableId; 6] =
     [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks, TableId::Access];
 
 impl Base {
-    /// The size of the data in a defragmented file. Values in the log count as the pages that they would take.
+    /// The size of the data in a defragmented file. Values in the WAL count as the pages that they would take.
     pub(crate) fn in_use_bytes(&self) -> u64 {
         let in_log = split_bytes(self.used_files().value_bytes());
         EMPTY_BYTES + self.row_count().page_bytes + in_log
@@ -40,7 +40,8 @@ impl Base {
 }
 
 impl BaseReader {
-    /// The stored count of the rows. A file that an earlier release wrote last is counted anew. Errors: `Io`, `Corrupt`.
+    /// The stored count of the rows. A file that an earlier release wrote last is counted anew. Errors: `Io`,
+    /// `Corrupt`.
     pub(super) fn stored_row_count(&self, backend: &Backend) -> Result<RowCount, Error> {
         if let Some(stored) = RowCount::read(&self.txn.open_table(META).in_table("meta")?, &self.meta.sums) {
             return Ok(stored);
@@ -91,13 +92,13 @@ pub(crate) fn worst_part_bytes(changes: usize, bytes: usize) -> u64 {
     scattered_bytes(changes, u64::MAX).saturating_add(2 * bytes as u64)
 }
 
-/// The most disk space that a sweep step needs. Each visit may rewrite three pages: one of `index`, and the first and
-/// last page of a version in `history`. The pages between those two hold no other rows.
+/// The most disk space that a sweep step needs. Each visit may change three pages: one of `index`, and the first and
+/// last page of a version in `history`. The pages between those two contain no other rows.
 pub(super) fn worst_sweep_bytes(rows: usize, in_use: u64) -> u64 {
     scattered_bytes(3 * rows, in_use)
 }
 
-/// Each scattered row rewrites its page and a share of the path to it, but a commit can rewrite each page in use once
+/// Each scattered row changes its page and a share of the path to it, but a commit can copy each page in use once
 /// only.
 pub(super) fn scattered_bytes(rows: usize, in_use: u64) -> u64 {
     let leaves = rows as u64;

@@ -29,8 +29,8 @@ impl Sources {
         Ok(keys)
     }
 
-    /// Visits the keys attached to a lease, in key order, from `start` on. `visit` returns false to stop, and may detach
-    /// the key that it gets.
+    /// Visits the keys attached to a lease, in key order, from `start` on. `visit` returns false to stop, and may
+    /// detach the key that it gets.
     pub(crate) fn visit_lease_keys(
         &self,
         lease: LeaseId,

@@ -89,8 +89,8 @@ impl Sources {
         Ok(self.get(key, at)?.filter(|found| !found.is_tombstone()))
     }
 
-    /// The newest version at or below `at` of each key in [start, end), tombstones included. Reads about `limit` keys of
-    /// each source, so a long range takes several calls.
+    /// The newest version at or below `at` of each key in [start, end), tombstones included. Reads about `limit` keys
+    /// of each source, so a long range takes several calls.
     pub(crate) fn scan(
         &self,
         start: &[u8],
@@ -149,7 +149,7 @@ impl Sources {
         std::iter::once(&self.active).chain(&self.frozen)
     }
 
-    /// The memory of both parts, in bytes.
+    /// The memory of both memtables, in bytes.
     pub(crate) fn recent_weight(&self) -> usize {
         self.parts().map(|part| part.read().weight).sum()
     }

@@ -38,11 +38,11 @@ pub(crate) struct RangeReader<'a> {
     pub(crate) at: RevisionPair,
     /// The store's current revision, for the header of the reply.
     pub(crate) current: Revision,
-    /// The cached counts of ranges. They are by revision, so this is `None` for a read in the middle of a transaction.
+    /// The cache of counts, which are stored by revision. A read in the middle of a revision must pass `None`.
     pub(crate) counts: Option<&'a RangeCounts>,
     /// The number of keys in the requested range, if the caller knows it.
     pub(crate) known: Option<i64>,
-    /// Is told how much memory the read takes, and may stop it.
+    /// Learns how much memory the read takes, and may stop it between two chunks.
     pub(crate) permit: &'a dyn ReadPermit,
 }
 

@@ -54,7 +54,7 @@ impl Sources {
         let mut sizes =
             StoredSizes { versions: base.changes_stored(), data_bytes: base.data_bytes(), marks: base.marks_stored() };
         if base.kept().is_some() && base.swept() < compacted && base.old_data_bytes() > sizes.data_bytes / 32 {
-            // The sizes are upper bounds, and the snapshot's own reads report damage.
+            // The sizes are upper bounds, and the snapshot's own reads report corruption.
             let (versions, bytes) = base.hidden_by(compacted).unwrap_or_default();
             sizes.versions = sizes.versions.saturating_sub(versions);
             sizes.data_bytes = sizes.data_bytes.saturating_sub(bytes);

@@ -73,7 +73,7 @@ impl Tallies {
         if self.counting >= COUNTING_MAX || start.len() + end.map_or(0, Bytes::len) > SPAN_BYTES_MAX {
             return Answer::Unknown;
         }
-        // Copied, because the key of a request holds all of the request in memory.
+        // Copied, because the key of a request keeps all of the request in memory.
         let span = (Bytes::copy_from_slice(start), end.map(|end| Bytes::copy_from_slice(end)));
         let ticket = Ticket(self.clock);
         self.spans.insert(span, Tally { keys: 0, counting: Some(ticket), used: self.clock });
@@ -183,12 +183,12 @@ const LIMIT: usize = 1024;
 const BOUNDS_BYTES_MAX: usize = 4 << 10;
 
 impl RangeCounts {
-    /// Remembers that [start, end) holds `count` keys at `revision`.
+    /// Remembers that [start, end) contains `count` keys at `revision`.
     pub(crate) fn remember(&self, start: Bytes, end: Option<&Bytes>, revision: Revision, count: i64) {
         if start.len() + end.map_or(0, Bytes::len) > BOUNDS_BYTES_MAX {
             return;
         }
-        // Copied, because the key of a request holds all of the request in memory.
+        // Copied, because the key of a request keeps all of the request in memory.
         let start = Bytes::copy_from_slice(&start);
         let end = end.map(|end| Bytes::copy_from_slice(end));
         let mut inner = lock(&self.inner);

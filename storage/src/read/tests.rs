@@ -9,13 +9,13 @@ use crate::api::permit::ToTheEnd;
 use crate::api::reply::KeyValue;
 use crate::api::request::{Content, Key, KeyRange, RangeEnd, RangeRequest};
 use crate::api::types::{Position, Revision};
-use crate::base::{BackwardReader, Base};
+use crate::base::{BackwardReader, Base, ChangeHead, NextVersion};
 use crate::fs::sim::Prng;
 use crate::fs::{FileSystem, SimFs};
 use crate::read::tally::RangeCounts;
 use crate::tests::seeds;
 
-/// Every change so far, and the same in base, a frozen part and the active one.
+/// Every change so far, and the same in base, a frozen memtable and the active one.
 struct World {
     random: Prng,
     changes: Vec<Change>,
@@ -53,7 +53,7 @@ impl World {
         world
     }
 
-    /// Random changes into the active part; a put's version says how often its key was put since it was created.
+    /// Random changes into the active memtable; a put's version says how often its key was put since it was created.
     fn fill(&mut self, position: u64) {
         for _ in 0..REVISIONS_PER_PART {
             let main = self.changes.last().map_or(Revision(2), |last| last.at.main.next());

@@ -4,7 +4,8 @@
 //! of this mark.
 //!
 //! Two marks of one revision, a millisecond apart, begin an *undated stretch*. It ends with the next mark, and includes
-//! the revision of that one. The first mark of a part replaces all marks from its time on, in older parts and in base.
+//! the revision of that one. The first mark of a memtable replaces all marks from its time on, in older memtables and
+//! in base.
 
 use std::ops::RangeInclusive;
 
@@ -46,7 +47,8 @@ impl Sources {
         let Some((next_ms, first)) = self.marks(Some(last_sound_ms), 1)?.pop() else {
             return Ok(current.next()..=current);
         };
-        // A stretch that has begun already goes on. Otherwise, keep clear of the sound mark, which may have this revision.
+        // A stretch that has begun already goes on. Otherwise, keep clear of the sound mark, which may have this
+        // revision.
         let (begin_ms, first) = self.undated_from(last_sound_ms)?.unwrap_or((next_ms.min(last_sound_ms + 2), first));
 
         let marks = &mut self.active.write().marks;

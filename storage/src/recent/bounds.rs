@@ -33,7 +33,7 @@ impl Bounds {
         weight.saturating_sub(self.bytes)
     }
 
-    /// True if the part is large enough to be flushed.
+    /// True if the memtable is large enough to be flushed.
     pub(crate) fn reached(&self, part: &Part) -> bool {
         self.fill(part) >= 1.0
     }
@@ -43,7 +43,7 @@ impl Bounds {
     pub(crate) fn fill(&self, part: &Part) -> f64 {
         let part = part.read();
         let share = |value: usize, bound: usize| value as f64 / (bound.max(2) / 2) as f64;
-        // Frames that change nothing still fill the log. Ordinary puts reach the other limits first.
+        // Frames that change nothing still fill the WAL. Ordinary puts reach the other limits first.
         let log = share(part.log_bytes, self.bytes.saturating_mul(2));
         share(part.weight, self.bytes).max(share(part.changes.len(), self.changes)).max(log)
     }

@@ -10,7 +10,7 @@ pub(crate) const CUT_MIN_BYTES: usize = 512;
 /// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its
 /// value is.
 ///
-/// A value in `index` saves gets and lists a lookup. It also spreads `index` over more pages, which random puts rewrite
+/// A value in `index` saves gets and lists a lookup. It also spreads `index` over more pages, which random puts change
 /// and lists of keys read. Writes and counts gain more from a low limit than lists lose.
 pub(crate) const INLINE_MAX_BYTES: usize = 64;
 /// The space for flushing the deletion of a key, apart from the key itself.
@@ -46,7 +46,8 @@ pub(crate) fn reserved_bytes(change: &Change) -> u64 {
     }
 }
 
-/// The estimated page bytes of the operations' puts, with the larger branch of each transaction. Kept values are missing.
+/// The estimated page bytes of the operations' puts, with the larger branch of each transaction. Kept values are
+/// missing.
 pub(crate) fn ops_bytes(ops: &[Op]) -> u64 {
     let of_op = |op: &Op| match op {
         Op::Put(put) => request_bytes(put),
@@ -79,13 +80,14 @@ fn scattered_bytes(key: u64, rest: u64) -> u64 {
     ((key + rest + ROW_BYTES) * 3 / 2).max(keyed_row_bytes(key, rest))
 }
 
-/// The page bytes of a stored row outside `history`, with its share of the branches: they hold one key for each leaf.
+/// The page bytes of a stored row outside `history`, with its share of the branches: they contain one key for each
+/// leaf.
 pub(crate) fn keyed_row_bytes(key: u64, rest: u64) -> u64 {
     let leaf = whole_row_bytes(key + rest);
     leaf + leaf * key.min(PAGE_CAPACITY) / PAGE_CAPACITY
 }
 
-/// The page bytes of a stored row of `history`. A piece of a value fills the rest of its page.
+/// The page bytes of a stored row of `history`. A chunk of a value fills the rest of its page.
 pub(crate) fn history_row_bytes(row: u64) -> u64 {
     if row + ROW_BYTES <= PAGE_CAPACITY { packed_bytes(row) } else { whole_row_bytes(row) }
 }

@@ -1,7 +1,7 @@
-//! Cuts a part between two frames, so that a nearly full disk can take it in several flushes.
+//! Cuts a memtable between two frames, so that a nearly full disk can take it in several flushes.
 //!
-//! The database file always holds the state after a whole frame. A part keeps only the newest row of each small table,
-//! so it notes at intervals how far each of its lists had got, and copies the few rows that have no list.
+//! The database file always contains the state after a whole frame. A memtable keeps only the newest row of each small
+//! table, so it records at intervals how far each of its lists had got, and copies the few rows that have no list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::recent::rows::{AlarmRow, Applied, WriterRow};
 /// The weight between two cuts: about 110 short keys, whose flush needs 500 KiB at worst. A cut takes 200 bytes.
 const CUT_BYTES: usize = 32 << 10;
 
-/// A part as it was between two frames.
+/// A memtable as it was between two frames.
 #[derive(Clone, Debug)]
 pub(crate) struct Cut {
     applied: Applied,
-    /// The lengths of the part's lists of these names.
+    /// The lengths of the memtable's lists of these names.
     changes: usize,
     lease_rows: usize,
     forgotten: usize,
@@ -48,7 +48,7 @@ impl PartData {
     }
 
     /// The number of the first cut behind all stretches of more than `changes_max` changes without a cut, if there is
-    /// such a stretch. The end of the part counts as the last cut.
+    /// such a stretch. The end of the memtable counts as the last cut.
     pub(crate) fn cut_behind_large_frames(&self, changes_max: usize) -> Option<usize> {
         let end = |number: usize| self.cuts.get(number).map_or(self.changes.len(), |cut| cut.changes);
         (0..=self.cuts.len()).rev().find(|number| end(*number) - number.checked_sub(1).map_or(0, end) > changes_max)
@@ -58,7 +58,7 @@ impl PartData {
         self.changes.len() - self.cuts.last().map_or(0, |cut| cut.changes)
     }
 
-    /// The frames before a cut, as a part. Neither this nor `after` leaves a value in the log.
+    /// The frames before a cut, as a memtable. Neither this nor `after` leaves a value in the WAL.
     pub(crate) fn before(&self, cut: &Cut) -> PartData {
         let mut part = PartData {
             applied: cut.applied,
@@ -76,7 +76,8 @@ impl PartData {
         part
     }
 
-    /// The frames after a cut, as a part. It repeats the alarms, writers and users of `before`, which changes nothing.
+    /// The frames after a cut, as a memtable. It repeats the alarms, writers and users of `before`, which changes
+    /// nothing.
     pub(crate) fn after(&self, cut: &Cut) -> PartData {
         let later = self.cuts.iter().filter(|later| later.applied.position > cut.applied.position);
         let shift = |later: &Cut| Cut {
@@ -106,7 +107,8 @@ impl PartData {
         self.marks.iter().filter(|(_, revision)| is_taken(**revision)).map(|(at, revision)| (*at, *revision)).collect()
     }
 
-    /// Takes the rows that concern this part's keys. A key is attached to the lease of its newest change, and to no other.
+    /// Takes the rows that concern this memtable's keys. A key is attached to the lease of its newest change, and to no
+    /// other.
     fn take_lease_keys_of(&mut self, whole: &PartData) {
         for (lease, key) in whole.lease_keys.keys() {
             let Some(newest) = self.keys.get(key).and_then(|changes| changes.last()) else { continue };

@@ -1,4 +1,4 @@
-//! The changes of one key in a part, without an allocation while there is only one.
+//! The changes of one key in a memtable, without an allocation while there is only one.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -43,8 +43,8 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValueLocation, WriterRow}
 /// The least interval between two marks, in milliseconds. A mark records the wall-clock time of a revision.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
 
-/// A memtable. The committer is its only writer, and there may be any number of readers. Nobody holds the lock for
-/// longer than it takes to copy a bounded number of entries.
+/// A memtable. The committer is its only writer, and there may be any number of readers. A reader of the active
+/// memtable makes the committer wait, so it holds the lock only to copy a bounded number of entries.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     data: RwLock<PartData>,
@@ -135,14 +135,14 @@ impl PartData {
 }
 
 impl Part {
-    /// Locks the memtable for reading. The committer waits meanwhile, so read only a bounded amount.
+    /// Locks the memtable for reading.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, PartData> {
         // A poisoned lock is safe to use. A panic can leave only an unpublished revision incomplete, and readers ignore
         // the versions above their revision.
         self.data.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the memtable for writing. Only the committer does that.
+    /// Locks the memtable for writing. Only the committer does that, or the replay at a start.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, PartData> {
         self.data.write().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,9 +1,9 @@
-//! The rows of the small tables, and the numbers that say how far the log was applied.
+//! The rows of the small tables, and the numbers that say how far the WAL was applied.
 
 use crate::api::request::AlarmKind;
 use crate::api::types::{Digest, LeaseId, Position, Revision, WriterId};
 
-/// A lease as the log knows it.
+/// A lease as the WAL knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseRow {
     /// The TTL granted, in seconds.
@@ -35,7 +35,7 @@ pub(crate) struct Lease {
 pub(crate) enum AlarmRow {
     /// Raised by an operator. Only an operator clears it.
     Asked(AlarmKind),
-    /// The store itself raised NOSPACE; it clears it as well once there is room.
+    /// The store itself raised NOSPACE; it clears it as well once there is space.
     NoSpace,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct WriterRow {
     pub(crate) number: u64,
 }
 
-/// How far the log was applied, and the numbers of the state there.
+/// How far the WAL was applied, and the numbers of the state there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Applied {
     /// The last frame applied; 0 if none.

@@ -1,4 +1,4 @@
-//! Carries out the steps of an encoded value. Any input gives a value of the announced length, or an error.
+//! Executes the steps of an encoded value. Any input gives a value of the announced length, or an error.
 
 use super::{COPY_BYTES_MIN, FAR, LONG, VALUE_BYTES_MAX};
 use crate::api::fields::Fields;

@@ -1,9 +1,10 @@
 //! The dictionary: bytes that Kubernetes writes into most objects, such as the names in `managedFields`.
 //!
-//! It is in the program, and is not learnt from stored data. So it holds no byte that `forget` must erase, and no row
-//! depends on a row of another key. It is part of the format, so it never changes: other words need another feature.
+//! It is in the program, and is not learnt from stored data. So it contains no byte that `forget` must erase, and no
+//! row depends on a row of another key. It is part of the format, so it never changes: other words need another
+//! feature.
 
-/// Pieces of a pod, a node, a lease, an event and other objects as an apiserver 1.34 stores them, without names, ids
+/// Fragments of a pod, a node, a lease, an event and other objects as an apiserver 1.34 stores them, without names, ids
 /// and times. Common labels and the fields of custom resources follow.
 pub(crate) const DICTIONARY: &[u8] = b"\
     k8s\x00\n\x09\n\x02v1\x12\x03Pod\x12\xc8-\n\xa7\x1c\n\x18-scdn8\x12\x132\x008\x02B\x08\x08\x10\x00P\x00Z*\n\x1aapp\

@@ -1,19 +1,20 @@
-//! Finds the steps for a value: at each place, the longest copy that a table of hashes knows.
+//! Finds the steps for a value: at each offset, the longest copy that a table of hashes knows.
 
 use std::sync::LazyLock;
 
 use super::{COPY_BYTES_MIN, DICTIONARY, FAR, LONG, VALUE_BYTES_MAX};
 use crate::base::schema::layout::push_varint;
 
-/// The bytes at a place that choose its slot in a table.
+/// The bytes at an offset that choose its slot in a table.
 const HASHED_BYTES: u32 = 6;
 /// A table has at most two to the power of this many slots.
 const SLOT_BITS_MAX: u32 = 14;
-/// After this many places without a copy, the search steps over one more byte each time. So it passes random bytes fast.
+/// After this many offsets without a copy, the search steps over one more byte each time. So it passes random bytes
+/// fast.
 const MISSES_PER_STRIDE: usize = 16;
-/// A value that has no copy in this many places, about 2 KiB, is taken for random or encrypted.
+/// A value that has no copy in this many offsets, about 2 KiB, is taken for random or encrypted.
 const FIRST_MISSES_MAX: usize = 256;
-/// Of a next version every so many places are hashed. Its copies are long, and are extended backwards.
+/// Of a next version every so many offsets are hashed. Its copies are long, and are extended backwards.
 const VERSION_STRIDE: usize = 4;
 
 /// Bytes to copy from, with their table.
@@ -29,7 +30,7 @@ impl<'a> Context<'a> {
         &CONTEXT
     }
 
-    /// The context for a difference from this value.
+    /// The context for a delta from this value.
     pub(crate) fn of_version(value: &'a [u8]) -> Context<'a> {
         Context::new(value, VERSION_STRIDE)
     }
@@ -47,7 +48,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// The last place of each hash. A slot may name any place, so the bytes there must be compared.
+/// The last offset of each hash. A slot may name any offset, so the bytes there must be compared.
 #[derive(Debug)]
 struct Offsets {
     slots: Vec<u32>,
@@ -71,7 +72,7 @@ impl Offsets {
         self.slots.get(self.slot(word)).map_or(0, |offset| *offset as usize)
     }
 
-    /// Notes a place, and returns the one before.
+    /// Records an offset, and returns the one before.
     #[inline]
     fn replace(&mut self, word: u64, at: usize) -> usize {
         let slot = self.slot(word);
@@ -95,7 +96,7 @@ struct Search<'a> {
     seen: Offsets,
     /// The steps so far encode the value up to here.
     done: usize,
-    /// The distance of the last copy from the context. After a changed field, a difference goes on at this distance.
+    /// The distance of the last copy from the context. After a changed field, a delta goes on at this distance.
     context_distance: usize,
 }
 

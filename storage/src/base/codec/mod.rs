@@ -1,6 +1,6 @@
 //! Encodes a value as steps that copy from a *context*: bytes that the decoder has too.
 //!
-//! The context of a compressed value is the dictionary. The context of a difference is the key's next version.
+//! The context of a compressed value is the dictionary. The context of a delta is the key's next version.
 //!
 //! ```text
 //! step      lengths u8 · [more literals] · literals · distance · [more copied]      (the last step ends after its literals)
@@ -8,8 +8,8 @@
 //! distance  u16, little-endian; with the top bit set, a varint follows that has the bits from the 16th on
 //! ```
 //!
-//! A step appends its literals, and then copies bytes from `distance` before the end of the output. The context counts as
-//! standing before the output. A copy lies in the context or in the output, never in both.
+//! A step appends its literals, and then copies bytes from `distance` before the end of the output. The context counts
+//! as standing before the output. A copy lies in the context or in the output, never in both.
 
 mod decoder;
 mod dictionary;

@@ -1,4 +1,4 @@
-//! The bytes of steps, round trips of seeded values, and the decoder on damaged steps.
+//! The bytes of steps, round trips of seeded values, and the decoder on corrupt steps.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
@@ -7,7 +7,7 @@ use kit::{Rng, size};
 use super::*;
 use crate::tests::seeds;
 
-/// Random bytes, runs, and pieces of the context and of the value itself.
+/// Random bytes, runs, and fragments of the context and of the value itself.
 fn value_from(context: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut value = Vec::new();
     for _ in 0..rng.below(30) {
@@ -29,7 +29,7 @@ fn value_from(context: &[u8], rng: &mut Rng) -> Vec<u8> {
     value
 }
 
-/// A value, its context and its steps: a difference for every other seed.
+/// A value, its context and its steps: a delta for every other seed.
 fn encoded(seed: u64) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
     let mut rng = Rng::new(seed);
     let next = value_from(DICTIONARY, &mut rng);

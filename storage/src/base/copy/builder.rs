@@ -38,7 +38,7 @@ pub(crate) struct Builder {
     /// The `meta` of the rows written so far.
     meta: Meta,
     space: RowCount,
-    /// The history that the new base keeps.
+    /// The kept history of the new base.
     pub(crate) kept: Option<KeptHistory>,
     /// The features of the original. `finish` corrects those that depend on what was copied.
     pub(crate) features: Features,
@@ -74,8 +74,8 @@ impl Builder {
         })
     }
 
-    /// Appends a row in the format of `schema::layout`, checksum included. Errors: `Corrupt` if the row fails its checksum,
-    /// cannot be decoded or is out of order; `NoSpace`; `Io`.
+    /// Appends a row in the format of `schema::layout`, checksum included. Errors: `Corrupt` if the row fails its
+    /// checksum, cannot be decoded or is out of order; `NoSpace`; `Io`.
     pub(crate) fn append(&mut self, table: TableId, key: &[u8], row: &[u8]) -> Result<(), Error> {
         if table != self.table {
             self.commit_rows()?;
@@ -96,12 +96,12 @@ impl Builder {
         if self.waiting_bytes >= commit_bytes(self.cache_bytes) { self.commit_rows() } else { Ok(()) }
     }
 
-    /// Adds the changes of `part` and drops no version. All earlier versions must have been written. `history` holds
+    /// Adds the changes of `part` and drops no version. All earlier versions must have been written. `history` contains
     /// the changes' history rows, copied from another base. Errors: `NoSpace`; `Io`, `Corrupt`.
     ///
     /// # Panics
     ///
-    /// If the part does not follow the rows already written.
+    /// If the memtable does not follow the rows already written.
     pub(crate) fn flush(&mut self, part: &PartData, history: &[Row]) -> Result<(), Error> {
         self.commit_rows()?;
         self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
@@ -114,7 +114,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Writes `meta` with the log position and the sweep cursor, and makes the file and its name durable. Counts, sums
+    /// Writes `meta` with the WAL position and the sweep cursor, and makes the file and its name durable. Counts, sums
     /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
     pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
         self.commit_rows()?;

@@ -1,19 +1,19 @@
-//! A rewrite (`defrag`): copies base to a new file without its unused pages, in steps, while flushes continue.
+//! A defragmentation: copies base to a new file without its unused pages, in steps, while flushes continue.
 //!
-//! During a rewrite neither the sweep nor flushes drop versions. Versions are only added, so those up to a revision R
-//! never change. Each step can therefore take a new snapshot, and no snapshot pins pages for long. There are three
-//! passes:
+//! During a defragmentation neither the sweep nor flushes drop versions. Versions are only added, so those up to a
+//! revision R never change. Each step can therefore take a new reader, and no reader pins pages for long. There are
+//! three passes:
 //!
-//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the rewrite began. Values
-//!    that lie in the log enter the copy here; flushes leave no further ones there meanwhile.
+//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the defragmentation
+//!    began. Values that lie in the WAL enter the copy here; flushes leave no further ones there meanwhile.
 //! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
-//!    because cutting the values again would give different pieces.
+//!    because cutting the values again would give different chunks.
 //! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
 //!
 //! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.
 //!
 //! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that base
-//! has maintained since its creation must equal those computed while writing the copy. Replaying the log would add
+//! has maintained since its creation must equal those computed while writing the copy. Replaying the WAL would add
 //! nothing: it would compare one digest, while the sums cover every row.
 
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ use crate::fs::FileSystem;
 use crate::recent::PartData;
 
 /// A step of pass 2 copies this many times the bytes of a step of pass 1. Its changes are scattered over the keys like
-/// those of a part, so large batches pay off.
+/// those of a memtable, so large batches pay off.
 const CHANGES_SHARE: usize = 4;
 
 /// The cache of the copy while it is written. Base has its own cache meanwhile, and nobody reads the copy.
@@ -46,7 +46,7 @@ pub(crate) fn unfinished(base: &Path) -> PathBuf {
     base.with_extension("new")
 }
 
-/// A rewrite in progress. Its errors affect only the copy; base stays unchanged.
+/// A defragmentation in progress. Its errors affect only the copy; base stays unchanged.
 #[derive(Debug)]
 pub(crate) struct Defragmentation {
     base: Arc<Base>,
@@ -68,14 +68,14 @@ enum Pass {
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DefragmentationStep {
-    /// The step visited this many rows; a version with several pieces counts once.
+    /// The step visited this many rows; a version with several chunks counts once.
     Went(u64),
     /// Nothing is left to copy. `finish` may follow, unless a flush runs first.
     CaughtUp,
 }
 
 impl Defragmentation {
-    /// Starts a rewrite. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    /// Starts a defragmentation. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
     pub(crate) fn begin(base: &Arc<Base>) -> Result<Defragmentation, Error> {
         failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
@@ -185,7 +185,7 @@ impl Defragmentation {
         })
     }
 
-    /// Abandons the copy and removes its file. If removal fails, the next rewrite or start removes it.
+    /// Abandons the copy and removes its file. If removal fails, the next defragmentation or start removes it.
     pub(crate) fn abandon(self) {
         let Defragmentation { base, builder, .. } = self;
         builder.halt();
@@ -232,7 +232,7 @@ impl Base {
         open::sync_directory(&self.fs, &self.file)
     }
 
-    /// The error of a rewrite that met `error`.
+    /// The error of a defragmentation that met `error`.
     pub(crate) fn shrink_error(&self, error: Error) -> Error {
         match error {
             Error::ShrinkFailed { .. } => error,
@@ -244,19 +244,19 @@ impl Base {
         }
     }
 
-    /// True if no snapshot is left, so the file can be closed.
+    /// True if no reader is left, so the file can be closed.
     pub(crate) fn is_unused(&self) -> bool {
         Arc::strong_count(&self.database) == 1
     }
 
-    /// The estimated size of this base after a rewrite.
+    /// The estimated size of this base after a defragmentation.
     pub(crate) fn bytes_if_rewritten(&self) -> u64 {
         let of_log = self.used_files().bytes_of_log();
         // Blocks are allocated ahead.
         (self.in_use_bytes() / 16 * 17 + of_log).min(self.size_bytes())
     }
 
-    /// The free space that a rewrite needs.
+    /// The free space that a defragmentation needs.
     pub(crate) fn space_to_defragment(&self) -> u64 {
         copy_bytes(self.in_use_bytes())
     }

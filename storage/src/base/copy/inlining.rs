@@ -1,4 +1,4 @@
-//! Gives a copy of `history` the values that lie in the log, because a new file points into no log.
+//! Gives a copy of `history` the values that lie in the WAL, because a new file points into no WAL.
 
 use crate::api::error::Error;
 use crate::base::schema::layout;

@@ -1,4 +1,4 @@
-//! New database files, built row by row: for a rewrite, an import, a restore, a salvage or another member.
+//! New database files, built row by row: for a defragmentation, an import, a restore, a salvage or another member.
 
 pub(super) mod builder;
 pub(super) mod defragmentation;

@@ -1,10 +1,10 @@
-//! Base as a sequence of pieces, for a member that lacks the log up to it. The receiver gets the same rows, but
-//! with the values that lie in the log. If its release knows no compressed values, it gets those decoded.
+//! Base as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same rows, but
+//! with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
 //!
 //! ```text
-//! first piece  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
-//! piece        table u8 · per row: key length u64 · key · row length u64 · row
-//! last piece   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
+//! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
+//! chunk        table u8 · per row: key length u64 · key · row length u64 · row
+//! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 //!
 //! The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
@@ -30,10 +30,10 @@ const CHUNK_BYTES: usize = 1 << 20;
 const RECEIVER_CACHE_BYTES: usize = 64 << 20;
 const FEATURES: u8 = 254;
 const LAST: u8 = 255;
-/// The least format in a last piece. Earlier releases expect it whatever the state holds.
+/// The least format in a last chunk. Earlier releases expect it whatever the state contains.
 const FORMAT_MIN: u32 = 5;
 
-/// The pieces of a database file at one position. Until it is dropped, it pins the pages of that state.
+/// The chunks of a database file at one position. Until it is dropped, it pins the pages of that state.
 #[derive(Debug)]
 pub struct StatePieces {
     reader: Arc<BaseReader>,
@@ -41,9 +41,9 @@ pub struct StatePieces {
     meta: Meta,
     inlining: Inlining,
     is_decoded: bool,
-    /// The piece with the features, if the format has one and it is not sent yet.
+    /// The chunk with the features, if the format has one and it is not sent yet.
     first: Option<Vec<u8>>,
-    /// The number of the table, and the key at which the last piece stopped; `None` after the end.
+    /// The number of the table, and the key at which the last chunk stopped; `None` after the end.
     next: Option<(usize, Vec<u8>)>,
 }
 
@@ -55,7 +55,7 @@ impl StatePieces {
         StatePieces { reader, meta, inlining, is_decoded: false, first: first_chunk(&meta), next }
     }
 
-    /// The same state without the feature `compressed-values`. No piece may have been taken.
+    /// The same state without the feature `compressed-values`. No chunk may have been taken.
     pub(crate) fn decoded(self) -> StatePieces {
         if !self.meta.compression.is_used() {
             return self;
@@ -65,7 +65,7 @@ impl StatePieces {
         StatePieces { meta, is_decoded: true, first: first_chunk(&meta), ..self }
     }
 
-    /// Fills a piece with decoded rows of `history`, from the revision with the key `from` on. Returns the key of the
+    /// Fills a chunk with decoded rows of `history`, from the revision with the key `from` on. Returns the key of the
     /// next revision, if there is one.
     fn push_decoded(&mut self, from: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
         let from = if from.is_empty() { Revision(0) } else { layout::read_history_key(from)?.main };
@@ -83,7 +83,7 @@ impl StatePieces {
         Ok(decoded.next.map(|main| layout::history_key(RevisionPair { main, sub: 0 }).to_vec()))
     }
 
-    /// Fills a piece with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
+    /// Fills a chunk with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
     fn push_stored(&mut self, table: TableId, behind: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
         let mut reader = self.reader.files.reader();
         self.reader.rows_behind(table, behind, |key, row| {
@@ -156,7 +156,7 @@ fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
     chunk
 }
 
-/// Makes a durable base of the pieces. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
+/// Makes a durable base of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
 /// for an unknown feature.
 pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,

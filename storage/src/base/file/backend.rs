@@ -43,7 +43,7 @@ impl FileSpace {
 #[derive(Debug)]
 struct SharedFile {
     file: Arc<dyn File>,
-    /// `None` for a salvage, which reads what is left of damaged pages.
+    /// `None` for a salvage, which reads what is left of corrupt pages.
     guard: Option<Arc<PageGuard>>,
     space: Mutex<FileSpace>,
     halted: AtomicBool,
@@ -127,8 +127,8 @@ impl Backend {
         self.space().written_to
     }
 
-    /// Limits the allocations ahead to a share of the free `bytes` that the next commit does not need. A step and the gap
-    /// before it may be several times as large as the commit, and their blocks never count as free again.
+    /// Limits the allocations ahead to a share of the free `bytes` that the next commit does not need. A step and the
+    /// gap before it may be several times as large as the commit, and their blocks never count as free again.
     pub(crate) fn allow_ahead(&self, bytes: u64) {
         self.space().ahead_max = bytes / AHEAD_SHARE;
     }
@@ -225,7 +225,7 @@ impl redb::StorageBackend for Backend {
 pub(crate) struct WriteBack(Mutex<Vec<(u64, u64)>>);
 
 impl WriteBack {
-    /// Notes a write.
+    /// Records a write.
     pub(crate) fn wrote(&self, offset: u64, len: u64) {
         lock(&self.0).push((offset, offset.saturating_add(len)));
     }

@@ -74,7 +74,7 @@ impl PageChecksums {
         *entry(&mut lock(&self.chunks), offset) = Expected::Written(crc);
     }
 
-    /// Judges a page, and learns the checksums of its children.
+    /// Verifies a page, and learns the checksums of its children.
     pub(super) fn check(&self, offset: u64, bytes: &[u8]) -> PageState {
         let expected = *entry(&mut lock(&self.chunks), offset);
         if !expected.matches(bytes) {
@@ -104,7 +104,7 @@ impl PageChecksums {
         }
     }
 
-    /// A row's checksum covers key and value together, and cannot tell which is damaged. But if the page matches after
+    /// A row's checksum covers key and value together, and cannot tell which is corrupt. But if the page matches after
     /// its values are corrected, its keys are intact.
     fn differs_only_in_values(&self, bytes: &[u8], expected: Expected) -> bool {
         let mut corrected = bytes.to_vec();
@@ -126,7 +126,7 @@ impl Expected {
     }
 }
 
-/// Reads all tables of a list without redb. Returns the offset of a page that is damaged or missing.
+/// Reads all tables of a list without redb. Returns the offset of a page that is corrupt or missing.
 pub(super) fn find_corrupt_page(file: &dyn File, header: &[u8], list: TableList) -> io::Result<Option<u64>> {
     let file_len = file.len()?;
     let mut unread = Vec::from_iter(list.root(header).map(|root| (root, RowWidths::VARIABLE, Links::ToTables)));

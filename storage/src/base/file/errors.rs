@@ -1,4 +1,4 @@
-//! Translates redb's errors: damage into `Corrupt`, everything else into `Io`, both with the table's name.
+//! Translates redb's errors: corruption into `Corrupt`, everything else into `Io`, both with the table's name.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -41,7 +41,7 @@ pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>
     }
 }
 
-/// Puts the file before a place that is only one of its tables.
+/// Puts the file before an error's location that names only a table.
 pub(crate) fn name_file(file: &Path, error: Error) -> Error {
     let file = file.display().to_string();
     match error {
@@ -54,7 +54,7 @@ pub(crate) fn name_file(file: &Path, error: Error) -> Error {
 
 fn is_corruption(error: &redb::Error) -> bool {
     match error {
-        // A file that ends before a page that it must hold, or that is not redb's.
+        // A file that ends before a page that it must contain, or that is not redb's.
         redb::Error::Io(error) => matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData),
         redb::Error::Corrupted(_)
         | redb::Error::UpgradeRequired(_)

@@ -1,8 +1,9 @@
-//! Keeps damaged bytes from redb, which would answer wrongly from them or panic.
+//! Keeps corrupt bytes from redb, which would answer wrongly from them or panic.
 //!
 //! After one error of its backend, redb fails every later read that misses its cache. So a reader gets no error for a
-//! damaged page, but a dead end in its place: that read fails, and the other pages stay readable. A commit could take
-//! the dead end for a neighbour, and merge it. So damage during a commit is an error, and no commit begins after it.
+//! corrupt page, but a dead end: that read fails, and the other pages stay readable. A commit could take
+//! the dead end for a neighbour, and merge it. So corruption during a commit is an error, and no commit begins after
+//! it.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -54,7 +55,7 @@ impl PageGuard {
         &self.verdict
     }
 
-    /// From now on a damaged page fails only the reads that need it.
+    /// From now on a corrupt page fails only the reads that need it.
     pub(crate) fn admit_readers(&self) {
         lock(&self.state).has_only_readers = true;
     }
@@ -67,7 +68,7 @@ impl PageGuard {
         Ok(CommitGuard(self))
     }
 
-    /// True if redb reads no more from the file, because of damage.
+    /// True if redb reads no more from the file, because of corruption.
     pub(crate) fn has_failed(&self) -> bool {
         lock(&self.state).has_failed
     }
@@ -164,7 +165,7 @@ impl PageGuard {
     /// Checks that the file under the name has the last commit, and so is the one that a start would open. No commit
     /// may run. Errors: `Corrupt`, also for an earlier verdict that forbids commits.
     ///
-    /// A file that cannot be read proves nothing: the process may be out of descriptors. The log notices a deletion.
+    /// A file that cannot be read proves nothing: the process may be out of descriptors. The WAL notices a deletion.
     pub(crate) fn check_name(&self, fs: &dyn FileSystem) -> Result<(), Error> {
         let (path, expected) = {
             let state = lock(&self.state);

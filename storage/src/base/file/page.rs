@@ -182,7 +182,7 @@ impl TreePage<'_> {
         (0..count).map_while(move |child| link(self.bytes, 8 + 16 * count + 8 * child, 8 + 16 * child))
     }
 
-    /// The places of the key and the value of each row in a leaf. They may lie outside a damaged page.
+    /// The offsets of the key and the value of each row in a leaf. They may lie outside a corrupt page.
     pub(super) fn rows(self) -> impl Iterator<Item = (Range<usize>, Range<usize>)> {
         let count = if self.is_leaf() { self.keys() } else { 0 };
         (0..count).map_while(move |row| {

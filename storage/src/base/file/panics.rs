@@ -1,4 +1,4 @@
-//! Turns a panic while reading a damaged file into an error.
+//! Turns a panic while reading a corrupt file into an error.
 //!
 //! redb panics on unexpected pages. The work runs on its own thread, and a panic hook reports the message. If panics
 //! unwind, that thread ends. If they abort, as in a release build, the hook parks the thread forever and leaks its
@@ -38,7 +38,7 @@ pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Sen
     verdict.map_err(|reason| Error::corrupt("base", reason))
 }
 
-/// A panic of this crate keeps its text. One of redb tells the user nothing but that a page is damaged.
+/// A panic of this crate keeps its text. One of redb tells the user nothing but that a page is corrupt.
 fn reason_for(panic: &PanicHookInfo<'_>) -> String {
     let own_sources = file!().trim_end_matches("base/file/panics.rs");
     if panic.location().is_some_and(|location| location.file().starts_with(own_sources)) {

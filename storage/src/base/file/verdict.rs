@@ -1,6 +1,6 @@
-//! The worst corruption that is known of a database file, and the note that keeps it over a restart.
+//! The worst corruption that is known of a database file, and the marker file that keeps it across a restart.
 //!
-//! The note only makes the next start check the whole file. That check renews the verdict or removes the note, so a
+//! The marker only makes the next start check the whole file. That check renews the verdict or removes the marker, so a
 //! file that was restored meanwhile is not blamed.
 
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ impl CorruptionVerdict {
         }
     }
 
-    /// From now on the note at `path` follows the verdict. `exists` tells whether there is one now.
+    /// From now on the marker at `path` follows the verdict. `exists` tells whether there is one now.
     pub(crate) fn keep_in(&self, fs: &Arc<dyn FileSystem>, path: PathBuf, exists: bool) {
         let mut state = lock(&self.0);
         state.marker = Some((Arc::clone(fs), path));
@@ -87,14 +87,14 @@ impl CorruptionVerdict {
         lock(&self.0).marker.is_some()
     }
 
-    /// Repeats a write of the note that has failed.
+    /// Repeats a write of the marker that has failed.
     pub(crate) fn store(&self) {
         lock(&self.0).store();
     }
 }
 
 impl VerdictState {
-    /// A failure is no error of the caller: without the note, the next read of the damage finds it again.
+    /// A failure is no error of the caller: without the marker, the next read of the corruption finds it again.
     fn store(&mut self) {
         let Some((fs, path)) = &self.marker else { return };
         if self.is_stored {

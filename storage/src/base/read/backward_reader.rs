@@ -1,4 +1,4 @@
-//! Reads all changes of base, newest first, in steps. Each step may use another snapshot.
+//! Reads all changes of base, newest first, in steps. Each step may use another reader.
 
 use std::ops::Bound;
 
@@ -21,7 +21,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// A reader between two steps.
 #[derive(Debug)]
 pub(crate) struct BackwardReader {
-    /// The changes below this place remain.
+    /// The changes below this revision pair remain.
     pub(crate) below: RevisionPair,
     extract: IndexExtract,
 }

@@ -1,4 +1,4 @@
-//! Makes the value of a version from its rows: reads it from the log, decompresses it, or applies differences.
+//! Makes the value of a version from its rows: reads it from the WAL, decompresses it, or applies deltas.
 
 use std::ops::Bound;
 
@@ -15,7 +15,7 @@ use crate::base::schema::tables::TableId;
 use crate::base::{BaseReader, codec};
 use crate::log::ValueReader;
 
-/// The most differences between a version and a whole value. It is part of the format.
+/// The most deltas between a version and a whole value. It is part of the format.
 pub(crate) const CHAIN_MAX: usize = 31;
 
 impl BaseReader {
@@ -49,14 +49,14 @@ impl BaseReader {
         PinnedValue::next(&mut rows, |found| found == at)
     }
 
-    /// The encoding of the version at `at`; `None` if it has none, or its row is damaged. Errors: `Corrupt`, `Io`.
+    /// The encoding of the version at `at`; `None` if it has none, or its row is corrupt. Errors: `Corrupt`, `Io`.
     pub(crate) fn encoding_at(&self, at: RevisionPair) -> Result<Option<Encoding>, Error> {
         let row_key = layout::history_key(at);
         let row = self.history.get(row_key.as_slice()).in_table("history")?;
         Ok(row.and_then(|row| layout::encoding(&row_key, row.value())))
     }
 
-    /// The bytes that the steps of a version copy from. Follows differences up to a whole value, and decodes them on
+    /// The bytes that the steps of a version copy from. Follows deltas up to a whole value, and decodes them on
     /// the way back.
     fn context_of(
         &self,
@@ -91,7 +91,7 @@ impl BaseReader {
         let oldest_by_key = self.kept().map_or(OldestRetained::even(compacted), |kept| kept.retained(compacted));
         self.each_row(TableId::History, |key, row| {
             let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
-            // Below the floor of a key, versions go in any order.
+            // Below the oldest retained revision of a key, versions go in any order.
             let oldest_retained = oldest_by_key.of(layout::checked_history_row(row)?.key);
             if encoding.next.is_some_and(|next| next.main <= oldest_retained) {
                 return Ok(());

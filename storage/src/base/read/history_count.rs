@@ -18,7 +18,8 @@ const NAMED_SHARE: u64 = 64;
 /// The revisions that stay uncounted behind a corrupt row.
 const SKIPPED_REVISIONS: i64 = 1024;
 
-/// The kept history that a floor at `upto` drops, and one at `behind` keeps. A floor keeps the deletions of its own revision.
+/// The kept history that is dropped when the oldest retained revision rises from `behind` to `upto`. The deletions at
+/// the oldest retained revision itself stay.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct CountedStretch {
     pub(crate) behind: Revision,
@@ -65,10 +66,10 @@ impl CountedStretch {
         CountedStretch { behind, upto: behind, changes: 0, has_corruption: false, counts: Vec::new() }
     }
 
-    /// One stretch in the place of this one and the next, if they belong together.
+    /// One stretch that replaces this one and the next, if they belong together.
     ///
-    /// A key of a much shorter stretch would lose its name, however often it came. So the next stretch must first grow to
-    /// half of this one, by joining those that follow it.
+    /// A key of a much shorter stretch would lose its name, however often it came. So the next stretch must first grow
+    /// to half of this one, by joining those that follow it.
     pub(crate) fn joined(&self, next: &CountedStretch) -> Option<CountedStretch> {
         let changes = self.changes + next.changes;
         let fits = changes <= CHANGES_MAX || self.changes < CountedStretch::SHORT_CHANGES;
@@ -126,7 +127,7 @@ impl KeptHistoryCounter {
         Ok(())
     }
 
-    /// Notes that all changes before this revision are counted.
+    /// Records that all changes before this revision are counted.
     pub(crate) fn reach(&mut self, revision: Revision) {
         if revision > self.stretch.upto {
             self.stretch.counts.append(&mut self.deletions);

@@ -42,7 +42,7 @@ pub(crate) enum NextVersion {
     NoneUpTo(Revision),
 }
 
-/// Versions by their place.
+/// Versions by their revision pair.
 #[derive(Debug, Default)]
 pub(crate) struct IndexExtract {
     /// Unsorted records, by the first revision of their group.
@@ -64,7 +64,7 @@ pub(crate) struct IndexExtract {
 type RecordAt = (u32, u32, u32);
 
 impl IndexExtract {
-    /// True if the last pass did not reach down to this place, and another is worth its time.
+    /// True if the last pass did not reach down to this revision pair, and another is worth its time.
     pub(crate) fn needs_pass(&self, base: &BaseReader, at: RevisionPair) -> bool {
         let kept = if self.lowest.is_some() { self.found } else { (RECORDS_BYTES / RECORD_BYTES) as u64 };
         self.lowest.is_none_or(|lowest| at.main.0 < lowest)
@@ -77,7 +77,8 @@ impl IndexExtract {
         *self = IndexExtract { lowest: Some(0), reached, pass: Some(Vec::new()), ..IndexExtract::default() };
     }
 
-    /// Takes a step of the pass, for the versions below a place. False if no pass is under way. Errors: `Io`, `Corrupt`.
+    /// Takes a step of the pass, for the versions below a revision pair. False if no pass is under way. Errors: `Io`,
+    /// `Corrupt`.
     pub(crate) fn step(&mut self, base: &BaseReader, below: RevisionPair) -> Result<bool, Error> {
         let Some(start) = self.pass.take() else { return Ok(false) };
         let mut rows = base.index_from(&start)?;
@@ -131,7 +132,7 @@ impl IndexExtract {
         }
     }
 
-    /// The version at a place, if the extract has it. Places must descend from call to call.
+    /// The version at a revision pair, if the extract has it. The revision pairs must descend from call to call.
     pub(crate) fn take(&mut self, at: RevisionPair) -> Result<Option<(Indexed<'_>, NextVersion)>, Error> {
         let within = at.main.0 % GROUP_REVISIONS;
         let first = at.main.0 - within;

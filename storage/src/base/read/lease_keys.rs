@@ -3,7 +3,6 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use redb::ReadableTable;
 
 use crate::api::error::Error;
 use crate::api::types::LeaseId;

@@ -69,8 +69,8 @@ impl BaseReader {
         Ok(())
     }
 
-    /// Visits the places and keys within `window` in the order of revisions, until `visit` returns false. Returns false
-    /// in that case. Errors: `Io`, `Corrupt`.
+    /// Visits the revision pairs and keys within `window` in the order of revisions, until `visit` returns false.
+    /// Returns false in that case. Errors: `Io`, `Corrupt`.
     pub(crate) fn each_in_order(
         &self,
         window: (Bound<RevisionPair>, Bound<RevisionPair>),
@@ -93,7 +93,7 @@ impl BaseReader {
         Ok(true)
     }
 
-    /// Visits each old version with the lowest floor that drops it, and the bytes of its key and value.
+    /// Visits each old version with the lowest compacted revision that drops it, and the bytes of its key and value.
     fn each_old(&self, mut visit: impl FnMut(Revision, u64)) -> Result<(), Error> {
         let mut newer: Option<(Bytes, Revision)> = None;
         self.each_version(&[], None, &mut |key, version| {
@@ -106,7 +106,7 @@ impl BaseReader {
     }
 
     /// The bytes of all old versions, with their overhead. While compression is off they count as decoded, because the
-    /// next rewrite decodes them.
+    /// next defragmentation decodes them.
     pub(crate) fn old_bytes(&self) -> u64 {
         let versions = self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows);
         let compression = self.meta.compression;
@@ -119,7 +119,7 @@ impl BaseReader {
         self.meta.totals.live_bytes.saturating_sub(self.saved_of_current())
     }
 
-    /// An estimate: it takes current values to compress as well as the old ones that are no differences.
+    /// An estimate: it takes current values to compress as well as the old ones that are no deltas.
     fn saved_of_current(&self) -> u64 {
         let EncodedBytes { compressed, differences } = self.meta.compression.bytes;
         let current = self.meta.totals.live_bytes;

@@ -55,7 +55,7 @@ impl BaseReader {
             }
             walk.pass(at);
             if range.contains(key) {
-                // A damaged row counts for nothing, as in `count_kept_history`.
+                // A corrupt row counts for nothing, as in `count_kept_history`.
                 failure = walk.add_change(self, key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
             }
             failure.is_none()
@@ -83,7 +83,7 @@ impl BaseReader {
     /// The stored bytes of an old version. A deletion also keeps the key's row in `index`.
     pub(super) fn bytes_as_history(&self, key: &[u8], version: VersionSummary) -> Result<u64, Error> {
         let encoding = match self.meta.compression.is_on.then(|| self.encoding_at(version.at)) {
-            // A damaged version counts whole, so that it can go like any other.
+            // A corrupt version counts whole, so that it can go like any other.
             None | Some(Err(Error::Corrupt { .. })) => None,
             Some(encoding) => encoding?,
         };

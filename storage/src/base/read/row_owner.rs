@@ -1,4 +1,4 @@
-//! Tells which key a row of `history` belongs to, even if the row is damaged. The sweep can then drop that row.
+//! Tells which key a row of `history` belongs to, even if the row is corrupt. The sweep can then drop that row.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,8 @@ pub(crate) struct RowOwner<'r> {
 }
 
 impl<'r> RowOwner<'r> {
-    /// A row that fails its checksum counts if `index` has a version of its key at its place. Errors: `Corrupt`, `Io`.
+    /// A row that fails its checksum counts if `index` has a version of its key at its revision pair. Errors:
+    /// `Corrupt`, `Io`.
     pub(crate) fn of(
         index: &impl ReadableTable<&'static [u8], &'static [u8]>,
         row_key: &[u8],
@@ -35,7 +36,7 @@ impl<'r> RowOwner<'r> {
     }
 }
 
-/// `None` if the key has no version at this place.
+/// `None` if the key has no version at this revision pair.
 fn is_tombstone_in(
     index: &impl ReadableTable<&'static [u8], &'static [u8]>,
     key: &[u8],

@@ -56,7 +56,7 @@ impl BaseReader {
         let mut current = CurrentKey::default();
 
         while let Some((key, row)) = rows.next().in_table("index")? {
-            // Skip the older rows of a key that is done. This test comes first, because with kept history most rows are such.
+            // Skip the older rows of a visited key. This test comes first: with kept history, it applies to most rows.
             if current.is_visited && key.value().starts_with(&current.prefix) {
                 if current.skip_row() {
                     rows = self.index_from(&layout::after_key(&current.prefix))?;

@@ -1,4 +1,4 @@
-//! Reads the value of a version from its pieces in `history`.
+//! Reads the value of a version from its chunks in `history`.
 
 use std::borrow::Cow;
 use std::iter;
@@ -20,15 +20,15 @@ type ChunkRows<'a> = Cursor<'a, &'static [u8], &'static [u8]>;
 pub(crate) struct PinnedValue<'a> {
     pub(crate) at: RevisionPair,
     row: Guard<'a>,
-    /// The length of the value, or of its first piece, at the end of `row`.
+    /// The length of the value, or of its first chunk, at the end of `row`.
     first: usize,
     rest: Vec<Guard<'a>>,
-    /// The value, if it was read from the log or decoded.
+    /// The value, if it was read from the WAL or decoded.
     fetched: Option<Bytes>,
 }
 
 impl<'a> PinnedValue<'a> {
-    /// Reads the next version if `wanted` accepts its place. Errors: `Corrupt`, `Io`.
+    /// Reads the next version if `wanted` accepts its revision pair. Errors: `Corrupt`, `Io`.
     pub(crate) fn next(
         rows: &mut ChunkRows<'a>,
         wanted: impl FnOnce(RevisionPair) -> bool,
@@ -61,7 +61,7 @@ impl<'a> PinnedValue<'a> {
         }
     }
 
-    /// Assembles a version from its first row and the pieces that follow in `behind`.
+    /// Assembles a version from its first row and the chunks that follow in `behind`.
     fn join(
         row_key: &Guard<'_>,
         row: Guard<'a>,
@@ -87,7 +87,7 @@ impl<'a> PinnedValue<'a> {
         Ok(PinnedValue { at, row, first, rest, fetched: None })
     }
 
-    /// The version with a value that its rows do not hold as it is.
+    /// The version with a value that its rows do not store as it is.
     pub(super) fn with_value(self, value: Bytes) -> PinnedValue<'a> {
         PinnedValue { fetched: Some(value), ..self }
     }
@@ -113,7 +113,7 @@ impl<'a> PinnedValue<'a> {
         fetched + self.row.value().len() + self.rest.iter().map(|row| row.value().len()).sum::<usize>()
     }
 
-    /// The pieces of the value, in order; an empty one if there is none. Until an encoded value is fetched, they
+    /// The chunks of the value, in order; an empty one if there is none. Until an encoded value is fetched, they
     /// are those of its steps.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         let row = self.row.value();
@@ -126,7 +126,7 @@ impl<'a> PinnedValue<'a> {
         iter::once(first).chain(rest)
     }
 
-    /// The pieces as one.
+    /// The chunks as one.
     pub(crate) fn joined_chunks(&self) -> Cow<'_, [u8]> {
         if self.rest.is_empty() {
             return Cow::Borrowed(self.pieces().next().unwrap_or_default());

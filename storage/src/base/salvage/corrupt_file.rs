@@ -1,8 +1,8 @@
-//! Reads the readable rows of a damaged base.
+//! Reads the readable rows of a corrupt base.
 //!
-//! A walk reads a table until it hits damage. It then finds a readable key after the damage, reads backwards from there
-//! to the damage, and continues forwards. So a damaged page loses only its own rows. Each batch reopens the file on its
-//! own thread, because redb may panic.
+//! A walk reads a table until it hits corruption. It then finds a readable key after the corruption, reads backwards
+//! from there to the corruption, and continues forwards. So a corrupt page loses only its own rows. Each batch reopens
+//! the file on its own thread, because redb may panic.
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use crate::log::ValueFiles;
 const CHUNK_BYTES: usize = 4 << 20;
 /// The most rows that a backward read buffers to deliver them in ascending order.
 const BACK_ROWS: usize = 500_000;
-/// A walk gives up on a table after this many damaged places.
+/// A walk gives up on a table after this many corrupt spots.
 const GAPS_MAX: usize = 1000;
 
 /// A key and a row.
@@ -35,7 +35,7 @@ type CorruptRow = (Vec<u8>, Vec<u8>);
 pub(crate) enum Met {
     /// A row that matches its checksum.
     Row(Vec<u8>, Vec<u8>),
-    /// A row that fails its checksum or points to a damaged value; the damage may be in its key.
+    /// A row that fails its checksum or points to a corrupt value; the corruption may be in its key.
     Altered(Vec<u8>, Vec<u8>, Error),
     /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
     Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
@@ -65,14 +65,14 @@ impl Damaged {
         ValueFiles::beside(&self.fs, &self.file)
     }
 
-    /// Reads `meta`, which holds the expected count and sum of each table. Errors: `Corrupt`, `Io`.
+    /// Reads `meta`, which contains the expected count and sum of each table. Errors: `Corrupt`, `Io`.
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
         let Damaged { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.meta))?
     }
 
-    /// The features of the file; none if damage hides them. Errors: `Io` for a newer format or an unknown feature, which
-    /// is no damage.
+    /// The features of the file; none if corruption hides them. Errors: `Io` for a newer format or an unknown feature,
+    /// because such a file is not corrupt.
     pub(crate) fn features(&self) -> Result<Features, Error> {
         match self.read(BaseReader::stored_format) {
             Ok(format) => format.features(&format!("reading {}", self.file.display())),
@@ -181,7 +181,7 @@ impl Damaged {
         }
     }
 
-    /// Reads backwards from `below` until `above` or damage. Returns the rows in ascending order.
+    /// Reads backwards from `below` until `above` or corruption. Returns the rows in ascending order.
     fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<CorruptRow> {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
@@ -235,8 +235,8 @@ impl Damaged {
     }
 }
 
-/// A misplaced page of higher keys shows only at the `next` row. Going on behind its keys would skip all rows up to them.
-/// If `next` was read before, it is itself on a misplaced page.
+/// A misplaced page of higher keys shows only at the `next` row. Going on behind its keys would skip all rows up to
+/// them. If `next` was read before, it is itself on a misplaced page.
 fn drop_rows_ahead(rows: &mut Vec<CorruptRow>, next: &[u8]) {
     if let Err(index) = rows.binary_search_by(|(key, _)| key.as_slice().cmp(next)) {
         rows.truncate(index);

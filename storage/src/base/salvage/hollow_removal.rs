@@ -1,4 +1,4 @@
-//! Removes hollow versions from the new base after the log has been replayed.
+//! Removes hollow versions from the new base after the WAL has been replayed.
 
 use std::iter;
 

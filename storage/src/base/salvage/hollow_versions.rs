@@ -1,5 +1,5 @@
-//! Hollow versions: their key and revision are known, but damage destroyed other fields. A salvage keeps them while it
-//! replays the log, so that all other changes get their original results. It removes the remaining ones at the end.
+//! Hollow versions: their key and revision are known, but corruption destroyed other fields. A salvage keeps them while
+//! it replays the WAL, so that all other changes get their original results. It removes the remaining ones at the end.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -33,7 +33,7 @@ impl std::fmt::Display for Unknown {
 #[derive(Debug, Default)]
 pub(crate) struct Hollow {
     versions: Mutex<BTreeMap<RevisionPair, HollowVersion>>,
-    /// Why a frame of the log cannot be applied.
+    /// Why a frame of the WAL cannot be applied.
     needed: Mutex<Option<String>>,
 }
 
@@ -69,7 +69,7 @@ impl Hollow {
         }
     }
 
-    /// True if a condition cannot be decided for the version at a place.
+    /// True if a condition cannot be decided for the version at a revision pair.
     pub(crate) fn leaves_open(&self, at: RevisionPair, target: &CompareTarget) -> bool {
         let unknown = self.unknown(at);
         match target {

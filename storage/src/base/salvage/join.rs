@@ -9,22 +9,22 @@ use crate::api::change::{Change, ChangeKind};
 use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::layout::{HistoryValue, Stored};
 
-/// The result of joining `index` and `history`. Uses memory only for damaged versions and for sorting.
+/// The result of joining `index` and `history`. Uses memory only for corrupt versions and for sorting.
 #[derive(Debug, Default)]
 pub(super) struct Join {
     pub(super) lost: Vec<Lost>,
     /// Versions that are not copied, each with its key and a description of the loss.
     pub(super) bad: BTreeMap<RevisionPair, (Bytes, String)>,
-    /// Places in `history` of rows that belong to no version.
+    /// The keys in `history` of rows that belong to no version.
     pub(super) stale: BTreeSet<RevisionPair>,
     /// Versions that are copied although a field is lost.
     pub(super) hollow: Hollow,
     /// Versions found only in `history`.
     alone: BTreeMap<RevisionPair, RebuiltKind>,
     pub(super) rebuilt: Rebuilt,
-    /// History rows reconstructed from `index`.
+    /// Rows of `history` reconstructed from `index`.
     pub(super) made: BTreeMap<RevisionPair, (Vec<u8>, Vec<u8>)>,
-    /// Keys that lost their newest version so far, with that version's place.
+    /// Keys that lost their newest version so far, with that version's revision pair.
     missing: BTreeMap<Bytes, RevisionPair>,
     /// Keys that may have had a newer version in an unreadable range.
     doubtful: BTreeSet<Bytes>,
@@ -34,9 +34,9 @@ pub(super) struct Join {
     pub(super) newest: Revision,
     good: u64,
     index: Index,
-    /// The sum of all history rows. Altered rows count too, because their stored checksum is usually intact.
+    /// The sum of all rows of `history`. Altered rows count too, because their stored checksum is usually intact.
     sum: Sum,
-    /// The version being read piece by piece, if `index` has it and it is intact so far.
+    /// The version being read chunk by chunk, if `index` has it and it is intact so far.
     open: Option<(JoinEntry, ChunkCheck)>,
     /// The end of the current unreadable range of `history`; `Some(None)` if it reaches the end of the table.
     gap: Option<Option<Vec<u8>>>,
@@ -55,7 +55,7 @@ struct Index {
     exact: bool,
 }
 
-/// One version as an index key and row. Entries are sorted by place, like `history`.
+/// One version as an index key and row. Entries are sorted by revision pair, like `history`.
 #[derive(Debug)]
 struct JoinEntry {
     at: RevisionPair,
@@ -148,7 +148,7 @@ impl Join {
                 if let Ok((at, _)) = layout::read_revision_key(&row_key) {
                     self.alone.remove(&at);
                 }
-                // The index row may still hold the complete version.
+                // The index row may still contain the complete version.
                 match take_if(entries, |other| *other == *row_key)? {
                     Some(entry) => self.index_alone(&entry, true),
                     None => Ok(()),
@@ -198,7 +198,7 @@ impl Join {
         Ok(())
     }
 
-    /// Ends the current version: no more of its pieces follow.
+    /// Ends the current version: no more of its chunks follow.
     fn close(&mut self) -> Result<(), Error> {
         let Some((entry, mut chain)) = self.open.take() else { return Ok(()) };
         let (key, version) = entry.read()?;
@@ -212,7 +212,7 @@ impl Join {
     }
 
     /// Handles a version without a history row. Its index row may be stale, so the version is kept only if visible
-    /// damage explains the missing row or `index` is exact.
+    /// corruption explains the missing row or `index` is exact.
     fn index_alone(&mut self, entry: &JoinEntry, unreadable: bool) -> Result<(), Error> {
         let (key, version) = entry.read()?;
         if unreadable || self.index.exact {
@@ -319,7 +319,7 @@ impl JoinEntry {
     }
 }
 
-/// The next entry if its place fits.
+/// The next entry if its row key fits.
 fn take_if(entries: &mut Peekable<Sorted>, fits: impl Fn(&[u8]) -> bool) -> Result<Option<JoinEntry>, Error> {
     let taken = entries.next_if(|record| record.as_ref().map_or(true, |(row_key, _)| fits(row_key)));
     taken.transpose()?.map(entry).transpose()

@@ -1,15 +1,15 @@
-//! A salvage: builds a new base from everything that is intact in a damaged one.
+//! A salvage: builds a new base from everything that is intact in a corrupt one.
 //!
-//! Each version has two rows. `index` holds its numbers and a small value. `history` holds its key and a large value,
-//! possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if all its
-//! rows are intact and agree, or if the history row is missing and the index row holds everything. Otherwise the
-//! surviving row identifies the lost key and revision.
+//! Each version has two rows. `index` contains its numbers and a small value. `history` contains its key and a large
+//! value, possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if
+//! all its rows are intact and agree, or if the history row is missing and the index row contains everything. Otherwise
+//! the surviving row identifies the lost key and revision.
 //!
-//! Replaying the log needs all versions, but rarely their values. So a version that certainly existed and lacks known
-//! fields is kept temporarily as *hollow* (`hollow_versions.rs`). This covers a version without its value, and a version
-//! found only in a complete `history`. Hollow versions are removed after the replay.
+//! Replaying the WAL needs all versions, but rarely their values. So a version that certainly existed and lacks known
+//! fields is kept temporarily as *hollow* (`hollow_versions.rs`). This covers a version without its value, and a
+//! version found only in a complete `history`. Hollow versions are removed after the replay.
 //!
-//! If any version is missing, the history is incomplete, so the current revision becomes the compacted revision. A key
+//! If any version is missing, the past is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
 
 pub(super) mod corrupt_file;
@@ -63,7 +63,7 @@ pub struct Lost {
 pub(crate) struct Salvaged {
     pub(crate) base: Base,
     pub(crate) lost: Vec<Lost>,
-    /// True if all data needed to replay the log is present, apart from the lost fields of hollow versions.
+    /// True if all data needed to replay the WAL is present, apart from the lost fields of hollow versions.
     pub(crate) whole: bool,
     /// Versions to remove after the replay.
     pub(crate) hollow: Hollow,

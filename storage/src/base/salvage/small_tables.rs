@@ -1,4 +1,4 @@
-//! Salvages the small tables of a damaged base.
+//! Salvages the small tables of a corrupt base.
 
 use super::*;
 use crate::access::Access;
@@ -28,7 +28,7 @@ impl Small {
     pub(super) fn read(source: &Damaged, meta: Option<&Meta>, lost: &mut Vec<Lost>) -> Result<Small, Error> {
         let mut small = Small { whole: true, ..Small::default() };
         let has_access = meta.map_or_else(|| !source.lacks(TableId::Access), |meta| meta.sums.has(TableId::Access));
-        // Authentication is on unless an intact row says otherwise: damage must not open a store to everybody.
+        // Authentication is on unless an intact row says otherwise: corruption must not open a store to everybody.
         small.access = has_access.then(|| Access::new(true, 1, [], []));
         for table in SMALL.into_iter().filter(|table| has_access || *table != TableId::Access) {
             let mut sum = Sum::default();

@@ -1,4 +1,4 @@
-//! Finds the keys whose newest salvaged version is a difference: the version that it copies from is lost.
+//! Finds the keys whose newest salvaged version is a delta: the version that it copies from is lost.
 
 use super::hollow_versions::{Hollow, Unknown};
 use crate::api::error::Error;
@@ -6,7 +6,7 @@ use crate::api::types::RevisionPair;
 use crate::base::{BaseReader, IndexValue, Version};
 
 impl BaseReader {
-    /// Notes those versions as hollow, so that their keys are left out. Errors: `Io`, `Corrupt`.
+    /// Records those versions as hollow, so that their keys are left out. Errors: `Io`, `Corrupt`.
     pub(super) fn find_stranded(&self, hollow: &Hollow) -> Result<(), Error> {
         if self.compression().bytes.differences.decoded == 0 {
             return Ok(());

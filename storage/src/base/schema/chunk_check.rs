@@ -1,10 +1,10 @@
-//! Checks that the pieces of a value in `history` are in order and complete.
+//! Checks that the chunks of a value in `history` are in order and complete.
 
 use super::layout::{self, Encoding, HistoryValue};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 
-/// Checks consecutive history rows: the pieces of each value must be in order and complete.
+/// Checks consecutive history rows: the chunks of each value must be in order and complete.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkCheck {
     open: Option<Open>,
@@ -14,15 +14,15 @@ pub(crate) struct ChunkCheck {
 #[derive(Clone, Copy, Debug)]
 struct Open {
     at: RevisionPair,
-    /// The number of the next piece.
+    /// The number of the next chunk.
     next: u32,
-    /// Bytes of the value still expected; `None` (unknown) after a damaged row.
+    /// Bytes of the value still expected; `None` (unknown) after a corrupt row.
     left: Option<u64>,
 }
 
 impl ChunkCheck {
     /// Checks the next row. Returns false if it fails its checksum; the value's length is then unknown. Errors:
-    /// `Corrupt` if the row is out of place or the previous version is incomplete.
+    /// `Corrupt` if the row is out of order or the previous version is incomplete.
     pub(crate) fn pass(&mut self, key: &[u8], row: &[u8]) -> Result<bool, Error> {
         let (at, number) = layout::read_revision_key(key)?;
         if number == 0 && !layout::is_chunk(key) {
@@ -62,7 +62,7 @@ impl ChunkCheck {
         self.open.is_none()
     }
 
-    /// Ends the current value. Errors: `Corrupt` if a piece is missing.
+    /// Ends the current value. Errors: `Corrupt` if a chunk is missing.
     pub(crate) fn end(&mut self) -> Result<(), Error> {
         match self.open.take() {
             Some(Open { at, next, left: Some(1..) }) => Err(layout::missing("history", &layout::chunk_key(at, next))),

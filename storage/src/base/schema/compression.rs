@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! compression  is on u8 · differenced i64 · backlog from i64 · backlog end i64 ·
-//!              of compressed values, then of differences: bytes when decoded u64 · bytes of steps u64
+//!              of compressed values, then of deltas: bytes when decoded u64 · bytes of steps u64
 //! ```
 //!
 //! The file has the row and the feature `compressed-values` while compression is on or an encoded value is left.
@@ -24,7 +24,7 @@ const NAME: &str = "compression";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Compression {
     pub(crate) is_on: bool,
-    /// The changes up to this revision have been visited, to store the versions that they replaced as differences.
+    /// The changes up to this revision have been visited, to store the versions that they replaced as deltas.
     pub(crate) deltas_upto: Revision,
     /// The values from this revision up to, but without, `backlog_end` may have been written under the other setting.
     pub(crate) backlog_from: Revision,
@@ -32,7 +32,7 @@ pub(crate) struct Compression {
     pub(crate) bytes: EncodedBytes,
 }
 
-/// The sizes of all encoded values. They are too high after a damaged row was dropped; a rewrite corrects that.
+/// The sizes of all encoded values. They are too high after a corrupt row was dropped; a defragmentation corrects that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EncodedBytes {
     pub(crate) compressed: BytesOfKind,

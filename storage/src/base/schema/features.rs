@@ -19,8 +19,8 @@
 //! features   per feature: length u32 · name
 //! ```
 //!
-//! A new feature needs a variant of [`Feature`], a name, and a place in `Feature::ALL`. The first commit that uses it
-//! adds it to `Meta::features`. A rewrite, a salvage and a transfer then pass it on.
+//! A new feature needs a variant of [`Feature`], a name, and an entry in `Feature::ALL`. The first commit that uses it
+//! adds it to `Meta::features`. A defragmentation, a salvage and a transfer then pass it on.
 
 use std::fmt;
 
@@ -43,13 +43,13 @@ pub(crate) const NAMED_FORMAT: u32 = 7;
 pub(crate) enum Feature {
     /// Users or roles. A release without them would serve the keys to everybody.
     Access,
-    /// Versions below the compacted revision. A release without them would sweep past the floor.
+    /// Versions below the compacted revision. A release without them would sweep the kept history away.
     KeptHistory,
-    /// Rows that point to values in the log. A release without them would reuse those segments.
+    /// Rows that point to values in the WAL. A release without them would reuse those segments.
     ValueFiles,
-    /// Values that are compressed, or are differences. A release without them would take their rows for damage.
+    /// Values that are compressed, or are deltas. A release without them would take their rows for corruption.
     CompressedValues,
-    /// Rows that point to values in the log of a member. A release without them would reuse those segments.
+    /// Rows that point to values in a member's Raft log. A release without them would reuse those segments.
     MemberValueFiles,
     /// Stands for any feature without a format number.
     #[cfg(test)]
@@ -160,7 +160,7 @@ impl fmt::Display for Features {
     }
 }
 
-/// A format as it is stored, perhaps by a newer release. Reading it fails only on damage.
+/// A format as it is stored, perhaps by a newer release. Reading it fails only on corruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredFormat {
     pub(crate) number: u32,

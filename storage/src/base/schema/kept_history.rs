@@ -1,18 +1,18 @@
-//! Kept history: its floor, its gaps and its policy. They are the row `kept` of `meta`.
+//! Kept history: its oldest retained revision, its gaps and its policy. They are the row `kept` of `meta`.
 //!
 //! ```text
-//! kept  floor i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
+//! kept  oldest retained i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
 //!       number u64 · skipped prefixes · gaps
 //! gap   begins i64 · start · end as on etcd's wire                       (a key is its length u64 and its bytes)
 //! ```
 //!
 //! The gaps of busy keys come first, and end with a gap that begins at the lowest number. Earlier releases drop that
 //! mark, and treat the gaps before it as forgotten keys. The busy gaps that keep their deletions come before the other
-//! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show those
-//! deletions.
+//! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show
+//! those deletions.
 //!
-//! Flush and sweep take the floor from this row, so the floor is durable before a version below it is dropped. The row
-//! has the policy too: a program that opens the directory without naming one drops no history.
+//! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
+//! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
 
 use std::time::Duration;
 
@@ -37,20 +37,21 @@ const GAPS_MAX: usize = 256;
 const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 
-/// The history that base keeps below the compacted revision.
+/// The versions that base keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeptHistory {
     pub(crate) policy: HistoryPolicy,
-    /// Never decreases, and never exceeds a compacted revision that is in the log.
+    /// Never decreases, and never exceeds a compacted revision that is in the WAL.
     pub(crate) oldest_retained: Revision,
-    /// The second cursor of the sweep. It runs ahead of the floor, and visits only skipped and forgotten keys.
+    /// The second cursor of the sweep. It runs ahead of the oldest retained revision, and visits only skipped and
+    /// forgotten keys.
     pub(crate) gaps_swept: Revision,
     /// Busy ranges; then forgotten ranges and prefixes that are skipped no longer, oldest first.
     gaps: Vec<HistoryGap>,
 }
 
 impl KeptHistory {
-    /// The row after a change of the policy. No history comes back: the old floors stay.
+    /// The row after a change of the policy. No version comes back: each key keeps its oldest retained revision.
     pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
         let OldestRetained { of_all_keys: oldest_retained, mut gaps } =
             old.map_or(OldestRetained::even(compacted), |old| old.retained(compacted));
@@ -97,7 +98,7 @@ impl KeptHistory {
         covering.map(|gap| gap.begins).fold(self.oldest_retained.max(Revision::FIRST), Revision::max)
     }
 
-    /// The floor of each key at a compacted revision.
+    /// The oldest retained revision of each key at a compacted revision.
     pub(crate) fn retained(&self, compacted: Revision) -> OldestRetained {
         let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));

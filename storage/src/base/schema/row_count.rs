@@ -2,8 +2,8 @@
 //!
 //! Every commit adds the rows that it writes and subtracts those that it removes, so the count is exact at any size.
 //!
-//! The row `space` holds a fingerprint of the tables' sums, and then the three numbers, as big-endian `u64`. It belongs to no
-//! feature: an earlier release ignores the row, and its next commit outdates the fingerprint.
+//! The row `space` contains a fingerprint of the tables' sums, and then the three numbers, as big-endian `u64`. It
+//! belongs to no feature: an earlier release ignores the row, and its next commit outdates the fingerprint.
 
 use redb::{ReadableTable, WriteTransaction};
 

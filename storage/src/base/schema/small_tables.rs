@@ -27,7 +27,7 @@ const NO_SPACE_BY_ITSELF: u8 = 3;
 const RENEWED: u8 = 1;
 const EXPIRING: u8 = 2;
 
-/// Writes the small tables of a part. `floor` is that of the kept history.
+/// Writes the small tables of a memtable. `oldest_retained` is that of the kept history.
 pub(crate) fn write(
     txn: &BaseTxn<'_>,
     sums: &mut Sums,
@@ -94,8 +94,8 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
     Ok(())
 }
 
-/// Adds marks and removes those below the floor, except the newest. `apply` writes at most one mark per
-/// second, measured from the newest; removing that mark would change its behaviour after a restart.
+/// Adds marks and removes those below the oldest retained revision, except the newest. `apply` writes at most one mark
+/// per second, measured from the newest; removing that mark would change its behaviour after a restart.
 fn write_marks(
     txn: &BaseTxn<'_>,
     sums: &mut Sums,
@@ -111,7 +111,7 @@ fn write_marks(
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
     let mut outdated = outdated_marks(&table, oldest_retained.unwrap_or(part.applied.compacted))?;
-    // The last mark below the floor tells the time of the floor.
+    // The last mark below the oldest retained revision tells the time of that revision.
     if oldest_retained.is_some() {
         outdated.pop();
     }

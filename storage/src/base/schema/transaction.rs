@@ -96,7 +96,7 @@ impl<'t> Rows<'t> {
         let range = row_key.as_slice()..=last.as_slice();
         for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
             let (key, row) = row.in_table(id.name())?;
-            // A damaged version can no longer be read, but the sums must lose what they once gained.
+            // A corrupt version can no longer be read, but the sums must lose what they once gained.
             let row = layout::as_written(key.value(), row.value());
             chain.pass(key.value(), &row)?;
             sum.subtract(*id, key.value(), &row);

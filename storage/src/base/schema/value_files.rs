@@ -1,4 +1,4 @@
-//! The list of value files: the log segments that rows of `history` point into. It is the row `homes` of `meta`.
+//! The list of value files: the WAL segments that rows of `history` point into. It is the row `homes` of `meta`.
 //!
 //! ```text
 //! per segment   first position u64 · file length u64 · bytes of values u64 · oldest revision i64 · newest revision i64
@@ -31,17 +31,17 @@ use crate::recent::rows::ValueLocation;
 const NAME: &str = "homes";
 /// Every commit writes the whole row. This allows 8 to 128 GiB of values; further ones are copied.
 const FILES_MAX: usize = 2048;
-/// A segment becomes a value file if one part's values fill this share of it.
+/// A segment becomes a value file if one memtable's values fill this share of it.
 const FILL_SHARE: u64 = 4;
-/// A longer segment may span several parts. There, the values must fill that share of the stretch in which they lie, or
-/// of this length if that is more.
+/// A longer segment may span several memtables. There, the values must fill that share of the stretch in which they
+/// lie, or of this length if that is more.
 const STRETCH_BYTES_MIN: u64 = LONG * SEGMENT_BYTES;
 
 /// The use that base makes of one value file.
 #[derive(Clone, Debug)]
 pub(crate) struct UsedValueFile {
     len: u64,
-    /// Too high after a damaged row was dropped; carrying corrects that.
+    /// Too high after a corrupt row was dropped; relocating the values corrects that.
     bytes: u64,
     /// All pointers lie within these revisions.
     pub(crate) oldest: Revision,
@@ -66,23 +66,23 @@ impl UsedValueFiles {
         self.0.values().map(|file| file.bytes).sum()
     }
 
-    /// All segments, oldest first, each with true if it has left the log and is more than half unused.
+    /// All segments, oldest first, each with true if it has left the WAL and is more than half unused.
     pub(crate) fn segments(&self) -> impl Iterator<Item = (Position, bool)> {
         self.0.iter().map(|(segment, file)| (*segment, file.pin.is_retired() && file.bytes < file.len / 2))
     }
 
-    /// The newest segment, with true if it has left the log and wastes more than a segment of the usual length could.
+    /// The newest segment, with true if it has left the WAL and wastes more than a segment of the usual length could.
     pub(crate) fn newest(&self) -> Option<(Position, bool)> {
         let (segment, file) = self.0.last_key_value()?;
         Some((*segment, file.pin.is_retired() && file.len.saturating_sub(file.bytes) > STRETCH_BYTES_MIN / 2))
     }
 
-    /// The bytes beside the values in segments that still belong to the log. No rewrite frees them.
+    /// The bytes beside the values in segments that still belong to the WAL. No defragmentation frees them.
     pub(crate) fn bytes_of_log(&self) -> u64 {
         self.0.values().filter(|file| !file.pin.is_retired()).map(|file| file.len.saturating_sub(file.bytes)).sum()
     }
 
-    /// Adds the segments that are worth keeping for the part's values.
+    /// Adds the segments that are worth keeping for the memtable's values.
     pub(crate) fn admit(&mut self, part: &PartData, files: &ValueFiles) {
         for locations in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (_, last))) = locations.first().zip(locations.last()) else { continue };
@@ -189,7 +189,7 @@ impl Base {
         Ok(())
     }
 
-    /// Has the values that a flush left in the log cached, as a copy would be. Without that an apiserver's first list
+    /// Has the values that a flush left in the WAL cached, as a copy would be. Without that an apiserver's first list
     /// takes twice as long, and each previous value of a watch waits for the disk.
     pub(crate) fn prefetch_values(&self, part: &PartData) {
         for of_segment in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {

@@ -1,8 +1,8 @@
 //! The count of the kept history, which each commit of base keeps true and stores.
 //!
-//! The count consists of stretches of revisions. Nothing is ever subtracted: a commit drops the stretches whose versions
-//! it changes, and they are counted again, which costs about as much as changing them did. A sweep brings the stretches
-//! of the revisions whose differences it writes. So a missing stretch costs time, and never gives a wrong count.
+//! The count consists of stretches of revisions. Nothing is ever subtracted: a commit drops the stretches whose
+//! versions it changes, and they are counted again, which costs about as much as changing them did. A sweep brings the
+//! stretches of the revisions whose deltas it writes. So a missing stretch costs time, and never gives a wrong count.
 
 mod rows;
 
@@ -82,7 +82,8 @@ impl KeptHistoryTally {
         self.stored.write(txn, &self.stretches, after, BESIDE_BYTES)
     }
 
-    /// Drops the stretches that a higher floor, a new gap, other settings or new encodings have changed.
+    /// Drops the stretches that a higher oldest retained revision, a new gap, other settings or new encodings have
+    /// changed.
     fn drop_outdated(&mut self, before: &CountBasis, after: &CountBasis) {
         let (Some(old), Some(kept)) = (&before.kept, &after.kept) else { return self.stretches.clear() };
         let setting = |Compression { is_on, backlog_from, backlog_end, .. }| (is_on, backlog_from, backlog_end);
@@ -152,7 +153,7 @@ impl Base {
         Ok(is_complete)
     }
 
-    /// Stores the count in a commit of its own, if counting it again would take long and the volume has room. True if
+    /// Stores the count in a commit of its own, if counting it again would take long and the volume has space. True if
     /// it has committed. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn store_tally(&self) -> Result<bool, Error> {
         let tally = self.tally();
@@ -180,7 +181,7 @@ impl Base {
         let stretches = self.tally().stretches;
         for stretch in &stretches {
             let oldest_by_key = reader.kept().expect("only kept history is counted").retained(stretch.upto);
-            assert!(stretch.behind >= oldest_by_key.of_all_keys, "{stretch:?} lies below the floor");
+            assert!(stretch.behind >= oldest_by_key.of_all_keys, "{stretch:?} lies below the oldest retained revision");
 
             let mut walked = Vec::new();
             let mut behind = stretch.behind;

@@ -6,7 +6,7 @@
 //! count          replaced bytes u64 · deleted bytes u64 · is a whole key u8 · length u64 · name
 //! ```
 //!
-//! The rows belong to no feature. The fingerprint covers the log position, the sums of all tables, the kept history and
+//! The rows belong to no feature. The fingerprint covers the WAL position, the sums of all tables, the kept history and
 //! the compression. Each commit writes it anew, so a commit of a release that ignores the rows outdates them all.
 //! The rows of stretches sort last, which keeps those that every commit writes on one page.
 
@@ -41,12 +41,12 @@ const FORMULA: u8 = 1;
 pub(super) struct StoredRows {
     /// By the revision at which they end.
     stretches: BTreeMap<Revision, Arc<CountedStretch>>,
-    /// The file has rows that are outdated or damaged. They name keys, so the next commit removes them.
+    /// The file has rows that are outdated or corrupt. They name keys, so the next commit removes them.
     has_leftovers: bool,
 }
 
 impl StoredRows {
-    /// The stretches that are still to be stored. One with damage never is, so that the next start tries again.
+    /// The stretches that are still to be stored. One with corruption never is, so that the next start tries again.
     pub(super) fn missing<'s>(
         &self,
         stretches: &'s [Arc<CountedStretch>],

@@ -14,7 +14,7 @@ pub(super) fn everything(reader: &BaseReader) -> (Meta, Vec<Row>) {
     try_everything(reader).unwrap()
 }
 
-/// The same of a base that may be damaged.
+/// The same of a base that may be corrupt.
 pub(super) fn try_everything(reader: &BaseReader) -> Result<(Meta, Vec<Row>), Error> {
     let mut rows = Vec::new();
     for table in TableId::ALL {

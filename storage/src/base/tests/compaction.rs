@@ -3,7 +3,8 @@
 use super::*;
 use crate::api::request::AlarmKind;
 
-/// Flushes the changes of the first part without compaction and those of the second with it; answers what is left of "k".
+/// Flushes the changes of the first memtable without compaction and those of the second with it; answers what is left
+/// of "k".
 fn left(first: Vec<Change>, second: Vec<Change>, compacted: i64) -> Vec<i64> {
     let base = new_base(&MemoryDisk::new());
     base.flush(&part(1, -1, first), Garbage::Drop).unwrap();

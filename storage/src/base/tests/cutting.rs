@@ -29,7 +29,7 @@ fn the_fill_of_the_last_page_is_what_redb_has_there() {
             let first = step as i64 * 100 + 2;
             let changes = sizes.iter().zip(first..).map(|(len, main)| put("k", main, value(*len, 0)));
             base.flush(&part(step + 1, -1, changes.collect()), Garbage::Drop).unwrap();
-            // A page that has room for so much, and not for a byte more, is that full.
+            // A page that has capacity for so much, and not for a byte more, is that full.
             let fits = |extra: usize, page: Page| {
                 let fork = |txn: &redb::WriteTransaction| {
                     let mut table = txn.open_table(TableId::History.definition()).unwrap();
@@ -112,10 +112,11 @@ fn a_row_that_just_fits_is_not_cut_and_one_byte_more_is() {
         assert_eq!(rows(fits), (vec![left + 16], Page::with(PAGE_BYTES)));
         let (more, page) = rows(fits + 1);
         assert_eq!((more.len(), more[0]), (2, left + 16));
-        // What does not fit beside the length is the rest of the value: as many bytes as the length takes, and one more.
+        // What does not fit beside the length is the rest of the value: as many bytes as the length takes, and one
+        // more.
         assert_eq!(page, Page::with(4 + 8 + 20 + 4 + 3));
     }
-    // Too little is left for a piece: the next page has it whole.
+    // Too little is left for a chunk: the next page has it whole.
     let (mut page, mut rows) = (Page::with(PAGE_BYTES - 200), Vec::new());
     push_rows(&put("k", 2, value(3000, 1)), &mut page, &mut rows);
     assert_eq!(rows.len(), 1);

@@ -1,4 +1,4 @@
-//! A rewritten base holds the same rows at the same position, whatever is flushed while it is written.
+//! A defragmented base has the same rows at the same position, whatever is flushed while it is written.
 
 use super::build::everything;
 use super::model::Model;

@@ -1,4 +1,4 @@
-//! A disk that fails, tears or fills up: errors are final, no part is half there, no room means nothing begun.
+//! A disk that fails, tears or fills up: errors are final, no memtable is half there, no space means nothing begun.
 
 use super::*;
 

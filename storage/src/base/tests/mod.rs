@@ -63,7 +63,7 @@ fn tombstone(key: &str, main: i64) -> Change {
     Change { key: Bytes::from(key.to_owned()), at: at(main, 0), kind: ChangeKind::Tombstone }
 }
 
-/// A part of these changes, in order, that ends at the last one.
+/// A memtable of these changes, in order, that ends at the last one.
 fn part(position: u64, compacted: i64, changes: Vec<Change>) -> PartData {
     let mut part = PartData::default();
     part.applied.position = Position(position);

@@ -1,4 +1,4 @@
-//! Random parts, flushed and compared with a model that keeps every version of every key.
+//! Random memtables, flushed and compared with a model that keeps every version of every key.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) struct Model {
     applied: Applied,
     /// Per key every version, oldest first.
     all: BTreeMap<Bytes, Vec<Arc<Change>>>,
-    /// Per key the versions that base must hold after the flushes so far, by the rule of compaction.
+    /// Per key the versions that base must contain after the flushes so far, by the rule of compaction.
     stored: BTreeMap<Bytes, Vec<Arc<Change>>>,
     dropped: u64,
     /// So many keys are written.
@@ -79,7 +79,7 @@ impl Model {
         part
     }
 
-    /// A part for a flush that drops nothing.
+    /// A memtable for a flush that drops nothing.
     pub(super) fn part_kept(&mut self) -> PartData {
         let part = self.random_part();
         for (key, changes) in &part.keys {
@@ -112,7 +112,7 @@ impl Model {
         part
     }
 
-    /// What a flush must leave of each key of the part.
+    /// What a flush must leave of each key of the memtable.
     fn store(&mut self, part: &PartData) {
         let compacted = self.applied.compacted;
         for (key, changes) in &part.keys {

@@ -17,7 +17,8 @@ fn leaf_bytes(base: &Base) -> usize {
     (leaves - stats.branch_pages() * PAGE_BYTES as u64) as usize
 }
 
-/// Writes so many values of each size, in parts of so many; answers base and what rows that are not cut would have in them.
+/// Writes so many values of each size, in memtables of so many; answers base and what rows that are not cut would have
+/// in them.
 fn filled(disk: &MemoryDisk, sizes: &[usize], count: usize, of_part: usize) -> (Base, usize) {
     let base = new_base(disk);
     let changes: Vec<Change> = (0..count)

@@ -1,4 +1,4 @@
-//! The checks of pages accept all that redb writes, and keep every damaged page from it.
+//! The checks of pages accept all that redb writes, and keep every corrupt page from it.
 
 use super::build::{everything, try_everything};
 use super::*;
@@ -37,7 +37,7 @@ fn one_wrong_byte_of_a_row_is_located() {
     }
 }
 
-/// One of the sectors holds the map of free pages, in which zeros mean "free".
+/// One of the sectors contains the map of free pages, in which zeros mean "free".
 #[test]
 fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
     let changes = |from: i64| (from..from + 150).map(|main| put(&format!("key {main}"), main, vec![1; 100])).collect();

@@ -1,10 +1,11 @@
-//! The behaviour of redb that `file/mod.rs` lists. A failure here means that a new version needs a look at our own code.
+//! The behaviour of redb that `file/mod.rs` lists. A failure here means that a new version needs a look at our own
+//! code.
 
 use super::build::{everything, try_everything};
 use super::*;
 
 const PAGE_BYTES: usize = 4096;
-/// A cache that holds almost nothing, so that redb reads its own writes from the file.
+/// A cache that keeps almost nothing, so that redb reads its own writes from the file.
 const TINY_CACHE_BYTES: usize = 8 * PAGE_BYTES;
 
 /// A base whose trees have branches, and pages of several sizes.

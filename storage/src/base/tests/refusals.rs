@@ -114,7 +114,7 @@ fn a_flipped_bit_in_a_value_is_found_by_the_read() {
         let base = reopen(&disk);
         let changes = base.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX);
         base.halt();
-        // Some of the places are pages that are not in use any more.
+        // Some of the offsets are in pages that are not in use any more.
         found += usize::from(changes.is_err_and(|error| is_corrupt(&error)));
     }
     println!("{found} of {} found", places.len().div_ceil(10));

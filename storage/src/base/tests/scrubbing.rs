@@ -1,4 +1,5 @@
-//! A scrub in steps: no false alarm whatever goes on between them, and no damage that changes an answer is passed over.
+//! A scrub in steps: no false alarm whatever goes on between them, and no corruption that changes an answer is passed
+//! over.
 
 use super::build::{Row, everything, try_everything};
 use super::model::Model;
@@ -168,7 +169,7 @@ mod slow {
         let image = sound.read(&path());
         let in_use: Vec<usize> =
             (0..image.len()).step_by(512).filter(|at| image[*at..*at + 512].iter().any(|b| *b != 0)).collect();
-        // A commit that meets damage before the scrub does ends in its own way: where writes go, there are none.
+        // A commit that meets corruption before the scrub does ends in its own way: where writes go, there are none.
         let trial = sound.copy();
         let base = opened(&trial);
         let mut writes = Writes(0);

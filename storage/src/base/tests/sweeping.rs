@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Changes of one part.
+/// Changes of one memtable.
 const PART: i64 = 1000;
 
 /// Writes `live` keys and sweeps; then overwrites keys `superseded` times, all over the key space, and sweeps again.
@@ -82,6 +82,7 @@ fn a_step_visits_as_many_rows_as_it_may_and_the_rest_of_a_revision() {
     let changes = (2..8).flat_map(|main| (0..3).map(move |sub| change(main, sub))).collect();
     base.flush(&part(1, -1, changes), Garbage::Drop).unwrap();
     let visited: Vec<u64> = (0..4).map(|_| base.sweep(Revision(7), 4).unwrap().rows_visited).collect();
-    // Two revisions, two, and the last two: that of the compacted revision is not left alone, and visited again each time.
+    // Two revisions, two, and the last two: that of the compacted revision is not left alone, and visited again each
+    // time.
     assert_eq!(visited, [6, 6, 6, 3]);
 }

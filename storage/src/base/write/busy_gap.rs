@@ -1,4 +1,4 @@
-//! Drops the oldest kept history of a busy range of keys, and notes the gap, in one commit.
+//! Drops the oldest kept history of a busy range of keys, and records the gap, in one commit.
 
 use super::sweep;
 use crate::api::error::Error;
@@ -10,8 +10,8 @@ use crate::base::schema::meta::Meta;
 use crate::base::{Base, KeptHistory};
 
 impl Base {
-    /// Moves the beginning of the history of `range` towards `target`, by about `rows_max` changes, and returns it.
-    /// `target` must be compacted and flushed. Errors, all fatal: `Io`, `Corrupt`.
+    /// Moves the beginning of the kept history of `range` towards `target`, by about `rows_max` changes, and returns
+    /// it. `target` must be compacted and flushed. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn widen_busy_gap(
         &self,
         range: &KeyRange,

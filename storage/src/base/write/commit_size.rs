@@ -1,4 +1,4 @@
-//! The size of one commit of a carry or a copy.
+//! The size of one commit of a relocation or a copy.
 
 /// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a log sync for long.
 const COMMIT_BYTES_MAX: usize = 4 << 20;

@@ -1,10 +1,10 @@
-//! Replaces the versions that have become kept history by their differences from the next version of their key.
+//! Replaces the versions that have become kept history by their deltas from the next version of their key.
 //!
-//! A difference copies from a newer version only. Old versions go oldest first, so each readable difference has the
-//! version that it needs, and the bytes of a forgotten version are in no other row. etcd's calls read no differences:
+//! A delta copies from a newer version only. Old versions go oldest first, so each readable delta has the
+//! version that it needs, and the bytes of a forgotten version are in no other row. etcd's calls read no deltas:
 //! the next version is at or below the compacted revision.
 //!
-//! The work is part of each step of the sweep, which goes no further than the differences have come. The same
+//! The work is part of each step of the sweep, which goes no further than the deltas have come. The same
 //! walk counts the kept history, because it learns the final size of each replaced version.
 
 use std::ops::Bound;
@@ -27,7 +27,7 @@ use crate::base::{Base, BaseReader, IndexValue, SweepReport, Version};
 /// A step ends when it has read this many bytes of keys and values, so that a flush does not wait long for it.
 const STEP_BYTES: u64 = 64 << 20;
 
-/// The differences of one step, before they are written.
+/// The deltas of one step, before they are written.
 #[derive(Debug)]
 pub(crate) struct Deltas {
     /// The changes up to this revision have been visited.
@@ -41,7 +41,8 @@ pub(crate) struct Deltas {
 }
 
 impl Base {
-    /// Writes the planned deltas and runs a step of the sweep, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    /// Writes the planned deltas and runs a step of the sweep, in one durable commit. Errors, all fatal: `Io`,
+    /// `Corrupt`.
     pub(crate) fn sweep_with_deltas(
         &self,
         mut deltas: Deltas,
@@ -59,7 +60,7 @@ impl Base {
         Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
     }
 
-    /// Plans the next differences from about `changes_max` changes, and changes nothing. `None` if there is no such
+    /// Plans the next deltas from about `changes_max` changes, and changes nothing. `None` if there is no such
     /// work. Errors: `Io`, `Corrupt`.
     pub(crate) fn plan_deltas(&self, compacted: Revision, changes_max: usize) -> Result<Option<Deltas>, Error> {
         if !self.meta().compression.is_on {
@@ -140,7 +141,7 @@ impl Deltas {
                     replaced = self.add(base, key, at);
                 }
             }
-            // The versions of a damaged row stay whole, and the scrub reports it.
+            // The versions of a corrupt row stay whole, and the scrub reports it.
             if matches!(replaced, Err(Error::Corrupt { .. })) {
                 replaced = Ok(Replaced::Unknown);
             }
@@ -159,7 +160,7 @@ impl Deltas {
         Ok(())
     }
 
-    /// Adds the difference of the version that the change at `next` replaced, if it is worth one. The returned length is
+    /// Adds the delta of the version that the change at `next` replaced, if it is worth one. The returned length is
     /// that of its value from this step on.
     fn add(&mut self, base: &BaseReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
         let (next_version, next_len) = match base.get(key, next)? {

@@ -27,10 +27,10 @@ pub(super) struct DropPlan {
 impl DropPlan {
     /// Plans the flush of a key. `in_memtable` has its versions oldest first.
     ///
-    /// A read at `compacted` sees the newest version at or below that revision: the *visible* version. All older versions
-    /// are dropped, except those written exactly at `compacted`, because a watch that starts there must see the whole
-    /// revision. A visible tombstone below `compacted` is dropped too, but only together with all older versions.
-    /// Otherwise an older put would reappear.
+    /// A read at `compacted` sees the newest version at or below that revision: the *visible* version. All older
+    /// versions are dropped, except those written exactly at `compacted`, because a watch that starts there must see
+    /// the whole revision. A visible tombstone below `compacted` is dropped too, but only together with all older
+    /// versions. Otherwise an older put would reappear.
     pub(super) fn new(in_memtable: &[VersionSummary], in_base: &KeyVersions, compacted: Revision) -> DropPlan {
         let visible_in_memtable = in_memtable.iter().rev().find(|version| version.at.main <= compacted);
         let Some(visible) = visible_in_memtable.or(in_base.visible.as_ref()).copied() else {

@@ -17,7 +17,7 @@ pub(crate) struct EncodedValue {
     pub(crate) steps: Vec<u8>,
 }
 
-/// The values of a part, compressed before its flush: one entry per change, in order.
+/// The values of a memtable, compressed before its flush: one entry per change, in order.
 #[derive(Debug, Default)]
 pub(crate) struct CompressedValues(Vec<(RevisionPair, Option<EncodedValue>)>);
 
@@ -26,7 +26,7 @@ impl CompressedValues {
     pub(crate) fn push(&mut self, change: &Change) {
         let mut value = EncodedValue::of_change(change);
         if let Some(value) = &mut value {
-            // The steps have room for the whole value, and all of them wait for the flush.
+            // The steps have capacity for the whole value, and all of them wait for the flush.
             value.steps.shrink_to_fit();
         }
         self.0.push((change.at, value));
@@ -56,7 +56,7 @@ impl EncodedValue {
         EncodedValue::new(value, Context::dictionary(), None, value.len())
     }
 
-    /// The difference from the version at `next`, for a value that takes `stored_len` bytes now.
+    /// The delta from the version at `next`, for a value that takes `stored_len` bytes now.
     pub(crate) fn delta(
         value: &[u8],
         stored_len: usize,

@@ -239,8 +239,8 @@ impl IndexWriter<'_> {
     }
 }
 
-/// A flush into a copy of base: writes all versions of a memtable, but no small tables. `history` has the versions' rows
-/// of that table, taken from the original.
+/// A flush into a copy of base: writes all versions of a memtable, but no small tables. `history` has the versions'
+/// rows of that table, taken from the original.
 pub(crate) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };

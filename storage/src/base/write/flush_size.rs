@@ -32,9 +32,9 @@ fn bytes_with_leaves(part: &PartData, leaves: usize, in_use: u64) -> u64 {
     scattered_bytes(leaves, in_use) + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
 }
 
-/// The most rows that flushing this part touches, apart from appends to `history`. Each may be on a different page. In
-/// `index` each key counts once, because its versions are adjacent. A dropped version counts twice: it can be anywhere
-/// in `history` and shares its first and last page with other rows.
+/// The most rows that flushing this memtable touches, apart from appends to `history`. Each may be on a different page.
+/// In `index` each key counts once, because its versions are adjacent. A dropped version counts twice: it can be
+/// anywhere in `history` and shares its first and last page with other rows.
 fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
     let drops = if garbage == Garbage::Drop { drops_max(part) } else { 0 };
     part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + MARK_PAGES_MAX
@@ -44,12 +44,12 @@ fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
 const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
 
 impl Base {
-    /// The most disk space that flushing this part needs if it drops no version. Reads nothing.
+    /// The most disk space that flushing this memtable needs if it drops no version. Reads nothing.
     pub(crate) fn worst_flush_bytes(&self, part: &PartData) -> u64 {
         worst_flush_bytes(part, Garbage::Keep, self.size_bytes())
     }
 
-    /// The same, after looking up each key of the part. Errors: `Io`, `Corrupt`.
+    /// The same, after looking up each key of the memtable. Errors: `Io`, `Corrupt`.
     pub(crate) fn measured_flush_bytes(&self, part: &PartData) -> Result<u64, Error> {
         let reader = self.reader()?;
         let keys = part.keys.keys().map(|key| layout::key_prefix(key));

@@ -1,4 +1,5 @@
-//! Stores values again as the setting for compression asks: before a rewrite, and for a member of an earlier release.
+//! Stores values again as the setting for compression asks: before a defragmentation, and for a member of an earlier
+//! release.
 
 use std::ops::Bound;
 
@@ -60,7 +61,7 @@ impl BaseReader {
 }
 
 impl Recoded {
-    /// Returns the bytes of the new rows, or of the value in the log that they stand for.
+    /// Returns the bytes of the new rows, or of the value in the WAL that they stand for.
     fn add(
         &mut self,
         base: &BaseReader,

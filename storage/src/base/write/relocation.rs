@@ -1,6 +1,6 @@
-//! Carries the values that are left in a log segment into `history`, so that the segment's file can go.
+//! Relocates the values that are left in a WAL segment into `history`, so that the segment's file can go.
 //!
-//! A value is carried once at most. So it is never written more often than if the flush had copied it.
+//! A value is relocated once at most. So it is never written more often than if the flush had copied it.
 
 use super::commit_size::commit_bytes;
 use super::history_rows::{self, Page};
@@ -70,7 +70,7 @@ impl Base {
         })
     }
 
-    /// Carries all values, in a base that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
+    /// Relocates all values, in a base that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
     pub(crate) fn relocate_all(&self) -> Result<(), Error> {
         self.files.find_retired()?;
         loop {

@@ -88,12 +88,12 @@ pub(crate) fn step(
     Ok((meta, report))
 }
 
-/// Moves the cursor of `before` towards `compacted` by about `rows_max` versions, and deletes the garbage of their keys.
-/// Each key is compacted at its revision in `oldest_retained`. `versions` is `OldVersions::Deleted`, which means all
-/// garbage, for every caller but `busy_gap.rs`.
+/// Moves the cursor of `before` towards `compacted` by about `rows_max` versions, and deletes the garbage of their
+/// keys. Each key is compacted at its revision in `oldest_retained`. Only `busy_gap.rs` limits the garbage by
+/// `versions`; all other callers pass `OldVersions::Deleted`, which includes every kind.
 ///
-/// Invariant: below the cursor, a key has only a single put, or versions written exactly at the compacted revision.
-/// A corrupt row of `index` is the exception.
+/// Invariant: below the cursor, each key has at most one version, unless its rows of `index` are corrupt. That version
+/// is a put, or was written exactly at the compacted revision.
 ///
 /// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
 /// page that redb's cache has evicted is not read and written again.

@@ -60,21 +60,22 @@ impl PendingChange<'_> {
 }
 
 impl Base {
-    /// Like `flush`, but with `LargeValues::Leave` large values stay in the WAL, whose segments become value files.
-    pub(crate) fn flush_with(
+    /// False if the WAL segments of this memtable cannot become value files, for example because one was deleted.
+    pub(in crate::base) fn may_leave_values(&self, part: &PartData) -> bool {
+        !self.files.is_closed_for(part.segment_lens.keys().copied())
+    }
+
+    /// Like `flush`, but leaves the large values in those segments of the WAL that are worth keeping as value files.
+    pub(in crate::base) fn flush_leaving_values(
         &self,
         part: &PartData,
         garbage: Garbage,
-        values: LargeValues,
     ) -> Result<FlushReport, Error> {
-        if self.files.is_closed_for(part.segment_lens.keys().copied()) || values == LargeValues::Copy {
-            return self.flush(part, garbage);
-        }
-
         let report = self.commit(|txn, meta| {
             txn.used_files.borrow_mut().admit(part, &self.files);
             flush::write(txn, meta, part, garbage, LargeValues::Leave, None)
         })?;
+
         self.prefetch_values(part);
         Ok(report)
     }

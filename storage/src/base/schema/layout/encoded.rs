@@ -1,4 +1,4 @@
-//! Rows of `history` whose value is encoded: compressed, or a difference from the key's next version.
+//! Rows of `history` whose value is encoded: compressed, or a delta from the key's next version.
 
 use super::{
     CHECKSUM_BYTES, COMPRESSED, DELTA, HistoryValue, SMALL_ROW_BYTES, is_chunk, push_head, push_varint,
@@ -11,12 +11,12 @@ use crate::api::types::{Revision, RevisionPair};
 /// What the first row of an encoded value says about it. `codec` has the format of the steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Encoding {
-    /// The version that a difference copies from; `None` for a compressed value.
+    /// The version that a delta copies from; `None` for a compressed value.
     pub(crate) next: Option<RevisionPair>,
     /// The length and the CRC-32 of the decoded value.
     pub(crate) len: u64,
     pub(crate) checksum: u32,
-    /// The length of the steps, in all pieces together.
+    /// The length of the steps, in all chunks together.
     pub(crate) steps_len: u64,
 }
 
@@ -30,7 +30,7 @@ impl Encoding {
         Ok(Encoding { next, len: fields.varint()?, checksum: fields.u32()?, steps_len: fields.varint()? })
     }
 
-    /// The first row of the value, with the first piece of its steps.
+    /// The first row of the value, with the first chunk of its steps.
     pub(crate) fn row(&self, key: &[u8], user_key: &[u8], chunk: &[u8]) -> Vec<u8> {
         sealed(key, SMALL_ROW_BYTES + user_key.len() + chunk.len(), |out| {
             self.push_head(out, user_key);
@@ -38,7 +38,7 @@ impl Encoding {
         })
     }
 
-    /// The length of that row without the piece.
+    /// The length of that row without the chunk.
     pub(crate) fn head_len(&self, user_key: &[u8]) -> usize {
         let mut head = Vec::with_capacity(SMALL_ROW_BYTES + user_key.len());
         self.push_head(&mut head, user_key);

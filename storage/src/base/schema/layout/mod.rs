@@ -299,7 +299,7 @@ pub(crate) fn not_found(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("{} is there, but looking it up does not find it", row_name(table, key)))
 }
 
-/// The error for a piece that belongs to no value or exceeds its value's length.
+/// The error for a chunk that belongs to no value or exceeds its value's length.
 pub(crate) fn belongs_nowhere(key: &[u8]) -> Error {
     Error::corrupt("history", format!("{} continues no value", row_name("history", key)))
 }

@@ -130,7 +130,8 @@ fn a_run_is_these_bytes() {
     assert!(read_index_row(&key, &row).unwrap().newest(at(2, 0)).is_err());
 }
 
-/// Crc and kind; 303 with everything; the deletion; 301 with its numbers; 300 with the same lease; 5·3, 5·0 and 2·1, each preceding.
+/// Crc and kind; 303 with everything; the deletion; 301 with its numbers; 300 with the same lease; 5·3, 5·0 and 2·1,
+/// each preceding.
 const RUN_INDEX: &str = concat!(
     "ff1c698703",
     "12ad02af0201ffffffffffffffffff0141",
