@@ -11,7 +11,7 @@ pub mod guards;
 mod handle;
 mod message;
 mod node;
-mod raft_lines;
+mod raft_logger;
 mod reads;
 mod records;
 mod shared_log;

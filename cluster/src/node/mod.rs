@@ -2,14 +2,14 @@
 
 mod catch_up;
 mod changes;
+mod divergence;
 mod flow;
-mod history;
-mod holds;
-mod notes;
+mod out_of_space;
 mod pace;
+mod piggyback;
+mod pins;
 mod proposals;
 mod ready;
-mod room;
 mod short_reads;
 mod syncs;
 mod votes;
@@ -26,15 +26,15 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::changes::AskedChange;
 use self::changes::RollCall;
-use self::holds::LogHolds;
-pub(crate) use self::holds::TransferStep;
 use self::pace::Pace;
+use self::pins::LogHolds;
+pub(crate) use self::pins::TransferStep;
 use self::proposals::Proposals;
 use self::syncs::Unsynced;
 use self::votes::Canvass;
 use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
-use crate::raft_lines;
+use crate::raft_logger;
 use crate::reads::PendingReads;
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
@@ -181,7 +181,7 @@ fn new_raft(settings: NodeSettings, store: &RaftStore) -> Result<RawNode<RaftSto
         max_committed_size_per_ready: 16 << 20,
         ..Config::default()
     };
-    let mut raw = RawNode::new(&config, store.clone(), &raft_lines::logger())?;
+    let mut raw = RawNode::new(&config, store.clone(), &raft_logger::logger())?;
     if store.table().voters().eq([settings.id]) {
         raw.campaign()?;
     }
@@ -370,13 +370,13 @@ impl RaftNode {
             MessageType::MsgHeartbeat => {
                 self.proposals.note_leader(message);
                 self.note_hold(message);
-                if notes::is_commit_everywhere(message) {
+                if piggyback::is_commit_everywhere(message) {
                     self.everywhere = message.commit;
                 }
             }
             MessageType::MsgHeartbeatResponse => {
                 self.note_hold(message);
-                self.reluctant.set(MemberId(message.from), notes::is_reluctant(message));
+                self.reluctant.set(MemberId(message.from), piggyback::is_reluctant(message));
                 self.note_presence(message);
             }
             _ => {}
@@ -386,20 +386,20 @@ impl RaftNode {
     fn add_notes(&self, message: &mut Message) {
         match message.msg_type {
             MessageType::MsgPropose => self.proposals.stamp(message, self.raw.raft.term),
-            MessageType::MsgReadIndex => notes::set_asked_in(message, self.raw.raft.term),
-            MessageType::MsgAppend => notes::set_sent_at(message, self.ticks as u64),
+            MessageType::MsgReadIndex => piggyback::set_asked_in(message, self.raw.raft.term),
+            MessageType::MsgAppend => piggyback::set_sent_at(message, self.ticks as u64),
             MessageType::MsgHeartbeat => {
-                notes::set_sent_at(message, self.ticks as u64);
-                notes::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
-                notes::set_is_commit_everywhere(message, message.commit <= self.everywhere);
+                piggyback::set_sent_at(message, self.ticks as u64);
+                piggyback::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
+                piggyback::set_is_commit_everywhere(message, message.commit <= self.everywhere);
                 self.holds.name_one(message, self.leads(), self.ticks);
             }
             MessageType::MsgHeartbeatResponse => {
-                notes::set_is_reluctant(message, self.reluctant.contains(self.settings.id));
+                piggyback::set_is_reluctant(message, self.reluctant.contains(self.settings.id));
                 self.holds.name_one(message, false, self.ticks);
             }
             MessageType::MsgRequestPreVoteResponse => {
-                notes::set_has_just_had_leader(message, self.has_just_had_leader())
+                piggyback::set_has_just_had_leader(message, self.has_just_had_leader())
             }
             MessageType::MsgReadIndexResp => {
                 message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))

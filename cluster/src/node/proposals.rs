@@ -10,7 +10,7 @@ use raft::prelude::{Entry, Message, MessageType};
 use storage::MemberId;
 
 use super::RaftNode;
-use super::notes::{self, LeaderTick};
+use super::piggyback::{self, LeaderTick};
 
 /// The election timeouts that a small proposal may be on its way.
 const AGE_ELECTIONS_MAX: usize = 3;
@@ -37,13 +37,13 @@ struct PassedFrame {
 
 impl Proposals {
     pub(super) fn note_leader(&mut self, message: &Message) {
-        self.heard = self.heard.max(notes::sent_at(message).unwrap_or_default());
+        self.heard = self.heard.max(piggyback::sent_at(message).unwrap_or_default());
     }
 
     /// Adds the echo, unless the leader of `term` has told no tick.
     pub(super) fn stamp(&self, proposal: &mut Message, term: u64) {
         if self.heard.term == term {
-            notes::set_echo(proposal, self.heard);
+            piggyback::set_echo(proposal, self.heard);
         }
     }
 
@@ -82,7 +82,7 @@ impl RaftNode {
     pub(super) fn take_proposal(&mut self, mut message: Message) {
         let Some(frame) = message.entries.pop().map(|entry| entry.data) else { return };
         let age_max = AGE_ELECTIONS_MAX * self.settings.election_ticks + self.travel_ticks(frame.len());
-        let is_late = notes::echo(&message).is_some_and(|echo| {
+        let is_late = piggyback::echo(&message).is_some_and(|echo| {
             echo.term != self.raw.raft.term || (self.ticks as u64).saturating_sub(echo.tick) > age_max as u64
         });
         if !is_late {

@@ -6,7 +6,7 @@
 
 use raft::prelude::{Message, MessageType};
 
-use super::{RaftNode, notes};
+use super::{RaftNode, piggyback};
 
 impl RaftNode {
     /// Takes the question of another member, as its leader.
@@ -23,7 +23,7 @@ impl RaftNode {
         let raft = &self.raw.raft;
         // Before its first commit, a leader does not know how far earlier leaders have committed.
         raft.commit_to_current_term()
-            && notes::asked_in(question) == Some(raft.term)
+            && piggyback::asked_in(question) == Some(raft.term)
             && self.view.table.majority(|id| id == self.settings.id || id.0 == question.from)
     }
 

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use raft::StateRole;
 use raft::prelude::{Message, MessageType};
 
-use super::{RaftNode, notes};
+use super::{RaftNode, piggyback};
 
 /// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
 /// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
@@ -95,7 +95,8 @@ impl RaftNode {
 
     /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.
     pub(super) fn count_pre_votes(&mut self) {
-        let is_failover = self.has_just_had_leader() && self.canvass.answers.values().all(notes::has_just_had_leader);
+        let is_failover =
+            self.has_just_had_leader() && self.canvass.answers.values().all(piggyback::has_just_had_leader);
         let raft = &mut self.raw.raft;
         let canvass = &mut self.canvass;
         if raft.leader_id != raft::INVALID_ID {

@@ -5,10 +5,10 @@
 
 mod absence;
 mod cut;
+mod out_of_space;
 mod outvoted;
 mod queue;
 mod read_ahead;
-mod room;
 mod terms;
 
 use std::collections::{BTreeMap, VecDeque};

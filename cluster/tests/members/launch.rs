@@ -17,11 +17,11 @@ use storage::log::Log;
 use storage::{Environment, Error, LogId, MemberDirectory, Options, Position};
 
 use crate::clock::TICKS_PER_SECOND;
-use crate::copies::StateCopy;
 use crate::flags::{Seat, ServerFlags};
 use crate::network::Network;
 use crate::peers::Peers;
 use crate::process::{Process, ProcessEnd};
+use crate::transfers::StateCopy;
 
 pub(crate) fn data_dir() -> &'static Path {
     Path::new("/data")

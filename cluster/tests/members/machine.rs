@@ -10,11 +10,11 @@ use storage::fs::sim::CrashStyle;
 use storage::{Environment, MemberId, Revision};
 
 use crate::clock::{MachineClock, SeededEntropy, WorldTime};
-use crate::copies::Transfer;
+use crate::entry_search::SeatSearch;
 use crate::flags::ServerFlags;
 use crate::launch::{Inquiry, NoStart, StartOrders};
 use crate::process::Process;
-use crate::seats::SeatSearch;
+use crate::transfers::Transfer;
 
 pub(crate) enum Phase {
     Off,

@@ -17,9 +17,9 @@
 
 mod callers;
 mod clock;
-mod copies;
 mod corruption;
 mod duties;
+mod entry_search;
 mod faults;
 mod flags;
 mod last_copy;
@@ -33,10 +33,10 @@ mod operator;
 mod peers;
 mod process;
 mod scenarios;
-mod seats;
 mod second_cluster;
 mod supervisor;
 mod threads;
+mod transfers;
 mod volumes;
 mod world;
 mod wrong_disks;

@@ -7,13 +7,13 @@ use cluster::guards::identity::PeerGreeting;
 use storage::data_dir::inspect;
 
 use crate::clock::ELECTION;
-use crate::copies::{Transfer, TransferStep};
 use crate::duties::Answer;
+use crate::entry_search::SeatSearch;
 use crate::launch::{Fetched, Inquiry, Launch, NoStart, StartOrders, data_dir};
 use crate::machine::{Condition, Phase};
 use crate::network::Address;
 use crate::process::{Process, ProcessEnd};
-use crate::seats::SeatSearch;
+use crate::transfers::{Transfer, TransferStep};
 use crate::world::World;
 
 /// The pause before a member asks for a copy.

@@ -3,6 +3,7 @@
 mod absence_log;
 pub(super) mod backup_reports;
 pub(super) mod displacement;
+mod entry_changes;
 mod erasure;
 pub(super) mod gate;
 pub(super) mod growth;
@@ -22,7 +23,6 @@ mod promotion;
 pub(super) mod readiness;
 mod renewals;
 pub(super) mod roll_call;
-mod seat_changes;
 pub(super) mod single;
 pub(super) mod state_comparison;
 pub(super) mod tasks;

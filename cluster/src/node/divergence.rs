@@ -10,7 +10,7 @@ use raft::prelude::{Entry, Message, MessageType};
 use storage::data_dir::StartBan;
 use tracing::{error, warn};
 
-use super::{Departure, RaftNode, notes};
+use super::{Departure, RaftNode, piggyback};
 
 impl Departure {
     /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
@@ -35,7 +35,7 @@ impl RaftNode {
         let contradiction = match message.msg_type {
             MessageType::MsgHeartbeat => {
                 let own = log.term(message.commit).ok().filter(|term| *term > 0);
-                let is_other = own.zip(notes::committed_term(message)).is_some_and(|(own, told)| own != told);
+                let is_other = own.zip(piggyback::committed_term(message)).is_some_and(|(own, told)| own != told);
                 // The leader names only entries that this member has confirmed.
                 return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
             }

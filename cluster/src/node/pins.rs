@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use raft::prelude::Message;
 use storage::MemberId;
 
-use super::{RaftNode, TICKS_PER_HEARTBEAT, notes};
+use super::{RaftNode, TICKS_PER_HEARTBEAT, piggyback};
 
 /// The election timeouts that a hold lasts after another member named it, or after the fetcher was last heard.
 const NAMED_ELECTIONS: usize = 3;
@@ -64,7 +64,7 @@ impl LogHolds {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, hold)| leads || hold.is_own(self.now));
         if let Some((id, hold)) = turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
-            notes::set_hold(message, *id, hold.index);
+            piggyback::set_hold(message, *id, hold.index);
         }
     }
 
@@ -95,7 +95,7 @@ impl RaftNode {
     }
 
     pub(super) fn note_hold(&mut self, message: &Message) {
-        if let Some((id, index)) = notes::hold(message).filter(|(id, _)| *id != self.settings.id) {
+        if let Some((id, index)) = piggyback::hold(message).filter(|(id, _)| *id != self.settings.id) {
             let until = self.holds.now + NAMED_ELECTIONS * self.settings.election_ticks;
             self.holds.raise(id, index).named_until = until;
         }
