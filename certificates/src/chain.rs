@@ -74,8 +74,8 @@ impl<'a> PresentedChain<'a> {
         purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let place = trusted.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
-        let root = place.and_then(|place| trusted.certificates.get(place)).ok_or(CertificateError::UnknownIssuer)?;
+        let index = trusted.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
+        let root = index.and_then(|index| trusted.certificates.get(index)).ok_or(CertificateError::UnknownIssuer)?;
         let root = ParsedCertificate::parse(root)?;
 
         // From the top down.
@@ -85,7 +85,7 @@ impl<'a> PresentedChain<'a> {
         check_trusted(&root, &below, now)?;
 
         // Each issuer, with the certificates below it.
-        let tails = (0..below.len()).map(|place| below.split_at(place).1);
+        let tails = (0..below.len()).map(|index| below.split_at(index).1);
         for (issuer, below) in [&root].into_iter().chain(below.iter().copied()).zip(tails) {
             check_issuer(issuer, below, purpose)?;
         }

@@ -101,7 +101,7 @@ impl NameConstraints {
 
     /// Checks the other constraints on the certificates below the CA, the end entity last.
     pub(crate) fn check(&self, below: &[&ParsedCertificate<'_>]) -> Result<(), NameError> {
-        for (place, certificate) in below.iter().enumerate() {
+        for (index, certificate) in below.iter().enumerate() {
             if let Some(name) = certificate.alt_names.iter().find(|name| !names::is_comparable(name)) {
                 return Err(NameError::Incomparable(form(name)));
             }
@@ -118,7 +118,7 @@ impl NameConstraints {
             let subject = GeneralName::DirectoryName(certificate.subject.clone());
             let mut names: Vec<_> = certificate.alt_names.iter().filter(|name| !is_for_webpki(name)).collect();
             // An empty subject is exempt, and so is that of a CA which only changes its key.
-            let is_end_entity = place + 1 == below.len();
+            let is_end_entity = index + 1 == below.len();
             if !certificate.subject.is_empty() && (is_end_entity || !certificate.is_self_issued()) {
                 names.push(&subject);
             }

@@ -25,27 +25,26 @@ impl From<Malformed> for Error {
 
 /// The dates and the purpose of the first certificate are checked before webpki runs, so those errors are about a CA.
 pub(crate) fn of_webpki(error: webpki::Error) -> Error {
-    use webpki::Error as Found;
+    use webpki::Error as WebpkiError;
     match error {
-        Found::CertExpired { .. } | Found::InvalidCertValidity => CertificateError::Expired.into(),
-        Found::CertNotValidYet { .. } => CertificateError::NotValidYet.into(),
-        Found::UnknownIssuer => CertificateError::UnknownIssuer.into(),
-        Found::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
-        Found::CaUsedAsEndEntity => {
+        WebpkiError::CertExpired { .. } | WebpkiError::InvalidCertValidity => CertificateError::Expired.into(),
+        WebpkiError::CertNotValidYet { .. } => CertificateError::NotValidYet.into(),
+        WebpkiError::UnknownIssuer => CertificateError::UnknownIssuer.into(),
+        WebpkiError::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
+        WebpkiError::CaUsedAsEndEntity => {
             refuse("it is the certificate of an authority, and not itself among the trusted ones")
         }
-        Found::UnsupportedSignatureAlgorithmContext(_) | Found::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            refuse(
-                "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521, or RSA-PSS with a salt of another length than its hash",
-            )
-        }
-        Found::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
-        Found::PathLenConstraintViolated | Found::MaximumPathDepthExceeded => {
+        WebpkiError::UnsupportedSignatureAlgorithmContext(_)
+        | WebpkiError::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => refuse(
+            "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521, or RSA-PSS with a salt of another length than its hash",
+        ),
+        WebpkiError::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
+        WebpkiError::PathLenConstraintViolated | WebpkiError::MaximumPathDepthExceeded => {
             refuse("its chain is longer than an authority allows")
         }
-        Found::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
-        Found::UnsupportedCriticalExtension => refuse(UNKNOWN_EXTENSION),
-        Found::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
+        WebpkiError::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
+        WebpkiError::UnsupportedCriticalExtension => refuse(UNKNOWN_EXTENSION),
+        WebpkiError::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
         _ => refuse("it is malformed, or breaks a rule of its authority; `openssl verify -x509_strict` may say which"),
     }
 }

@@ -67,9 +67,8 @@ impl RevocationList {
         let signed = SignedObject::parse(bytes).map_err(|_| RevocationError::Malformed)?;
         let body: ListBody<'_> = signed.body.decode_as().map_err(|_| RevocationError::Malformed)?;
 
-        let mut authorities = trusted.certificates.iter().filter_map(|one| ParsedCertificate::parse(one).ok());
-        let signer =
-            authorities.find(|one| is_list_signed_by(&signed, &one.key)).ok_or(RevocationError::UnknownSigner)?;
+        let mut cas = trusted.certificates.iter().filter_map(|one| ParsedCertificate::parse(one).ok());
+        let signer = cas.find(|one| is_list_signed_by(&signed, &one.key)).ok_or(RevocationError::UnknownSigner)?;
         let list = RevocationList {
             signer: signer.body.key.value().to_vec(),
             issued: body.this_update.to_date_time(),

@@ -64,14 +64,14 @@ impl TrustedCertificates {
         let mut certificates = Vec::new();
         let mut anchors = Vec::new();
         let mut skipped = Vec::new();
-        for (place, certificate) in all.into_iter().enumerate() {
+        for (index, certificate) in all.into_iter().enumerate() {
             SignedObject::parse(&certificate)?;
             match anchor(&certificate) {
                 Ok(anchor) => {
                     anchors.push(anchor);
                     certificates.push(certificate);
                 }
-                Err(malformed) => skipped.push((place + 1, malformed)),
+                Err(malformed) => skipped.push((index + 1, malformed)),
             }
         }
 

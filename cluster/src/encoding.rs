@@ -18,11 +18,11 @@ pub(crate) fn encode(value: &impl Serialize, out: &mut Vec<u8>) {
     bincode::serde::encode_into_std_write(value, out, config()).expect("writing to memory cannot fail");
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(place: &str, bytes: &[u8]) -> Result<T, Error> {
+pub(crate) fn decode<T: DeserializeOwned>(location: &str, bytes: &[u8]) -> Result<T, Error> {
     match bincode::serde::decode_from_slice(bytes, config()) {
         Ok((value, used)) if used == bytes.len() => Ok(value),
-        Ok((_, used)) => Err(Error::corrupt(place, format!("{used} of {} bytes are known", bytes.len()))),
-        Err(error) => Err(Error::corrupt(place, error.to_string())),
+        Ok((_, used)) => Err(Error::corrupt(location, format!("{used} of {} bytes are known", bytes.len()))),
+        Err(error) => Err(Error::corrupt(location, error.to_string())),
     }
 }
 
@@ -48,18 +48,18 @@ impl PacketReader {
 
     /// The next value, if its packet is whole. Errors: `Corrupt`, also for a packet above `bytes_max`.
     pub fn take<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<Option<T>, Error> {
-        const PLACE: &str = "a packet of another member";
+        const LOCATION: &str = "a packet of another member";
         let Some((mut head, rest)) = self.0.split_at_checked(HEAD_LEN) else { return Ok(None) };
         let len = head.get_u32_le() as usize;
         let checksum = head.get_u32_le();
         if len > bytes_max {
-            return Err(Error::corrupt(PLACE, format!("{len} bytes, {bytes_max} allowed")));
+            return Err(Error::corrupt(LOCATION, format!("{len} bytes, {bytes_max} allowed")));
         }
         let Some(content) = rest.get(..len) else { return Ok(None) };
         if crc32fast::hash(content) != checksum {
-            return Err(Error::corrupt(PLACE, "its checksum is wrong"));
+            return Err(Error::corrupt(LOCATION, "its checksum is wrong"));
         }
-        let value = decode(PLACE, content)?;
+        let value = decode(LOCATION, content)?;
         self.0.advance(HEAD_LEN + len);
         if self.0.is_empty() {
             // A stream must not keep the memory of its largest packet.

@@ -33,12 +33,12 @@ const READER_IDLE: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct ClusterHandle {
     inputs: mpsc::Sender<NodeInput>,
-    told: Arc<Told>,
-    seat: Arc<NodeSeat>,
+    shared: Arc<SharedState>,
+    cell: Arc<NodeCell>,
 }
 
 /// The node, for one user at a time.
-struct NodeSeat {
+struct NodeCell {
     /// `None` once the member has ended.
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
     /// Inputs that the thread has yet to handle. No other input overtakes them.
@@ -53,7 +53,7 @@ struct NodeSeat {
 }
 
 /// The part that the thread and the handles share.
-struct Told {
+struct SharedState {
     store: RaftStore,
     view: watch::Sender<ClusterView>,
     departure: watch::Sender<Option<Departure>>,
@@ -66,7 +66,7 @@ struct Told {
 }
 
 struct ThreadSurroundings {
-    told: Arc<Told>,
+    shared: Arc<SharedState>,
     send: Box<dyn FnMut(MemberId, Vec<PeerMessage>) -> bool + Send>,
     committed: Position,
     /// The reader of old entries ends with this.
@@ -89,10 +89,10 @@ impl Surroundings for ThreadSurroundings {
     }
 
     fn changed(&mut self, view: &ClusterView) {
-        let is_new = self.told.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != *view);
-        let committed = self.told.store.committed();
+        let is_new = self.shared.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != *view);
+        let committed = self.shared.store.committed();
         if std::mem::replace(&mut self.committed, committed) != committed || is_new {
-            self.told.wake.get().iter().for_each(|wake| wake());
+            self.shared.wake.get().iter().for_each(|wake| wake());
         }
     }
 }
@@ -111,7 +111,7 @@ impl ClusterHandle {
         let (writes, to_write) = channel();
         let reader = OldEntryReader::new(store.clone());
         let of_writer = store.clone();
-        let told = Arc::new(Told {
+        let shared = Arc::new(SharedState {
             store,
             view,
             departure: watch::Sender::new(None),
@@ -123,63 +123,63 @@ impl ClusterHandle {
             reluctant: node.reluctant.clone(),
         });
         let around = ThreadSurroundings {
-            told: Arc::clone(&told),
+            shared: Arc::clone(&shared),
             send: Box::new(send),
             committed: Position(0),
             orders,
             writes,
         };
         let node = Mutex::new(Some((node, around)));
-        let seat = Arc::new(NodeSeat {
+        let cell = Arc::new(NodeCell {
             node,
             queued: AtomicUsize::new(0),
             overflow: Mutex::default(),
             proposals: Mutex::default(),
             ticker: Mutex::default(),
         });
-        let reports_to = Arc::downgrade(&seat);
+        let reports_to = Arc::downgrade(&cell);
         spawn("raft-writer", move || write_log(&of_writer, &to_write, &reports_to))?;
 
-        let of_thread = Arc::clone(&seat);
+        let of_thread = Arc::clone(&cell);
         spawn("raft", move || run(&of_thread, received))?;
 
-        let of_reader = Arc::downgrade(&seat);
+        let of_reader = Arc::downgrade(&cell);
         spawn("raft-reader", move || read_old_entries(reader, &ordered, &of_reader))?;
-        Ok(ClusterHandle { inputs, told, seat })
+        Ok(ClusterHandle { inputs, shared, cell })
     }
 
     /// The member's copy of the log.
     pub fn store(&self) -> &RaftStore {
-        &self.told.store
+        &self.shared.store
     }
 
     /// The view, now and as it changes.
     pub fn view(&self) -> watch::Receiver<ClusterView> {
-        self.told.view.subscribe()
+        self.shared.view.subscribe()
     }
 
     /// Resolves when the member cannot go on. One write of entries that it never confirmed may still be running.
     pub async fn departed(&self) -> Departure {
-        let mut departure = self.told.departure.subscribe();
+        let mut departure = self.shared.departure.subscribe();
         let found = departure.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         found.expect("`self` has the sender")
     }
 
     /// Ends the member for a reason that was found outside.
     pub fn depart(&self, departure: Departure) {
-        self.told.departure.send_replace(Some(departure));
+        self.shared.departure.send_replace(Some(departure));
     }
 
     /// One tick has passed.
     pub async fn tick(&self) {
-        self.give(NodeInput::Tick).await;
+        self.submit(NodeInput::Tick).await;
     }
 
     /// Has the thread tick by itself, once per `period`, until the future is dropped.
     #[doc(hidden)]
     pub async fn keep_time(self, clock: Arc<dyn Clock>, period: Duration) {
         let ticker = Arc::new(Mutex::new(Ticker::new(clock, period)));
-        *self.seat.ticker.lock() = Arc::downgrade(&ticker);
+        *self.cell.ticker.lock() = Arc::downgrade(&ticker);
 
         self.tick().await;
         std::future::pending::<()>().await;
@@ -187,38 +187,38 @@ impl ClusterHandle {
 
     /// Delivers the message of another member.
     pub async fn deliver(&self, from: MemberId, message: PeerMessage) {
-        self.give(NodeInput::Message(from, message)).await;
+        self.submit(NodeInput::Message(from, message)).await;
     }
 
     /// Says that the connection to a member has broken. If that is the leader, a waiting write is proposed again at once.
     pub fn report_broken_link(&self, to: MemberId) {
         if self.standing().leader == Some(to) {
-            self.give_surely(NodeInput::LinkBroken);
-            self.told.broken_links.fetch_add(1, Ordering::SeqCst);
+            self.submit_without_waiting(NodeInput::LinkBroken);
+            self.shared.broken_links.fetch_add(1, Ordering::SeqCst);
         }
     }
 
     /// Lets the committer have several frames in flight. A member of 0.2.0 would end at one that is out of order.
     pub fn allow_several_frames(&self, is_allowed: bool) {
-        self.told.takes_several_frames.store(is_allowed, Ordering::Relaxed);
+        self.shared.takes_several_frames.store(is_allowed, Ordering::Relaxed);
     }
 
     /// Sets [`Colleagues::lease_grace`].
     #[doc(hidden)]
     pub fn set_lease_grace(&self, grace: Duration) {
-        *self.told.lease_grace.lock() = grace;
+        *self.shared.lease_grace.lock() = grace;
     }
 
     /// The highest term that this member has heard of. The view shows a term only after its fsync.
     #[doc(hidden)]
     pub fn newest_term(&self) -> u64 {
-        self.told.newest_term.load(Ordering::SeqCst)
+        self.shared.newest_term.load(Ordering::SeqCst)
     }
 
     /// The members that avoid the leadership. Add this one to make it do so.
     #[doc(hidden)]
     pub fn reluctant(&self) -> &ReluctantMembers {
-        &self.told.reluctant
+        &self.shared.reluctant
     }
 
     /// Changes a member, if this one leads. Answers the committed table.
@@ -234,71 +234,71 @@ impl ClusterHandle {
 
     async fn ask_for(&self, asked: AskedChange) -> Result<MemberTable, ChangeRefusal> {
         let (reply, outcome) = oneshot::channel();
-        self.give(NodeInput::Change(asked, reply)).await;
+        self.submit(NodeInput::Change(asked, reply)).await;
         outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
     }
 
     /// Begins to hand the leadership over, to the most advanced member if none is named. The view shows the result.
     pub async fn hand_over(&self, to: Option<MemberId>) {
-        self.give(NodeInput::HandOver(to)).await;
+        self.submit(NodeInput::HandOver(to)).await;
     }
 
     /// Keeps the log from the committed position on, until a member that fetches the state has caught up.
     /// [`ClusterHandle::begin_transfer`] also lets go of it if the transfer fails.
     pub async fn hold_for(&self, id: MemberId) {
-        self.give(NodeInput::HoldFor(id)).await;
+        self.submit(NodeInput::PinFor(id)).await;
     }
 
     /// Gives the database file up for good, keeps log, term and vote, and ends the member as [`Departure::Behind`]. Every
     /// later start needs the state of another member. The only voter ends as [`Departure::Failed`] instead.
     pub fn start_over(&self, reason: impl Into<String>) {
-        self.give_surely(NodeInput::StartOver(reason.into()));
+        self.submit_without_waiting(NodeInput::StartOver(reason.into()));
     }
 
     /// True while the volume has no room for the log. The view shows no leader meanwhile.
     pub fn is_out_of_room(&self) -> bool {
-        self.told.store.is_out_of_room()
+        self.shared.store.is_out_of_space()
     }
 
     /// Frees the log's tail, its holds included, on a volume on which the database file has no room. Members that lag
     /// have to fetch the state then. A log without room does this by itself.
     pub fn shed_log(&self) {
-        self.give_surely(NodeInput::ShedLog);
+        self.submit_without_waiting(NodeInput::ShedLog);
     }
 
-    /// As `give`, without waiting. For rare inputs only.
-    pub(crate) fn give_surely(&self, input: NodeInput) {
+    /// As `submit`, without waiting. For rare inputs only.
+    pub(crate) fn submit_without_waiting(&self, input: NodeInput) {
         match self.inputs.try_reserve() {
-            Ok(place) => self.enqueue(place, input),
-            Err(_) => self.seat.overflow.lock().push(input),
+            Ok(slot) => self.enqueue(slot, input),
+            Err(_) => self.cell.overflow.lock().push(input),
         }
     }
 
-    pub(crate) async fn give(&self, input: NodeInput) {
+    pub(crate) async fn submit(&self, input: NodeInput) {
         // `departed` tells why the thread is gone.
         if let Some(input) = self.try_here(input)
-            && let Ok(place) = self.inputs.reserve().await
+            && let Ok(slot) = self.inputs.reserve().await
         {
-            self.enqueue(place, input);
+            self.enqueue(slot, input);
         }
     }
 
-    fn enqueue(&self, place: mpsc::Permit<'_, NodeInput>, input: NodeInput) {
-        self.seat.queued.fetch_add(1, Ordering::SeqCst);
-        place.send(input);
+    fn enqueue(&self, slot: mpsc::Permit<'_, NodeInput>, input: NodeInput) {
+        self.cell.queued.fetch_add(1, Ordering::SeqCst);
+        slot.send(input);
     }
 
     /// Handles an input without blocking, or returns it.
     fn try_here(&self, input: NodeInput) -> Option<NodeInput> {
-        let Some(mut seated) = self.seat.node.try_lock() else { return Some(input) };
-        let is_idle = self.seat.queued.load(Ordering::SeqCst) == 0;
-        if !is_idle || !seated.as_ref().is_some_and(|(node, _)| node.needs_no_disk(&input)) {
+        let Some(mut running) = self.cell.node.try_lock() else { return Some(input) };
+        let is_idle = self.cell.queued.load(Ordering::SeqCst) == 0;
+        if !is_idle || !running.as_ref().is_some_and(|(node, _)| node.needs_no_disk(&input)) {
             return Some(input);
         }
 
         // The ticks that have passed before a message are no silence after it.
-        let ticks = self.seat.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
-        work_on(&mut seated, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
+        let ticks = self.cell.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
+        work_on(&mut running, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
         None
     }
 }
@@ -309,24 +309,24 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> 
 }
 
 /// Syncs the log beside raft. It keeps the node alive only while it reports.
-fn write_log(store: &RaftStore, orders: &Receiver<()>, seat: &Weak<NodeSeat>) {
+fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     while orders.recv().is_ok() {
         store.write_ordered();
 
-        let Some(seat) = seat.upgrade() else { return };
-        work_on(&mut seat.node.lock(), [NodeInput::Written]);
+        let Some(cell) = cell.upgrade() else { return };
+        work_on(&mut cell.node.lock(), [NodeInput::Written]);
     }
 }
 
 /// Fulfils the node's orders. It keeps the node alive only while it reports.
-fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, seat: &Weak<NodeSeat>) {
+fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, cell: &Weak<NodeCell>) {
     while let Ok(mut first) = orders.recv() {
         loop {
             reader.read(first);
 
-            let Some(seat) = seat.upgrade() else { return };
-            work_on(&mut seat.node.lock(), [NodeInput::EntriesRead]);
-            drop(seat);
+            let Some(cell) = cell.upgrade() else { return };
+            work_on(&mut cell.node.lock(), [NodeInput::EntriesRead]);
+            drop(cell);
 
             let Ok(next) = orders.recv_timeout(READER_IDLE) else { break };
             first = next;
@@ -336,37 +336,37 @@ fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, seat: &W
 }
 
 /// Handles inputs. Drops the node if the member has ended.
-fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
-    seated.take_if(|(_, around)| around.told.departure.borrow().is_some());
-    let Some((node, around)) = seated else { return };
+fn work_on(running: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
+    running.take_if(|(_, around)| around.shared.departure.borrow().is_some());
+    let Some((node, around)) = running else { return };
 
     let handled = inputs.into_iter().try_for_each(|input| node.handle(input));
-    around.told.newest_term.fetch_max(node.raw.raft.term, Ordering::SeqCst);
+    around.shared.newest_term.fetch_max(node.raw.raft.term, Ordering::SeqCst);
     if let Err(departure) = handled.and_then(|()| node.advance(around)) {
-        around.told.departure.send_replace(Some(departure));
-        *seated = None;
+        around.shared.departure.send_replace(Some(departure));
+        *running = None;
     }
 }
 
 /// Handles the inputs that may wait for the disk, and those that found the node busy.
-fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
+fn run(cell: &NodeCell, mut inputs: mpsc::Receiver<NodeInput>) {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut batch = Vec::new();
     loop {
-        let mut seated = seat.node.lock();
-        seat.queued.fetch_sub(batch.len(), Ordering::SeqCst);
+        let mut running = cell.node.lock();
+        cell.queued.fetch_sub(batch.len(), Ordering::SeqCst);
         // The time that this member hung is no silence of the others.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
-        batch.append(&mut seat.overflow.lock());
-        batch.append(&mut seat.proposals.lock());
+        batch.append(&mut cell.overflow.lock());
+        batch.append(&mut cell.proposals.lock());
 
-        let ticker = seat.ticker.lock().upgrade();
+        let ticker = cell.ticker.lock().upgrade();
         let ticks = ticker.as_ref().map_or(0, |ticker| ticker.lock().take_due());
-        work_on(&mut seated, (0..ticks).map(|_| NodeInput::Tick).chain(batch.drain(..)));
-        let Some((node, _)) = &*seated else { return };
+        work_on(&mut running, (0..ticks).map(|_| NodeInput::Tick).chain(batch.drain(..)));
+        let Some((node, _)) = &*running else { return };
         let timeout = ticker.map(|ticker| ticker.lock().plan(node.ticks_to_sleep()));
-        drop(seated);
+        drop(running);
 
         let mut receive = || inputs.poll_recv_many(&mut Context::from_waker(&waker), &mut batch, INPUTS_MAX);
         let mut received = receive();
@@ -390,47 +390,47 @@ impl Wake for Unpark {
 
 impl Colleagues for ClusterHandle {
     fn standing(&self) -> Standing {
-        self.told.view.borrow().standing
+        self.shared.view.borrow().standing
     }
 
     fn starts(&self) -> u64 {
-        self.told.store.hard().starts
+        self.shared.store.hard().starts
     }
 
     fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
-        drop(self.told.wake.set(wake));
+        drop(self.shared.wake.set(wake));
     }
 
     fn propose(&self, frame: Bytes) {
         let Some(input) = self.try_here(NodeInput::Propose(frame)) else { return };
-        self.seat.proposals.lock().push(input);
+        self.cell.proposals.lock().push(input);
         // A full queue wakes the thread too.
-        if let Ok(place) = self.inputs.try_reserve() {
-            self.enqueue(place, NodeInput::Wake);
+        if let Ok(slot) = self.inputs.try_reserve() {
+            self.enqueue(slot, NodeInput::Wake);
         }
     }
 
     fn withdraw_proposals(&self) {
-        self.seat.proposals.lock().clear();
+        self.cell.proposals.lock().clear();
     }
 
     fn takes_several_frames(&self) -> bool {
-        self.told.takes_several_frames.load(Ordering::Relaxed)
+        self.shared.takes_several_frames.load(Ordering::Relaxed)
     }
 
     fn broken_links(&self) -> u64 {
-        self.told.broken_links.load(Ordering::SeqCst)
+        self.shared.broken_links.load(Ordering::SeqCst)
     }
 
     fn lease_grace(&self) -> Duration {
-        *self.told.lease_grace.lock()
+        *self.shared.lease_grace.lock()
     }
 
     fn read_index(&self) -> ReadIndex {
         let handle = self.clone();
         let (reply, index) = oneshot::channel();
         Box::pin(async move {
-            handle.give(NodeInput::Read(reply)).await;
+            handle.submit(NodeInput::Read(reply)).await;
             index.await.map_err(|_| Error::Stopped)
         })
     }
@@ -457,7 +457,7 @@ mod tests {
         let (wake, woken) = std::sync::mpsc::channel();
         handle.on_change(Box::new(move || drop(wake.send(String::new()))));
         // The thread holds this lock while it waits for the disk.
-        let hanging = handle.seat.node.lock();
+        let hanging = handle.cell.node.lock();
         handle.propose("given up".into());
         handle.propose("given up too".into());
         handle.withdraw_proposals();

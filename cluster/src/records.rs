@@ -18,7 +18,7 @@ const FORMAT: u8 = 2;
 const READ_BYTES: usize = 1 << 20;
 /// The room that stays free in the last file, for the point that lets a full log shrink.
 const RESERVE_BYTES: usize = 4096;
-pub(crate) const PLACE: &str = "the log of this member";
+pub(crate) const LOCATION: &str = "the log of this member";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RaftRecord {
@@ -145,7 +145,7 @@ impl RecordLog {
             });
         }
         if reserve == Reserve::Kept {
-            self.make_room(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
+            self.make_space(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
         }
         let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
         let position = append(&mut self.log, &mut frame, self.digest).map_err(plain_error)?;
@@ -155,11 +155,11 @@ impl RecordLog {
     }
 
     /// Errors: `NoSpace` if the frame that was refused last would be refused again.
-    pub(crate) fn make_room_for_refused(&mut self) -> Result<(), Error> {
-        self.make_room(self.refused_bytes)
+    pub(crate) fn make_space_for_refused(&mut self) -> Result<(), Error> {
+        self.make_space(self.refused_bytes)
     }
 
-    fn make_room(&mut self, frame_bytes: usize) -> Result<(), Error> {
+    fn make_space(&mut self, frame_bytes: usize) -> Result<(), Error> {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
@@ -174,8 +174,8 @@ impl RecordLog {
     }
 
     /// True if a whole file lies before a frame; `None` stands for the next frame.
-    pub(crate) fn has_file_before(&self, place: Option<Position>) -> bool {
-        let start_of_its_file = self.log.digest_near(place.unwrap_or(self.log.end()));
+    pub(crate) fn has_file_before(&self, frame_position: Option<Position>) -> bool {
+        let start_of_its_file = self.log.digest_near(frame_position.unwrap_or(self.log.end()));
         start_of_its_file.is_some_and(|(start, _)| start > self.log.first())
     }
 
@@ -199,9 +199,9 @@ pub(crate) fn decode_frame(stored: &StoredFrame) -> Result<Vec<RaftRecord>, Erro
     for record in Frame::decode(&stored.bytes)?.records {
         if !(1..=FORMAT).contains(&record.kind) {
             let reason = format!("it has format {}, this release reads formats up to {FORMAT}", record.kind);
-            return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
+            return Err(Error::Io { doing: format!("reading {LOCATION}"), reason });
         }
-        records.push(decode(PLACE, &record.payload)?);
+        records.push(decode(LOCATION, &record.payload)?);
     }
     Ok(records)
 }

@@ -58,7 +58,7 @@ impl Log for SharedLog {
 
     /// An entry differs from its frame only in the stamp and the checksums.
     fn place_of(&self, position: Position) -> Option<FramePlace> {
-        self.store.content_place(position.0)
+        self.store.content_location(position.0)
     }
 
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {

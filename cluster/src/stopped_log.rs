@@ -6,7 +6,7 @@
 use raft::Storage;
 use storage::{Error, LogId, Position, Revision, StoppedMember};
 
-use crate::records::PLACE;
+use crate::records::LOCATION;
 use crate::shared_log::SharedLog;
 use crate::store::RaftStore;
 use crate::table::LOG_VERSION;
@@ -35,7 +35,7 @@ impl StoppedLog {
         let store = RaftStore::open(member.records()?)?;
         // Data that the member has given up may be the only copy of writes that the others have lost.
         store.overlook_outvoting();
-        let unreadable = |error: raft::Error| Error::corrupt(PLACE, error.to_string());
+        let unreadable = |error: raft::Error| Error::corrupt(LOCATION, error.to_string());
         let last = store.last_index().map_err(unreadable)?;
         let mut log = SharedLog { id: LogId(cluster), store: store.clone(), member: None };
         let mut is_only_voter = true;
@@ -44,7 +44,7 @@ impl StoppedLog {
             let table = store.table();
             if table.log_version > LOG_VERSION {
                 let reason = format!("it has log version {}, this release knows {LOG_VERSION}", table.log_version);
-                return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
+                return Err(Error::Io { doing: format!("reading {LOCATION}"), reason });
             }
             is_only_voter &= table.voters().eq([id]);
             Ok(())

@@ -96,8 +96,8 @@ impl MemberTable {
     }
 
     /// True if the condition holds for more than half of the voters.
-    pub fn majority(&self, holds: impl Fn(MemberId) -> bool) -> bool {
-        2 * self.voters().filter(|id| holds(*id)).count() > self.voters().count()
+    pub fn majority(&self, condition: impl Fn(MemberId) -> bool) -> bool {
+        2 * self.voters().filter(|id| condition(*id)).count() > self.voters().count()
     }
 
     /// A member's publication, if it was ever started.
@@ -162,7 +162,7 @@ impl MemberTable {
     }
 
     /// The changes that raft needs to get from this table to the next.
-    pub(crate) fn steps_to(&self, next: &MemberTable) -> Vec<ConfChange> {
+    pub(crate) fn conf_changes_to(&self, next: &MemberTable) -> Vec<ConfChange> {
         let role = |table: &MemberTable, id| match table.members.get(id) {
             None => ConfChangeType::RemoveNode,
             Some(row) if row.is_learner => ConfChangeType::AddLearnerNode,

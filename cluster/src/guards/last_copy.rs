@@ -64,9 +64,9 @@ impl SnapshotReceiver<'_> {
     pub fn install(
         self,
         point: LogPoint,
-        pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+        chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
     ) -> Result<(), Error> {
-        self.directory.receive(pieces, |position: Position| {
+        self.directory.receive(chunks, |position: Position| {
             if position.0 != point.index {
                 let reason = format!("the state was announced for {}", point.index);
                 return Err(Error::LogMismatch { position, reason });

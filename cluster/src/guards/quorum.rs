@@ -11,7 +11,7 @@ const LEAVING_ELECTIONS: u32 = 5;
 
 /// The leader's permissions to step out for a snapshot transfer, one member at a time.
 #[derive(Debug, Default)]
-pub struct LeaveDesk {
+pub struct LeavePermits {
     term: u64,
     /// A member may be on its way out until then.
     closed_until: Duration,
@@ -30,13 +30,13 @@ pub struct LeaveRequest {
     pub election: Duration,
 }
 
-impl LeaveDesk {
+impl LeavePermits {
     /// True if all other voters are healthy, are a quorum, and none has just been allowed to step out.
     pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
         if self.term != request.term {
             // The last leader may have given a permission.
-            *self = LeaveDesk { term: request.term, closed_until: leaving_until };
+            *self = LeavePermits { term: request.term, closed_until: leaving_until };
         }
 
         let can_be_spared =

@@ -13,7 +13,7 @@ use storage::{Error, LogId, MemberId, Position};
 use super::defect::{Defect, keep_files, store_departure};
 use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use super::identity::{Claim, Kinship, Mismatch, PeerGreeting, PeerRefusal, Reception, ServerIdentity};
-use super::quorum::{LeaveDesk, LeaveRequest};
+use super::quorum::{LeavePermits, LeaveRequest};
 use super::reluctant::ReluctantMembers;
 use crate::records::LogPoint;
 use crate::tests::simulation::new_store;
@@ -51,7 +51,7 @@ fn server(token: &str, name: &str) -> ServerIdentity {
 }
 
 fn table() -> MemberTable {
-    let founders = MemberTable::founding([A, B, C, REMOVED].map(|id| (id, urls(id))));
+    let initial_members = MemberTable::founding([A, B, C, REMOVED].map(|id| (id, urls(id))));
     let publish = |id| {
         let own = Publication { name: name(id), directory: member(id).directory, ..Publication::default() };
         (id, MemberChange::Publish(own))
@@ -59,7 +59,7 @@ fn table() -> MemberTable {
     let learner = MemberChange::Add(MemberRow { peer_urls: urls(LEARNER), is_learner: true, published: None });
 
     let changes = [publish(A), publish(B), publish(C), (REMOVED, MemberChange::Remove), (LEARNER, learner)];
-    changes.iter().fold(founders, |table, (id, change)| table.changed(*id, change).unwrap())
+    changes.iter().fold(initial_members, |table, (id, change)| table.changed(*id, change).unwrap())
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_lost_log_is_stored_only_in_a_published_directory() {
 
 #[test]
 fn the_leader_lets_one_member_at_a_time_step_out() {
-    let mut desk = LeaveDesk::default();
+    let mut permits = LeavePermits::default();
 
     for (case, seconds, term, from, unhealthy, is_granted) in [
         ("the last leader may have granted one", 0, 2, A, None, false),
@@ -229,7 +229,7 @@ fn the_leader_lets_one_member_at_a_time_step_out() {
         ("a new term", 60, 3, C, None, false),
     ] {
         let request = LeaveRequest { from, term, now: Duration::from_secs(seconds), election: Duration::from_secs(1) };
-        assert_eq!(desk.grant(request, &table(), |id| Some(id) != unhealthy), is_granted, "{case}");
+        assert_eq!(permits.grant(request, &table(), |id| Some(id) != unhealthy), is_granted, "{case}");
     }
 }
 
@@ -238,7 +238,7 @@ fn neither_of_two_voters_may_step_out() {
     let pair = table().changed(C, &MemberChange::Remove).unwrap();
     let request = LeaveRequest { from: A, term: 0, now: Duration::from_secs(60), election: Duration::from_secs(1) };
 
-    assert_eq!([table(), pair].map(|table| LeaveDesk::default().grant(request, &table, |_| true)), [true, false]);
+    assert_eq!([table(), pair].map(|table| LeavePermits::default().grant(request, &table, |_| true)), [true, false]);
 }
 
 #[test]

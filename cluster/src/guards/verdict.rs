@@ -30,13 +30,13 @@ impl Verdict {
         table: &MemberTable,
         agree: impl Fn(&T, &T) -> bool,
     ) -> Verdict {
-        let has_majority = |one: &T| table.majority(|id| answers.get(&id).is_some_and(|other| agree(one, other)));
+        let has_quorum = |one: &T| table.majority(|id| answers.get(&id).is_some_and(|other| agree(one, other)));
         let differing: Vec<&T> = answers.values().filter(|other| !agree(own, other)).collect();
-        if has_majority(own) {
+        if has_quorum(own) {
             Verdict::Sound
         } else if differing.is_empty() {
             Verdict::Unknown
-        } else if differing.into_iter().any(has_majority) {
+        } else if differing.into_iter().any(has_quorum) {
             Verdict::Outvoted
         } else if table.voters().all(|id| answers.contains_key(&id)) {
             Verdict::Split

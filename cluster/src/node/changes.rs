@@ -65,7 +65,7 @@ impl RaftNode {
         self.raw.raft.msgs.iter_mut().skip(before).for_each(|heartbeat| heartbeat.context = call.name.clone());
     }
 
-    pub(super) fn note_presence(&mut self, message: &Message) {
+    pub(super) fn record_presence(&mut self, message: &Message) {
         if let Some(call) = &mut self.roll_call
             && message.context == call.name
         {

@@ -43,8 +43,8 @@ impl RaftNode {
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-                let mut places = std::iter::once((message.index, message.log_term)).chain(entries);
-                places.find(|(index, term)| self.contradicts(*index, *term)).map(|(index, _)| index)
+                let mut indexes_and_terms = std::iter::once((message.index, message.log_term)).chain(entries);
+                indexes_and_terms.find(|(index, term)| self.contradicts(*index, *term)).map(|(index, _)| index)
             }
             _ => None,
         };

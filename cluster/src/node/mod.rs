@@ -27,11 +27,11 @@ use tokio::sync::oneshot;
 pub(crate) use self::changes::AskedChange;
 use self::changes::RollCall;
 use self::pace::Pace;
-use self::pins::LogHolds;
-pub(crate) use self::pins::TransferStep;
+use self::pins::LogPins;
+pub(crate) use self::pins::TransferEvent;
 use self::proposals::Proposals;
 use self::syncs::Unsynced;
-use self::votes::Canvass;
+use self::votes::PreVotes;
 use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
 use crate::raft_logger;
@@ -101,8 +101,8 @@ pub(crate) enum NodeInput {
     /// Hands the leadership to this member, or to the best one.
     HandOver(Option<MemberId>),
     /// Keeps the log for a member that fetches the state.
-    HoldFor(MemberId),
-    Transfer(MemberId, TransferStep),
+    PinFor(MemberId),
+    Transfer(MemberId, TransferEvent),
     /// Gives the database file up, for this reason.
     StartOver(String),
     /// Old entries are in memory now.
@@ -152,11 +152,11 @@ pub(crate) struct RaftNode {
     roll_call: Option<RollCall>,
     /// Counts them.
     roll_calls: u64,
-    holds: LogHolds,
+    pins: LogPins,
     proposals: Proposals,
     unsynced: Unsynced,
     pace: Pace,
-    canvass: Canvass,
+    pre_votes: PreVotes,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
     /// True while the log has no room. `raw` is ahead of the files then, and must not be used.
@@ -210,11 +210,11 @@ impl RaftNode {
             changes: BTreeMap::new(),
             roll_call: None,
             roll_calls: 0,
-            holds: LogHolds::default(),
+            pins: LogPins::default(),
             proposals: Proposals::default(),
             unsynced: Unsynced::default(),
             pace: Pace::default(),
-            canvass: Canvass::default(),
+            pre_votes: PreVotes::default(),
             asked_for_arrival: BTreeSet::new(),
             is_silent: false,
         })
@@ -224,12 +224,12 @@ impl RaftNode {
     pub(crate) fn handle(&mut self, input: NodeInput) -> Result<(), Departure> {
         match input {
             NodeInput::Read(reply) => self.reads.add(reply),
-            NodeInput::HoldFor(id) => self.hold_for(id),
-            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
+            NodeInput::PinFor(id) => self.pin_for(id),
+            NodeInput::Transfer(id, step) => self.record_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::ShedLog => self.store.shed_for_others()?,
 
-            NodeInput::Tick if self.is_silent => self.tick_without_room()?,
+            NodeInput::Tick if self.is_silent => self.tick_without_space()?,
             NodeInput::Change(_, reply) if self.is_silent => drop(reply.send(Err(ChangeRefusal::NotNow))),
             _ if self.is_silent => {}
 
@@ -295,10 +295,10 @@ impl RaftNode {
         self.count_pre_votes();
         self.compare_disks();
         self.proposals.expire(self.ticks);
-        self.tick_holds();
+        self.tick_pins();
         self.drop_unneeded_entries();
         self.store_commit_at_rest();
-        let upto = self.holds.limit(self.raw.raft.raft_log.applied);
+        let upto = self.pins.limit(self.raw.raft.raft_log.applied);
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
         self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min));
@@ -333,7 +333,7 @@ impl RaftNode {
         }
         if is_current {
             self.check_leader(&message)?;
-            self.take_notes(&message);
+            self.read_piggyback(&message);
         }
         let log = &self.raw.raft.raft_log;
         match message.msg_type {
@@ -364,26 +364,26 @@ impl RaftNode {
         Ok(())
     }
 
-    fn take_notes(&mut self, message: &Message) {
+    fn read_piggyback(&mut self, message: &Message) {
         match message.msg_type {
-            MessageType::MsgAppend => self.proposals.note_leader(message),
+            MessageType::MsgAppend => self.proposals.record_leader(message),
             MessageType::MsgHeartbeat => {
-                self.proposals.note_leader(message);
-                self.note_hold(message);
+                self.proposals.record_leader(message);
+                self.record_pin(message);
                 if piggyback::is_commit_everywhere(message) {
                     self.everywhere = message.commit;
                 }
             }
             MessageType::MsgHeartbeatResponse => {
-                self.note_hold(message);
+                self.record_pin(message);
                 self.reluctant.set(MemberId(message.from), piggyback::is_reluctant(message));
-                self.note_presence(message);
+                self.record_presence(message);
             }
             _ => {}
         }
     }
 
-    fn add_notes(&self, message: &mut Message) {
+    fn write_piggyback(&self, message: &mut Message) {
         match message.msg_type {
             MessageType::MsgPropose => self.proposals.stamp(message, self.raw.raft.term),
             MessageType::MsgReadIndex => piggyback::set_asked_in(message, self.raw.raft.term),
@@ -392,11 +392,11 @@ impl RaftNode {
                 piggyback::set_sent_at(message, self.ticks as u64);
                 piggyback::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
                 piggyback::set_is_commit_everywhere(message, message.commit <= self.everywhere);
-                self.holds.name_one(message, self.leads(), self.ticks);
+                self.pins.name_one(message, self.leads(), self.ticks);
             }
             MessageType::MsgHeartbeatResponse => {
                 piggyback::set_is_reluctant(message, self.reluctant.contains(self.settings.id));
-                self.holds.name_one(message, false, self.ticks);
+                self.pins.name_one(message, false, self.ticks);
             }
             MessageType::MsgRequestPreVoteResponse => {
                 piggyback::set_has_just_had_leader(message, self.has_just_had_leader())
@@ -414,7 +414,7 @@ impl RaftNode {
             return Ok(());
         }
         match self.work_off(around) {
-            Err(_) if self.store.is_out_of_room() => self.fall_silent(around),
+            Err(_) if self.store.is_out_of_space() => self.fall_silent(around),
             outcome => outcome?,
         }
         Ok(())

@@ -27,17 +27,17 @@ impl RaftNode {
         around.changed(&self.view);
     }
 
-    pub(super) fn tick_without_room(&mut self) -> Result<(), Departure> {
+    pub(super) fn tick_without_space(&mut self) -> Result<(), Departure> {
         self.ticks += 1;
         if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
             self.reads.ask_again();
-            self.look_for_room()?;
+            self.check_for_space()?;
         }
         Ok(())
     }
 
-    fn look_for_room(&mut self) -> Result<(), Departure> {
-        if self.store.find_room()? {
+    fn check_for_space(&mut self) -> Result<(), Departure> {
+        if self.store.try_refused_write()? {
             info!("the log has room again");
             let table = self.store.table();
             check_table(&table, self.settings.id)?;

@@ -59,12 +59,12 @@ pub(super) fn is_commit_everywhere(message: &Message) -> bool {
 }
 
 /// Heartbeats and their answers: a member that needs the entries after an index.
-pub(super) fn set_hold(message: &mut Message, id: MemberId, index: u64) {
+pub(super) fn set_pin(message: &mut Message, id: MemberId, index: u64) {
     message.commit_term = id.0;
     message.index = index;
 }
 
-pub(super) fn hold(message: &Message) -> Option<(MemberId, u64)> {
+pub(super) fn pin(message: &Message) -> Option<(MemberId, u64)> {
     (message.commit_term > 0).then_some((MemberId(message.commit_term), message.index))
 }
 

@@ -19,7 +19,7 @@ const CATCH_UP_ELECTIONS: usize = 1800;
 
 /// A step in the transfer of the state from this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TransferStep {
+pub(crate) enum TransferEvent {
     Begun,
     Sent,
     Failed,
@@ -27,14 +27,14 @@ pub(crate) enum TransferStep {
 
 /// The holds that one member knows, by fetcher.
 #[derive(Default)]
-pub(super) struct LogHolds {
-    by_fetcher: BTreeMap<MemberId, LogHold>,
+pub(super) struct LogPins {
+    by_fetcher: BTreeMap<MemberId, LogPin>,
     /// Counts the ticks with a leader, so that no hold runs out during an election.
     now: usize,
 }
 
 #[derive(Default)]
-struct LogHold {
+struct LogPin {
     /// The entries after this one stay.
     index: u64,
     /// The transfers from this member that are running.
@@ -46,82 +46,82 @@ struct LogHold {
     catch_up_ticks: usize,
 }
 
-impl LogHold {
+impl LogPin {
     fn is_own(&self, now: usize) -> bool {
         self.transfers > 0 || now < self.awaited_until
     }
 }
 
-impl LogHolds {
+impl LogPins {
     /// The last entry up to `upto` that no fetcher needs.
     pub(super) fn limit(&self, upto: u64) -> u64 {
-        self.by_fetcher.values().map(|hold| hold.index).fold(upto, u64::min)
+        self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
 
     /// Names one hold in a heartbeat or its answer. A follower names only its own, or they would never run out.
     /// A message has room for one hold, so they take turns by heartbeat.
     pub(super) fn name_one(&self, message: &mut Message, leads: bool, ticks: usize) {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
-        let named = || self.by_fetcher.iter().filter(|(_, hold)| leads || hold.is_own(self.now));
-        if let Some((id, hold)) = turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
-            piggyback::set_hold(message, *id, hold.index);
+        let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));
+        if let Some((id, pin)) = turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
+            piggyback::set_pin(message, *id, pin.index);
         }
     }
 
-    fn raise(&mut self, id: MemberId, index: u64) -> &mut LogHold {
-        let hold = self.by_fetcher.entry(id).or_default();
-        hold.index = hold.index.max(index);
-        hold
+    fn raise(&mut self, id: MemberId, index: u64) -> &mut LogPin {
+        let pin = self.by_fetcher.entry(id).or_default();
+        pin.index = pin.index.max(index);
+        pin
     }
 }
 
 impl RaftNode {
     /// Holds the log for a transfer of which nothing more will be heard.
-    pub(super) fn hold_for(&mut self, id: MemberId) {
-        let until = self.holds.now + CATCH_UP_ELECTIONS * self.settings.election_ticks;
-        self.holds.raise(id, self.store.committed().0).awaited_until = until;
+    pub(super) fn pin_for(&mut self, id: MemberId) {
+        let until = self.pins.now + CATCH_UP_ELECTIONS * self.settings.election_ticks;
+        self.pins.raise(id, self.store.committed().0).awaited_until = until;
     }
 
-    pub(super) fn note_transfer(&mut self, id: MemberId, step: TransferStep) {
-        let until = self.holds.now + START_ELECTIONS * self.settings.election_ticks;
-        if step == TransferStep::Begun {
-            let hold = self.holds.raise(id, self.store.committed().0);
-            hold.transfers += 1;
-            hold.catch_up_ticks = 0;
-        } else if let Some(hold) = self.holds.by_fetcher.get_mut(&id) {
-            hold.transfers = hold.transfers.saturating_sub(1);
-            hold.awaited_until = if step == TransferStep::Sent { until } else { 0 };
+    pub(super) fn record_transfer(&mut self, id: MemberId, event: TransferEvent) {
+        let until = self.pins.now + START_ELECTIONS * self.settings.election_ticks;
+        if event == TransferEvent::Begun {
+            let pin = self.pins.raise(id, self.store.committed().0);
+            pin.transfers += 1;
+            pin.catch_up_ticks = 0;
+        } else if let Some(pin) = self.pins.by_fetcher.get_mut(&id) {
+            pin.transfers = pin.transfers.saturating_sub(1);
+            pin.awaited_until = if event == TransferEvent::Sent { until } else { 0 };
         }
     }
 
-    pub(super) fn note_hold(&mut self, message: &Message) {
-        if let Some((id, index)) = piggyback::hold(message).filter(|(id, _)| *id != self.settings.id) {
-            let until = self.holds.now + NAMED_ELECTIONS * self.settings.election_ticks;
-            self.holds.raise(id, index).named_until = until;
+    pub(super) fn record_pin(&mut self, message: &Message) {
+        if let Some((id, index)) = piggyback::pin(message).filter(|(id, _)| *id != self.settings.id) {
+            let until = self.pins.now + NAMED_ELECTIONS * self.settings.election_ticks;
+            self.pins.raise(id, index).named_until = until;
         }
     }
 
     /// A leader moves each hold along with its fetcher, and keeps it while the fetcher is outside the tail.
-    pub(super) fn tick_holds(&mut self) {
+    pub(super) fn tick_pins(&mut self) {
         let election_ticks = self.settings.election_ticks;
-        let mut holds = std::mem::take(&mut self.holds);
-        holds.now += usize::from(self.view.standing.leader.is_some());
-        let now = holds.now;
-        holds.by_fetcher.retain(|id, hold| {
+        let mut pins = std::mem::take(&mut self.pins);
+        pins.now += usize::from(self.view.standing.leader.is_some());
+        let now = pins.now;
+        pins.by_fetcher.retain(|id, pin| {
             if self.leads() && self.is_alive(*id) {
                 let matched = self.matched(*id);
-                if matched > hold.index {
-                    hold.index = matched;
-                    hold.awaited_until = 0;
+                if matched > pin.index {
+                    pin.index = matched;
+                    pin.awaited_until = 0;
                 }
-                hold.catch_up_ticks += 1;
-                let has_arrived = matched >= hold.index && self.store.is_in_tail(matched, self.settings.tail_bytes);
-                if !has_arrived && hold.catch_up_ticks < CATCH_UP_ELECTIONS * election_ticks {
-                    hold.named_until = now + NAMED_ELECTIONS * election_ticks;
+                pin.catch_up_ticks += 1;
+                let has_arrived = matched >= pin.index && self.store.is_in_tail(matched, self.settings.tail_bytes);
+                if !has_arrived && pin.catch_up_ticks < CATCH_UP_ELECTIONS * election_ticks {
+                    pin.named_until = now + NAMED_ELECTIONS * election_ticks;
                 }
             }
-            self.view.table.members.contains_key(id) && (hold.is_own(now) || now < hold.named_until)
+            self.view.table.members.contains_key(id) && (pin.is_own(now) || now < pin.named_until)
         });
-        self.holds = holds;
+        self.pins = pins;
     }
 }

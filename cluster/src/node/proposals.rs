@@ -36,7 +36,7 @@ struct PassedFrame {
 }
 
 impl Proposals {
-    pub(super) fn note_leader(&mut self, message: &Message) {
+    pub(super) fn record_leader(&mut self, message: &Message) {
         self.heard = self.heard.max(piggyback::sent_at(message).unwrap_or_default());
     }
 
@@ -61,11 +61,12 @@ impl RaftNode {
     /// Appends a frame, or sends it to the leader. The committer repeats a proposal that is dropped.
     pub(super) fn propose(&mut self, proposer: MemberId, frame: Bytes) {
         let term = self.raw.raft.term;
-        let is_copy = self.proposals.last.get(&proposer).is_some_and(|last| last.term == term && last.frame == frame);
+        let is_duplicate =
+            self.proposals.last.get(&proposer).is_some_and(|last| last.term == term && last.frame == frame);
         // `RawNode::propose` would copy the frame.
         let entries = vec![Entry { data: frame.clone(), ..Entry::default() }].into();
         let proposal = Message { msg_type: MessageType::MsgPropose, from: proposer.0, entries, ..Message::default() };
-        if is_copy || self.raw.step(proposal).is_err() {
+        if is_duplicate || self.raw.step(proposal).is_err() {
             return;
         }
         // A leader's entry stays for its whole term. A follower's message may be lost, so it waits no longer than it must.

@@ -80,8 +80,8 @@ impl RaftNode {
 
         // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
         self.raw.raft.msgs.retain(|message| {
-            let place = (message.term, message.index);
-            !is_confirmation(message) || self.confirmed.replace(place) != Some(place)
+            let term_and_index = (message.term, message.index);
+            !is_confirmation(message) || self.confirmed.replace(term_and_index) != Some(term_and_index)
         });
     }
 
@@ -111,7 +111,7 @@ impl RaftNode {
         messages.append(&mut ready.take_persisted_messages());
         if mode == SyncMode::Beside {
             self.store.queue(entries);
-            self.hold_confirmations(&mut messages);
+            self.defer_confirmations(&mut messages);
             return Ok(messages);
         }
 
@@ -204,7 +204,11 @@ impl RaftNode {
             // With the commit on the disk, no start goes back to the voters before.
             self.store.append(Vec::new(), self.store.hard())?;
             check_table(&table, self.settings.id)?;
-            self.view.table.steps_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step).map(drop))?;
+            self.view
+                .table
+                .conf_changes_to(&table)
+                .iter()
+                .try_for_each(|step| self.raw.apply_conf_change(step).map(drop))?;
             self.view.table = Arc::new(table);
         } else if entry.content.is_empty() {
             // A new leader answers reads from here on.
@@ -222,7 +226,7 @@ impl RaftNode {
     pub(super) fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
         messages.iter().for_each(|message| self.assert_durable(message));
-        messages.iter_mut().for_each(|message| self.add_notes(message));
+        messages.iter_mut().for_each(|message| self.write_piggyback(message));
         while let Some(to) = messages.first().map(|message| message.to) {
             let has_notice =
                 messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));

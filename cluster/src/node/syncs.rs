@@ -43,7 +43,7 @@ impl RaftNode {
 
     /// Takes the confirmations out of these messages, until their entries are synced. They keep their order: to a
     /// leader, one that overtakes means lost entries.
-    pub(super) fn hold_confirmations(&mut self, messages: &mut Vec<Message>) {
+    pub(super) fn defer_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
         // While a disk hangs, each heartbeat brings the same confirmation again.
         self.unsynced.confirmations.dedup();

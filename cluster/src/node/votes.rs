@@ -25,7 +25,7 @@ const RELUCTANT_ELECTIONS: usize = 2;
 
 /// The answers to this member's pre-vote.
 #[derive(Default)]
-pub(super) struct Canvass {
+pub(super) struct PreVotes {
     answers: BTreeMap<u64, Message>,
     /// The tick at which the silent voters count as down.
     deadline: usize,
@@ -50,12 +50,12 @@ impl RaftNode {
         let sent = raft.msgs.len();
         drop(raft.step(request));
 
-        if takes_precedence && raft.state == StateRole::PreCandidate && !self.canvass.has_yielded_to_rival {
-            self.canvass.has_yielded_to_rival = true;
+        if takes_precedence && raft.state == StateRole::PreCandidate && !self.pre_votes.has_yielded_to_rival {
+            self.pre_votes.has_yielded_to_rival = true;
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
         if is_worse {
-            self.canvass.refused_at = Some(self.ticks);
+            self.pre_votes.refused_at = Some(self.ticks);
         }
         if is_worse && raft.msgs.len() == sent {
             let (commit, commit_term) = raft.raft_log.commit_info();
@@ -70,15 +70,15 @@ impl RaftNode {
     }
 
     pub(super) fn take_pre_vote(&mut self, answer: Message) {
-        if self.canvass.answers.is_empty() {
-            self.canvass.deadline = self.ticks + self.settings.election_ticks / 2;
+        if self.pre_votes.answers.is_empty() {
+            self.pre_votes.deadline = self.ticks + self.settings.election_ticks / 2;
         }
-        self.canvass.answers.insert(answer.from, answer);
+        self.pre_votes.answers.insert(answer.from, answer);
         self.count_pre_votes();
     }
 
     pub(super) fn has_just_had_leader(&self) -> bool {
-        self.canvass.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
+        self.pre_votes.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
     }
 
     /// True while a reluctant member asks for no votes. It does not wait for a candidate that it has had to refuse.
@@ -89,40 +89,41 @@ impl RaftNode {
 
         self.raw.raft.state == StateRole::PreCandidate
             && self.reluctant.contains(self.settings.id)
-            && is_recent(self.canvass.led_at.unwrap_or(0))
-            && !self.canvass.refused_at.is_some_and(is_recent)
+            && is_recent(self.pre_votes.led_at.unwrap_or(0))
+            && !self.pre_votes.refused_at.is_some_and(is_recent)
     }
 
     /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.
     pub(super) fn count_pre_votes(&mut self) {
         let is_failover =
-            self.has_just_had_leader() && self.canvass.answers.values().all(piggyback::has_just_had_leader);
+            self.has_just_had_leader() && self.pre_votes.answers.values().all(piggyback::has_just_had_leader);
         let raft = &mut self.raw.raft;
-        let canvass = &mut self.canvass;
+        let pre_votes = &mut self.pre_votes;
         if raft.leader_id != raft::INVALID_ID {
-            canvass.led_at = Some(self.ticks);
-            canvass.yields = 0;
-            canvass.has_yielded_to_rival = false;
+            pre_votes.led_at = Some(self.ticks);
+            pre_votes.yields = 0;
+            pre_votes.has_yielded_to_rival = false;
         }
 
         let is_candidate = raft.state == StateRole::PreCandidate;
-        let has_all = self.view.table.voters().all(|id| id == self.settings.id || canvass.answers.contains_key(&id.0));
-        if is_candidate && !has_all && !is_failover && self.ticks < canvass.deadline {
+        let has_all =
+            self.view.table.voters().all(|id| id == self.settings.id || pre_votes.answers.contains_key(&id.0));
+        if is_candidate && !has_all && !is_failover && self.ticks < pre_votes.deadline {
             return;
         }
 
         let last = (raft.raft_log.last_term(), raft.raft_log.last_index());
-        let may_yield = canvass.yields < YIELDS_MAX;
+        let may_yield = pre_votes.yields < YIELDS_MAX;
         let prevails = |answer: &Message| answer.reject && (may_yield || (answer.commit_term, answer.commit) > last);
-        let yields = is_candidate && canvass.answers.values().any(prevails);
+        let yields = is_candidate && pre_votes.answers.values().any(prevails);
 
-        for answer in std::mem::take(&mut canvass.answers).into_values() {
+        for answer in std::mem::take(&mut pre_votes.answers).into_values() {
             if answer.reject || !yields {
                 drop(raft.step(answer));
             }
         }
         if yields {
-            canvass.yields += 1;
+            pre_votes.yields += 1;
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
     }

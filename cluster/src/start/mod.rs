@@ -64,8 +64,8 @@ pub struct StartFacts {
     pub has_etcd_wal: bool,
     /// From `CheckFormerStore`: the directory has remains of a store, or the bucket has its backup.
     pub has_former_store: bool,
-    /// From `Replace` or `FindSeat`: a table of members has an entry for this directory.
-    pub has_seat: bool,
+    /// From `Replace` or `FindMemberEntry`: a table of members has an entry for this directory.
+    pub has_member_entry: bool,
     /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
     pub may_force: bool,
     /// From `OpenLog`.
@@ -118,7 +118,7 @@ pub enum StartStep {
     /// Ask the cluster for a new member entry, then set the unusable files aside.
     Replace,
     /// Ask the other servers for a member entry for this empty directory.
-    FindSeat,
+    FindMemberEntry,
     /// Move the files of a flat directory into `member/`.
     Nest,
     /// Turn a member's directory into a single node's.
@@ -151,7 +151,7 @@ pub enum LogStep {
     /// Make a cluster of one from a single node.
     Convert,
     /// Become the member that `--rejoin` has found.
-    TakeSeat,
+    TakeMemberEntry,
     /// Join a running cluster.
     Join,
     /// Bootstrap a cluster.
@@ -320,7 +320,7 @@ impl Start<'_> {
             return Ok(Some(StartStep::Replace));
         }
 
-        Ok(self.dir.is_new().then_some(StartStep::FindSeat))
+        Ok(self.dir.is_new().then_some(StartStep::FindMemberEntry))
     }
 
     fn single_node(&self) -> Result<StartStep, StartRefusal> {
@@ -340,8 +340,8 @@ impl Start<'_> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
 
         // A founder with others asks them instead.
-        let founds_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
-        let awaits_callers = founds_alone && self.is_ahead(StartStep::AwaitCallers);
+        let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
+        let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);
         Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenLog })
     }
 
@@ -362,7 +362,7 @@ impl Start<'_> {
             _ if !is_ahead(LogStep::CheckQuorumIsLost) => LogStep::StartLog,
 
             LogState::Single => LogStep::Convert,
-            LogState::New if self.facts.has_seat => LogStep::TakeSeat,
+            LogState::New if self.facts.has_member_entry => LogStep::TakeMemberEntry,
             LogState::New if self.flags.must_exist => LogStep::Join,
             LogState::New => LogStep::Bootstrap,
 

@@ -19,7 +19,7 @@ lost-log          | alone                        | Banned
 single lost-log   | force                        | Banned
 lost-log          | force                        | CheckValueFiles CheckForce CheckQuorumIsLost StartLog Force Serve
 lost-log          | force spent                  | CheckValueFiles CheckForce Banned
-lost-log          | rejoin several unusable      | Replace TakeSeat StartLog RearmForce Serve
+lost-log          | rejoin several unusable      | Replace TakeMemberEntry StartLog RearmForce Serve
 outvoted          | behind                       | KeepOutvoted Resync StartLog RearmForce Serve
 outvoted          |                              | KeepOutvoted Resync StartLog RearmForce Serve
 member            | behind                       | Resync StartLog RearmForce Serve
@@ -46,19 +46,19 @@ gap               | force spent                  | CheckForce Resync StartLog Se
 outvoted          | force                        | CheckForce CheckQuorumIsLost StartLog Force Serve
 empty             | force replicated several     | Bootstrap StartLog Serve
 
-empty             | rejoin several               | FindSeat TakeSeat StartLog RearmForce Serve
-empty             | rejoin                       | FindSeat TakeSeat StartLog RearmForce Serve
+empty             | rejoin several               | FindMemberEntry TakeMemberEntry StartLog RearmForce Serve
+empty             | rejoin                       | FindMemberEntry TakeMemberEntry StartLog RearmForce Serve
 member            | rejoin several               | CheckValueFiles StartLog RearmForce Serve
-member            | rejoin several unusable      | Replace TakeSeat StartLog RearmForce Serve
-corrupt           | rejoin several               | Replace TakeSeat StartLog RearmForce Serve
-raft-only         | rejoin several               | Replace TakeSeat StartLog RearmForce Serve
+member            | rejoin several unusable      | Replace TakeMemberEntry StartLog RearmForce Serve
+corrupt           | rejoin several               | Replace TakeMemberEntry StartLog RearmForce Serve
+raft-only         | rejoin several               | Replace TakeMemberEntry StartLog RearmForce Serve
 corrupt           | rejoin                       | Unreadable
 corrupt           | rejoin several unlisted      | Unreadable
 corrupt etcd-bare | rejoin several               | Unreadable
 unreadable        | rejoin several               | Unreadable
 corrupt           | backup                       | Unreadable
-corrupt           | rejoin several backup        | Replace TakeSeat StartLog RearmForce Serve
-corrupt           | rejoin several backup existing | Replace TakeSeat StartLog RearmForce Serve
+corrupt           | rejoin several backup        | Replace TakeMemberEntry StartLog RearmForce Serve
+corrupt           | rejoin several backup existing | Replace TakeMemberEntry StartLog RearmForce Serve
 
 foreign etcd      |                              | ServeAlone
 foreign etcd      | adopt                        | Adopt ServeAlone
@@ -83,13 +83,13 @@ empty             | wal-dir                      | ServeAlone
 empty             | adopt wal-dir                | BesideEtcdWal
 empty             | adopt wal-dir replicated several | BesideEtcdWal
 empty             | adopt wal-dir replicated several existing | Join StartLog RearmForce Serve
-empty             | adopt wal-dir rejoin several | FindSeat TakeSeat StartLog RearmForce Serve
+empty             | adopt wal-dir rejoin several | FindMemberEntry TakeMemberEntry StartLog RearmForce Serve
 single nested     | adopt wal-dir                | ServeAlone
 
 empty remains     | adopt stored                 | CheckFormerStore BesideFormerStore
 creating remains  | stored                       | CheckFormerStore BesideFormerStore
 empty remains     | adopt replicated several existing | Join StartLog RearmForce Serve
-empty remains     | adopt stored rejoin several  | CheckFormerStore FindSeat TakeSeat StartLog RearmForce Serve
+empty remains     | adopt stored rejoin several  | CheckFormerStore FindMemberEntry TakeMemberEntry StartLog RearmForce Serve
 single remains    |                              | ServeAlone
 
 empty             | backup                       | CheckFormerStore ServeAlone
@@ -188,9 +188,9 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
             StartStep::LeaveCluster => dir = directory(&["single"]),
             StartStep::Restore if has("stored") => dir = directory(&["single"]),
             StartStep::CheckFormerStore => facts.has_former_store = has("stored"),
-            StartStep::Replace | StartStep::FindSeat => {
+            StartStep::Replace | StartStep::FindMemberEntry => {
                 dir = directory(&["empty"]);
-                facts.has_seat = true;
+                facts.has_member_entry = true;
             }
             StartStep::OpenLog => {
                 facts.log = Some(match dir.contents {

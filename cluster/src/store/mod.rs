@@ -26,7 +26,7 @@ pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
 pub use self::terms::TermEnds;
 use crate::encoding::encode;
-use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
+use crate::records::{HardRecord, LOCATION, LogEntry, LogPoint, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
 
 /// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
@@ -55,7 +55,7 @@ impl std::panic::RefUnwindSafe for RaftStore {}
 struct LogIndex {
     point: LogPoint,
     /// The frame that has the point.
-    point_place: Position,
+    point_frame: Position,
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
@@ -78,10 +78,10 @@ struct LogIndex {
     /// The entries below this position are to leave the disk.
     erased_below: Position,
     /// The first frame in a file that has never had those entries. No tail is kept before it.
-    erased_place: Position,
+    first_clean_frame: Position,
     /// A read for raft failed. Raft would ask again for ever.
     failure: Option<Error>,
-    is_out_of_room: bool,
+    is_out_of_space: bool,
     /// It was outvoted when it was opened, and no state has come since.
     awaits_state: bool,
 }
@@ -91,7 +91,7 @@ struct EntrySlot {
     index: u64,
     term: u64,
     /// The frame that has the entry.
-    place: Position,
+    frame_position: Position,
     /// Where its content lies in the files. Unknown for an entry from before the start.
     content: Option<FramePlace>,
     /// The weight of all entries up to this one.
@@ -108,7 +108,12 @@ impl LogIndex {
         frame.into_iter().zip(contents).try_for_each(|(record, content)| self.learn(position, content, record))
     }
 
-    fn learn(&mut self, place: Position, content: Option<FramePlace>, record: RaftRecord) -> Result<(), Error> {
+    fn learn(
+        &mut self,
+        frame_position: Position,
+        content: Option<FramePlace>,
+        record: RaftRecord,
+    ) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => {
                 // The commit may have risen during the sync.
@@ -123,7 +128,7 @@ impl LogIndex {
                 }
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
-                self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
+                self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, frame_position, content, upto });
                 while self.cached_bytes > CACHED_BYTES
                     && let Some(oldest) = self.cached.pop_front()
                 {
@@ -147,7 +152,7 @@ impl LogIndex {
                 self.trimmed_terms.learn(point.term, point.index);
                 self.tables.retain(|index, _| *index > point.index);
                 self.point = point;
-                self.point_place = place;
+                self.point_frame = frame_position;
                 self.queue.point = None;
             }
         }
@@ -186,20 +191,20 @@ impl LogIndex {
         Some(LogPoint { index, term: self.term(index)?, table: self.table_at(index).clone() })
     }
 
-    /// Queues a point that makes all frames before `place` needless, if their entries are flushed and none lies above
+    /// Queues a point that makes all frames before `frame_position` needless, if their entries are flushed and none lies above
     /// `upto`.
-    fn forget_before(&mut self, place: Position, upto: u64) {
-        let entries = self.slots.partition_point(|slot| slot.place < place) as u64;
+    fn forget_before(&mut self, frame_position: Position, upto: u64) {
+        let entries = self.slots.partition_point(|slot| slot.frame_position < frame_position) as u64;
         let last = self.point.index + entries;
-        let is_due = if entries == 0 { self.point_place < place } else { last <= upto.min(self.flushed) };
+        let is_due = if entries == 0 { self.point_frame < frame_position } else { last <= upto.min(self.flushed) };
         if is_due {
             self.queue.point = self.queue.point.max(Some(last));
         }
     }
 
     /// The first frame that a start must read.
-    fn first_needed_place(&self) -> Position {
-        self.slots.front().map_or(self.point_place, |first| first.place.min(self.point_place))
+    fn first_needed_frame(&self) -> Position {
+        self.slots.front().map_or(self.point_frame, |first| first.frame_position.min(self.point_frame))
     }
 
     fn table_at(&self, index: u64) -> &MemberTable {
@@ -214,17 +219,17 @@ impl RaftStore {
         let mut records = RecordLog::new(log);
         let mut index = LogIndex::default();
         while let Some(read) = Some(records.read(next)?).filter(|read| !read.is_empty()) {
-            for (place, record) in read {
+            for (frame_position, record) in read {
                 if let RaftRecord::Outvoted(is_outvoted) = record {
                     index.awaits_state = is_outvoted;
                 }
-                index.learn(place, None, record)?;
-                next = place.next();
+                index.learn(frame_position, None, record)?;
+                next = frame_position.next();
             }
         }
         let in_order = index.slots.iter().map(|slot| slot.index).eq(index.point.index + 1..=index.last());
         if !in_order || index.hard.commit > index.last() {
-            return Err(Error::corrupt(PLACE, format!("entries after {} are missing", index.point.index)));
+            return Err(Error::corrupt(LOCATION, format!("entries after {} are missing", index.point.index)));
         }
         Ok(RaftStore {
             index: Arc::new(Mutex::new(index)),
@@ -237,13 +242,13 @@ impl RaftStore {
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
         // Each process of a single node that raised its generation wrote a frame.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
-        self.write_patiently(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
+        self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
 
     /// Raises the term of a member that has never run, for a cluster whose clients know the terms of another log.
     pub fn raise_first_term(&self, term: u64) -> Result<(), Error> {
         let hard = self.hard();
-        self.write_patiently(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
+        self.write_when_space(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
     }
 
     /// The random id that the directory got when it was made.
@@ -284,7 +289,7 @@ impl RaftStore {
         if self.awaits_state() {
             records.push(RaftRecord::Outvoted(false));
         }
-        self.write_patiently(records, hard)?;
+        self.write_when_space(records, hard)?;
         self.overlook_outvoting();
         Ok(())
     }
@@ -303,7 +308,7 @@ impl RaftStore {
         encode(&self.index().table_at(index).cut_down_to(id, peer_urls), &mut content);
         let entry = LogEntry { index, term: hard.term + 1, is_table: true, content: content.into() };
         let hard = HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard };
-        self.write_patiently(vec![RaftRecord::Entry(entry)], hard)?;
+        self.write_when_space(vec![RaftRecord::Entry(entry)], hard)?;
         Ok(Position(index - 1))
     }
 
@@ -315,11 +320,14 @@ impl RaftStore {
             return Err(Error::LogMismatch { position: flushed, reason });
         }
         if hard.term == 0 || self.index().term(flushed.0).is_none() {
-            return Err(Error::corrupt(PLACE, format!("it lacks position {flushed}, at which the database file is")));
+            return Err(Error::corrupt(
+                LOCATION,
+                format!("it lacks position {flushed}, at which the database file is"),
+            ));
         }
         self.set_flushed(flushed.0);
         let commit = hard.commit.max(flushed.0);
-        self.write_patiently(Vec::new(), HardRecord { commit, starts: hard.starts + 1, ..hard })
+        self.write_when_space(Vec::new(), HardRecord { commit, starts: hard.starts + 1, ..hard })
     }
 
     /// The position before the first entry. A database file below it cannot go on.
@@ -377,7 +385,7 @@ impl RaftStore {
     }
 
     /// Where the content of an entry lies in the files, if that is known.
-    pub(crate) fn content_place(&self, index: u64) -> Option<FramePlace> {
+    pub(crate) fn content_location(&self, index: u64) -> Option<FramePlace> {
         self.index().slot(index)?.content
     }
 
@@ -413,22 +421,22 @@ impl RaftStore {
     pub(crate) fn erase(&self, below: Position) -> Result<bool, Error> {
         let mut records = self.records();
         if self.index().erased_below < below {
-            let place = records.log.end();
-            records.erase(place)?;
+            let frame_position = records.log.end();
+            records.erase(frame_position)?;
             let mut index = self.index();
             index.erased_below = below;
-            index.erased_place = place;
+            index.first_clean_frame = frame_position;
         }
-        let place = self.index().erased_place;
-        records.erase(place)
+        let frame_position = self.index().first_clean_frame;
+        records.erase(frame_position)
     }
 
     /// Has the next order forget the entries in files that are to be erased, once all of them are flushed and none lies
     /// above `upto`.
     pub(crate) fn drop_erased(&self, upto: u64) {
         let mut index = self.index();
-        let erased_place = index.erased_place;
-        index.forget_before(erased_place, upto);
+        let first_clean_frame = index.first_clean_frame;
+        index.forget_before(first_clean_frame, upto);
     }
 
     /// Has the next orders give up the long segments of a past load, unless they have entries above `upto`. So an idle
@@ -441,10 +449,10 @@ impl RaftStore {
 
         let mut index = self.index();
         index.queue.stores_commit |= awaits_write;
-        let Some(place) = long_before else { return };
+        let Some(frame_position) = long_before else { return };
 
         let forgotten = index.queue.point.unwrap_or(index.point.index);
-        index.forget_before(place, upto);
+        index.forget_before(frame_position, upto);
         if let Some(last) = index.queue.point
             && last > forgotten
         {
@@ -458,7 +466,7 @@ impl RaftStore {
         let awaits_repair = self.awaits_repair();
         let mut index = self.index();
         index.queue.stores_commit |= awaits_repair;
-        index.queue.frees_file = index.first_needed_place() > index.freed_before;
+        index.queue.frees_file = index.first_needed_frame() > index.freed_before;
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
@@ -469,7 +477,7 @@ impl RaftStore {
 
     pub(crate) fn has_file_to_free(&self) -> bool {
         let index = self.index();
-        index.first_needed_place() > index.freed_before
+        index.first_needed_frame() > index.freed_before
     }
 
     /// Errors: that of a read for raft.
@@ -483,17 +491,17 @@ impl RaftStore {
         let mut bytes = 0;
         let mut on_disk = Vec::new().into_iter();
         for wanted in low..high {
-            let missing = || Error::corrupt(PLACE, format!("entry {wanted} is missing"));
+            let missing = || Error::corrupt(LOCATION, format!("entry {wanted} is missing"));
             let mut found = self.index().in_memory(wanted);
             if found.is_none() {
-                let place = self.index().slot(wanted).ok_or_else(missing)?.place;
+                let frame_position = self.index().slot(wanted).ok_or_else(missing)?.frame_position;
                 let is_it = |(at, record)| match record {
-                    RaftRecord::Entry(entry) if (at, entry.index) == (place, wanted) => Some(entry),
+                    RaftRecord::Entry(entry) if (at, entry.index) == (frame_position, wanted) => Some(entry),
                     _ => None,
                 };
                 found = on_disk.find_map(is_it);
                 if found.is_none() {
-                    on_disk = self.records().read(place)?.into_iter();
+                    on_disk = self.records().read(frame_position)?.into_iter();
                     found = on_disk.find_map(is_it);
                 }
             }

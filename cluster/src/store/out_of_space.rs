@@ -14,8 +14,8 @@ const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 impl RaftStore {
     /// True from a write that found no room until there is room for it.
-    pub(crate) fn is_out_of_room(&self) -> bool {
-        self.index().is_out_of_room
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.index().is_out_of_space
     }
 
     /// Writes, if need be in the place of the tail. `NoSpace` leaves the log out of room.
@@ -25,12 +25,12 @@ impl RaftStore {
             self.shed()?;
             written = self.write(frame, hard, Reserve::Kept);
         }
-        self.index().is_out_of_room = written == Err(Error::NoSpace);
+        self.index().is_out_of_space = written == Err(Error::NoSpace);
         written
     }
 
     /// Writes, and waits for room as long as it takes. For a member that does not run yet.
-    pub(super) fn write_patiently(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
+    pub(super) fn write_when_space(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
         let mut warned = false;
         loop {
             match self.write_or_shed(frame.clone(), hard) {
@@ -45,10 +45,10 @@ impl RaftStore {
     }
 
     /// True if the write that failed would fit now. The commit is on the disk then, as at a start.
-    pub(crate) fn find_room(&self) -> Result<bool, Error> {
+    pub(crate) fn try_refused_write(&self) -> Result<bool, Error> {
         self.shed()?;
-        let room = self.records().make_room_for_refused();
-        match room.and_then(|()| self.write_or_shed(Vec::new(), self.hard())) {
+        let space = self.records().make_space_for_refused();
+        match space.and_then(|()| self.write_or_shed(Vec::new(), self.hard())) {
             Err(Error::NoSpace) => Ok(false),
             written => written.map(|()| true),
         }
@@ -70,7 +70,7 @@ impl RaftStore {
         let (last, needed) = {
             let index = self.index();
             let last = index.flushed.min(index.hard.commit);
-            (last, index.slot(last + 1).map(|slot| slot.place))
+            (last, index.slot(last + 1).map(|slot| slot.frame_position))
         };
         // The reserve takes one point, so that point must free a file.
         let frees_a_file = self.records().has_file_before(needed);
@@ -80,7 +80,7 @@ impl RaftStore {
                 written => written?,
             }
         }
-        let needed = self.index().first_needed_place();
+        let needed = self.index().first_needed_frame();
         let mut records = self.records();
         while records.log.trim(needed)? {}
         self.index().disk_bytes = records.log.size_bytes();

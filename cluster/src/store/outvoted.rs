@@ -20,7 +20,7 @@ impl RaftStore {
     /// Takes data back that was given up, for a member that is the last one left.
     pub fn reclaim(&self) -> Result<(), Error> {
         if self.awaits_state() {
-            self.write_patiently(vec![RaftRecord::Outvoted(false)], self.hard())?;
+            self.write_when_space(vec![RaftRecord::Outvoted(false)], self.hard())?;
             self.overlook_outvoting();
         }
         Ok(())

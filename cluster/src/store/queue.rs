@@ -124,7 +124,7 @@ impl RaftStore {
             return false;
         }
 
-        let needed = std::mem::take(&mut index.queue.frees_file).then(|| index.first_needed_place());
+        let needed = std::mem::take(&mut index.queue.frees_file).then(|| index.first_needed_frame());
         let order = Order { frame: index.next_frame(), needed };
         if order.frame.is_empty() && needed.is_none() {
             return false;
@@ -141,14 +141,14 @@ impl RaftStore {
         let mut write = self.write.lock();
         *write = match std::mem::take(&mut *write) {
             Write::Ordered(order) => {
-                let outcome = self.carry_out(&order);
+                let outcome = self.execute(&order);
                 Write::Done(order, outcome)
             }
             other => other,
         };
     }
 
-    fn carry_out(&self, order: &Order) -> Result<Outcome, Error> {
+    fn execute(&self, order: &Order) -> Result<Outcome, Error> {
         let mut records = self.records();
         let has_more_to_free = order.needed.map_or(Ok(false), |needed| records.log.trim(needed))?;
         let written = (!order.frame.is_empty()).then(|| records.write(&order.frame, Reserve::Kept)).transpose()?;

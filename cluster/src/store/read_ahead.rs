@@ -12,7 +12,7 @@ use storage::log::FrameReader;
 use storage::{Error, Position};
 
 use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};
-use crate::records::{LogEntry, PLACE, RaftRecord, decode_frame};
+use crate::records::{LOCATION, LogEntry, RaftRecord, decode_frame};
 
 /// The weight that one order reads at least.
 const BATCH_BYTES: u64 = FRAME_BYTES;
@@ -116,12 +116,12 @@ impl OldEntryReader {
         let mut bytes = 0;
         while bytes < BATCH_BYTES {
             let next = first + batch.len() as u64;
-            let Some(place) = self.place_of(next) else { break };
+            let Some(frame_position) = self.frame_position_of(next) else { break };
 
-            let entries = match self.entries_at(place, next) {
+            let entries = match self.entries_at(frame_position, next) {
                 Ok(entries) => entries,
                 // The log has dropped the frame meanwhile, and may have reused its file.
-                Err(_) if self.place_of(next) != Some(place) => break,
+                Err(_) if self.frame_position_of(next) != Some(frame_position) => break,
                 Err(error) => return Err(error),
             };
             bytes += entries.iter().map(weight).sum::<u64>();
@@ -131,23 +131,24 @@ impl OldEntryReader {
     }
 
     /// The entries of a frame from `first` on that still belong to the log; one at least.
-    fn entries_at(&mut self, place: Position, first: u64) -> Result<Vec<LogEntry>, Error> {
-        let missing = || Error::corrupt(PLACE, format!("entry {first} is missing"));
-        let mut cursor = match self.cursors.iter().rposition(|cursor| cursor.reaches(place)) {
+    fn entries_at(&mut self, frame_position: Position, first: u64) -> Result<Vec<LogEntry>, Error> {
+        let missing = || Error::corrupt(LOCATION, format!("entry {first} is missing"));
+        let mut cursor = match self.cursors.iter().rposition(|cursor| cursor.reaches(frame_position)) {
             Some(nth) => self.cursors.remove(nth),
-            None => self.store.records().log.reader_at(place)?.ok_or_else(missing)?,
+            None => self.store.records().log.reader_at(frame_position)?.ok_or_else(missing)?,
         };
-        let frame = cursor.read(place)?;
-        self.cursors.extend(cursor.reaches(place.next()).then_some(cursor));
+        let frame = cursor.read(frame_position)?;
+        self.cursors.extend(cursor.reaches(frame_position.next()).then_some(cursor));
         self.cursors.drain(..self.cursors.len().saturating_sub(CURSORS_MAX));
 
         let entries = decode_frame(&frame)?.into_iter().filter_map(RaftRecord::into_entry);
         let entries = entries.skip_while(|entry| entry.index < first);
-        let entries: Vec<_> = entries.take_while(|entry| self.place_of(entry.index) == Some(place)).collect();
+        let entries: Vec<_> =
+            entries.take_while(|entry| self.frame_position_of(entry.index) == Some(frame_position)).collect();
         if entries.first().is_some_and(|entry| entry.index == first) { Ok(entries) } else { Err(missing()) }
     }
 
-    fn place_of(&self, entry: u64) -> Option<Position> {
-        self.store.index().slot(entry).map(|slot| slot.place)
+    fn frame_position_of(&self, entry: u64) -> Option<Position> {
+        self.store.index().slot(entry).map(|slot| slot.frame_position)
     }
 }

@@ -22,9 +22,9 @@ pub(super) struct Bench {
     pub(super) nodes: BTreeMap<MemberId, RaftNode>,
     pub(super) departures: BTreeMap<MemberId, Departure>,
     flying: Vec<Message>,
-    /// Messages for which this is true go to `held`.
-    pub(super) holds_back: fn(&Message) -> bool,
-    pub(super) held: Vec<Message>,
+    /// Messages for which this is true go to `delayed`.
+    pub(super) delays: fn(&Message) -> bool,
+    pub(super) delayed: Vec<Message>,
     /// The members whose log's writer does nothing.
     pub(super) slow_disks: Vec<MemberId>,
 }
@@ -65,8 +65,8 @@ impl Bench {
             nodes: BTreeMap::new(),
             departures: BTreeMap::new(),
             flying: Vec::new(),
-            holds_back: |_| false,
-            held: Vec::new(),
+            delays: |_| false,
+            delayed: Vec::new(),
             slow_disks: Vec::new(),
         };
         for id in members.iter().copied() {
@@ -116,13 +116,13 @@ impl Bench {
     }
 
     pub(super) fn propose(&mut self, id: MemberId, frame: &str) {
-        self.give(id, NodeInput::Propose(frame.to_owned().into()));
+        self.submit(id, NodeInput::Propose(frame.to_owned().into()));
     }
 
     /// Asks a leader to change a member.
     pub(super) fn change(&mut self, at: MemberId, id: MemberId, change: MemberChange) -> Receiver<ChangeOutcome> {
         let (reply, outcome) = oneshot::channel();
-        self.give(at, NodeInput::Change(AskedChange { id, change, successor: None }, reply));
+        self.submit(at, NodeInput::Change(AskedChange { id, change, successor: None }, reply));
         outcome
     }
 
@@ -136,40 +136,40 @@ impl Bench {
     }
 
     /// Gives an input, and delivers messages until none is left.
-    pub(super) fn give(&mut self, id: MemberId, input: NodeInput) {
-        self.give_one(id, input);
+    pub(super) fn submit(&mut self, id: MemberId, input: NodeInput) {
+        self.submit_one(id, input);
         while !self.flying.is_empty() {
             let message = self.flying.remove(0);
-            if (self.holds_back)(&message) {
-                self.held.push(message);
+            if (self.delays)(&message) {
+                self.delayed.push(message);
             } else {
                 let to = MemberId(message.to);
-                self.give_one(to, as_input(message));
+                self.submit_one(to, as_input(message));
             }
         }
     }
 
     /// Delivers the messages that were held back, and holds back no more.
     pub(super) fn release(&mut self) {
-        self.holds_back = |_| false;
-        self.deliver_held();
+        self.delays = |_| false;
+        self.deliver_delayed();
     }
 
-    /// Delivers the messages that were held back, but none of their consequences that `holds_back` matches.
-    pub(super) fn deliver_held(&mut self) {
-        for message in std::mem::take(&mut self.held) {
-            self.give(MemberId(message.to), as_input(message));
+    /// Delivers the messages that were held back, but none of their consequences that `delays` matches.
+    pub(super) fn deliver_delayed(&mut self) {
+        for message in std::mem::take(&mut self.delayed) {
+            self.submit(MemberId(message.to), as_input(message));
         }
     }
 
     pub(super) fn pass(&mut self, ticks: usize) {
         let members: Vec<MemberId> = self.disks.keys().copied().collect();
         for _ in 0..ticks {
-            members.iter().for_each(|id| self.give(*id, NodeInput::Tick));
+            members.iter().for_each(|id| self.submit(*id, NodeInput::Tick));
         }
     }
 
-    fn give_one(&mut self, id: MemberId, input: NodeInput) {
+    fn submit_one(&mut self, id: MemberId, input: NodeInput) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         // Raft's own random numbers would make a test's outcome vary.
         node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + id.0 as usize % (ELECTION_TICKS / 2));
@@ -178,7 +178,7 @@ impl Bench {
             self.departures.insert(id, departure);
         } else if node.raw.store().has_order() && !self.slow_disks.contains(&id) {
             node.raw.store().write_ordered();
-            self.give_one(id, NodeInput::Written);
+            self.submit_one(id, NodeInput::Written);
         }
     }
 }

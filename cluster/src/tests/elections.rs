@@ -7,11 +7,11 @@ use super::bench::{A, B, Bench, C, ELECTION_TICKS};
 /// Lets `B` and `C` time out before either hears of the other. All their messages cross. Answers the leader.
 fn leader_after_crossing_campaigns(mut bench: Bench) -> Option<MemberId> {
     bench.nodes.remove(&A);
-    bench.holds_back = |_| true;
+    bench.delays = |_| true;
     bench.pass(ELECTION_TICKS * 3 / 2);
 
-    while !bench.held.is_empty() {
-        bench.deliver_held();
+    while !bench.delayed.is_empty() {
+        bench.deliver_delayed();
     }
     assert_eq!(bench.leader_of(B), bench.leader_of(C));
     bench.leader_of(B)
@@ -25,9 +25,9 @@ fn of_two_candidates_with_equal_logs_the_higher_id_wins_at_once() {
 #[test]
 fn a_candidate_gives_no_way_to_a_higher_id_with_a_worse_log() {
     let mut bench = Bench::new();
-    bench.holds_back = |message| message.to == C.0;
+    bench.delays = |message| message.to == C.0;
     bench.propose(A, "acknowledged");
-    bench.held.clear();
+    bench.delayed.clear();
 
     assert_eq!(leader_after_crossing_campaigns(bench), Some(B));
 }
@@ -40,7 +40,7 @@ fn a_rival_that_hears_nothing_does_not_prevent_an_election() {
         bench.start(id);
     }
 
-    bench.holds_back = |message| message.to == C.0;
+    bench.delays = |message| message.to == C.0;
     for _ in 0..ELECTION_TICKS * 4 {
         bench.nodes.get_mut(&C).unwrap().raw.campaign().unwrap();
         bench.pass(1);
@@ -51,7 +51,7 @@ fn a_rival_that_hears_nothing_does_not_prevent_an_election() {
 #[test]
 fn of_five_voters_the_only_one_that_reaches_a_quorum_wins_its_first_campaign() {
     let mut bench = Bench::of(&[1, 2, 3, 4, 5].map(MemberId), None);
-    bench.holds_back = |message| message.from != B.0 && message.to != B.0;
+    bench.delays = |message| message.from != B.0 && message.to != B.0;
     bench.nodes.remove(&A);
     bench.pass(ELECTION_TICKS);
     bench.nodes.remove(&B);

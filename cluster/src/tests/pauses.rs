@@ -83,7 +83,7 @@ impl PausingCluster {
         for action in server.rules.tick(self.now, ELECTION, &table) {
             match action {
                 HealthAction::SetStall(stall) => server.stall = stall,
-                HealthAction::StepDown => self.bench.give(id, NodeInput::HandOver(None)),
+                HealthAction::StepDown => self.bench.submit(id, NodeInput::HandOver(None)),
                 other => panic!("{other:?}"),
             }
         }
@@ -97,10 +97,10 @@ impl PausingCluster {
         for asked in server.search.take_due(waited) {
             if self.bench.leader_of(asked) == Some(asked) {
                 let (reply, confirmed) = oneshot::channel();
-                self.bench.give(asked, NodeInput::Read(reply));
+                self.bench.submit(asked, NodeInput::Read(reply));
                 server.asked.push((asked, confirmed));
             } else {
-                server.search.note_refusal(asked, waited);
+                server.search.record_refusal(asked, waited);
             }
         }
 
@@ -120,7 +120,7 @@ fn renewals_outlast_every_pause_and_only_a_member_behind_a_quorum_stalls() {
     let mut cluster = PausingCluster::new();
 
     for round in 0..kit::size(16, 64, 800) {
-        cluster.bench.give(cluster.leader(), NodeInput::HandOver(Some(ALL[random.below(3) as usize])));
+        cluster.bench.submit(cluster.leader(), NodeInput::HandOver(Some(ALL[random.below(3) as usize])));
         cluster.run(ELECTION_TICKS as u64);
         assert_eq!(cluster.stalled(), []);
 

@@ -31,7 +31,7 @@ fn a_transfer_passes_a_reluctant_member_over() {
     for (reluctant, other) in [(B, C), (C, B)] {
         let mut bench = bench_with(&[reluctant]);
 
-        bench.give(A, NodeInput::HandOver(None));
+        bench.submit(A, NodeInput::HandOver(None));
         assert_eq!(bench.leader_of(A), Some(other));
     }
 }
@@ -39,18 +39,18 @@ fn a_transfer_passes_a_reluctant_member_over() {
 #[test]
 fn a_transfer_prefers_a_reluctant_member_to_one_that_lags() {
     let mut bench = bench_with(&[B]);
-    bench.holds_back = |message| message.to == C.0 && !message.entries.is_empty();
+    bench.delays = |message| message.to == C.0 && !message.entries.is_empty();
     bench.propose(A, "acknowledged");
     bench.pass(ELECTION_TICKS);
 
-    bench.give(A, NodeInput::HandOver(None));
+    bench.submit(A, NodeInput::HandOver(None));
     assert_eq!(bench.leader_of(A), Some(B));
 }
 
 #[test]
 fn a_reluctant_member_wins_its_second_campaign_if_it_alone_has_a_write() {
     let mut bench = bench_with(&[B]);
-    bench.holds_back = |message| (message.from, message.to) == (A.0, C.0);
+    bench.delays = |message| (message.from, message.to) == (A.0, C.0);
     bench.propose(A, "acknowledged");
     assert!(bench.frames(C).is_empty());
 

@@ -6,16 +6,16 @@ use storage::{MemberId, Position};
 use tokio::sync::oneshot;
 
 use super::bench::{A, B, Bench, C, ELECTION_TICKS, is_proposal};
-use crate::node::{AskedChange, NodeInput, TransferStep};
+use crate::node::{AskedChange, NodeInput, TransferEvent};
 use crate::{ChangeRefusal, Departure, MemberChange, MemberRow, Publication};
 
 #[test]
 fn a_proposal_that_was_long_on_its_way_is_dropped_unless_it_is_large_or_has_no_echo() {
     let check = |frame: &str, elections: usize, has_echo: bool| {
         let mut bench = Bench::new();
-        bench.holds_back = is_proposal;
+        bench.delays = is_proposal;
         bench.propose(B, frame);
-        bench.held[0].log_term *= u64::from(has_echo);
+        bench.delayed[0].log_term *= u64::from(has_echo);
         bench.pass(elections * ELECTION_TICKS);
         bench.release();
         bench.frames(A).len()
@@ -30,10 +30,10 @@ fn a_proposal_that_was_long_on_its_way_is_dropped_unless_it_is_large_or_has_no_e
 #[test]
 fn a_proposal_for_an_earlier_term_of_the_same_leader_is_dropped() {
     let mut bench = Bench::new();
-    bench.holds_back = is_proposal;
+    bench.delays = is_proposal;
     bench.propose(B, "old");
-    bench.give(A, NodeInput::HandOver(Some(C)));
-    bench.give(C, NodeInput::HandOver(Some(A)));
+    bench.submit(A, NodeInput::HandOver(Some(C)));
+    bench.submit(C, NodeInput::HandOver(Some(A)));
     bench.release();
     bench.propose(B, "new");
     assert_eq!(bench.frames(A), ["new"]);
@@ -43,13 +43,13 @@ fn a_proposal_for_an_earlier_term_of_the_same_leader_is_dropped() {
 fn a_repeated_frame_travels_once_and_is_appended_once() {
     let mut bench = Bench::new();
     let frame = "x".repeat(600_000);
-    bench.holds_back = is_proposal;
+    bench.delays = is_proposal;
     for _ in 0..2 {
         bench.propose(B, &frame);
         bench.pass(ELECTION_TICKS);
     }
-    assert_eq!(bench.held.len(), 1);
-    bench.held.push(bench.held[0].clone());
+    assert_eq!(bench.delayed.len(), 1);
+    bench.delayed.push(bench.delayed[0].clone());
     bench.release();
     assert_eq!(bench.frames(A).len(), 1);
 }
@@ -64,7 +64,7 @@ fn each_member_learns_which_entries_all_members_have() {
     let before = bench.store(A).last_synced();
     assert_eq!(everywhere(&mut bench), [before; 2]);
 
-    bench.holds_back = |message| message.to == C.0;
+    bench.delays = |message| message.to == C.0;
     bench.propose(A, "new");
     assert_eq!(everywhere(&mut bench), [before; 2]);
     bench.release();
@@ -78,13 +78,13 @@ fn entries_on_a_slow_link_are_sent_once_and_lost_ones_again() {
         if is_probed {
             bench.nodes.get_mut(&A).unwrap().raw.report_unreachable(C.0);
         }
-        bench.holds_back = |message| message.msg_type == MessageType::MsgAppend && message.to == C.0;
+        bench.delays = |message| message.msg_type == MessageType::MsgAppend && message.to == C.0;
         (0..100).for_each(|number| bench.propose(A, &number.to_string()));
         bench.pass(5 * ELECTION_TICKS);
-        let under_way = bench.held.iter().map(|message| message.entries.len()).sum::<usize>();
+        let under_way = bench.delayed.iter().map(|message| message.entries.len()).sum::<usize>();
         assert_eq!(under_way, if is_probed { 1 } else { 64 });
         assert_eq!(bench.leader_of(C), Some(A));
-        bench.held.clear();
+        bench.delayed.clear();
         bench.release();
         bench.pass(2 * ELECTION_TICKS);
         assert_eq!(bench.frames(C).len(), 100);
@@ -115,9 +115,9 @@ fn a_new_leader_waits_for_a_member_that_it_has_not_heard_but_not_for_a_hung_disk
         let mut bench = Bench::new();
         let publish = MemberChange::Publish(Publication::default());
         bench.change(A, C, publish);
-        bench.holds_back = |message| message.to == C.0;
-        bench.give(A, NodeInput::HandOver(Some(B)));
-        bench.held.retain(|message| message.msg_type != MessageType::MsgRequestVote);
+        bench.delays = |message| message.to == C.0;
+        bench.submit(A, NodeInput::HandOver(Some(B)));
+        bench.delayed.retain(|message| message.msg_type != MessageType::MsgRequestVote);
         bench.slow_disks = slow_disks;
         bench.propose(B, "new");
 
@@ -129,7 +129,7 @@ fn a_new_leader_waits_for_a_member_that_it_has_not_heard_but_not_for_a_hung_disk
 }
 
 #[test]
-fn only_a_silent_member_is_swapped_and_only_by_a_majority() {
+fn only_a_silent_member_is_swapped_and_only_by_a_quorum() {
     let new = MemberId(4);
     let swap = |stopped: &[MemberId]| {
         let mut bench = Bench::new();
@@ -137,7 +137,7 @@ fn only_a_silent_member_is_swapped_and_only_by_a_majority() {
         bench.pass(2 * ELECTION_TICKS);
         bench.nodes.retain(|id, _| !stopped.contains(id));
         let (reply, mut outcome) = oneshot::channel();
-        bench.give(
+        bench.submit(
             A,
             NodeInput::Change(AskedChange { id: C, change: MemberChange::Remove, successor: Some(new) }, reply),
         );
@@ -170,7 +170,7 @@ fn a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late() {
         [B, C].into_iter().for_each(|id| bench.start(id));
         bench.pass(ELECTION_TICKS);
         bench.start(A);
-        bench.holds_back = |message| message.from == A.0;
+        bench.delays = |message| message.from == A.0;
         bench.pass(ELECTION_TICKS / 2);
         bench.release();
 
@@ -180,7 +180,7 @@ fn a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late() {
 }
 
 #[test]
-fn a_member_with_another_history_confirms_nothing_and_ends() {
+fn a_member_with_a_diverged_log_confirms_nothing_and_ends() {
     for (lost, new) in [(1, 0), (3, 10), (10, 1)] {
         let mut bench = rolled_back(lost);
         bench.open(A).start_at(Position(2 + lost as u64)).unwrap();
@@ -199,10 +199,10 @@ fn a_member_with_another_history_confirms_nothing_and_ends() {
 fn starting_over_keeps_term_vote_and_confirmed_entries() {
     let mut bench = Bench::new();
     bench.propose(A, "committed");
-    bench.holds_back = |message| message.msg_type == MessageType::MsgAppendResponse;
+    bench.delays = |message| message.msg_type == MessageType::MsgAppendResponse;
     bench.propose(A, "confirmed");
     let before = bench.store(B).hard();
-    bench.give(B, NodeInput::StartOver("its keys differ".into()));
+    bench.submit(B, NodeInput::StartOver("its keys differ".into()));
     assert_eq!(bench.departures[&B], Departure::Behind);
     let store = bench.open(B);
     store.go_on_from(bench.store(A).point_at(Position(2)).unwrap()).unwrap();
@@ -213,10 +213,10 @@ fn starting_over_keeps_term_vote_and_confirmed_entries() {
 #[test]
 fn a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_older_snapshot() {
     let mut bench = Bench::new();
-    bench.holds_back = |message| message.to == B.0 && message.msg_type == MessageType::MsgAppend;
+    bench.delays = |message| message.to == B.0 && message.msg_type == MessageType::MsgAppend;
     bench.change(A, C, MemberChange::Remove);
-    bench.give(A, NodeInput::StartOver("its keys differ".into()));
-    bench.held.clear();
+    bench.submit(A, NodeInput::StartOver("its keys differ".into()));
+    bench.delayed.clear();
     bench.release();
     bench.pass(3 * ELECTION_TICKS);
     assert_eq!(Vec::from_iter(bench.departures.clone()), [(A, Departure::Behind), (C, Departure::Removed)]);
@@ -233,11 +233,11 @@ fn a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_older_snapshot
 }
 
 #[test]
-fn a_leader_without_room_hands_over_and_comes_back_with_room() {
+fn a_leader_without_space_hands_over_and_comes_back_with_space() {
     let mut bench = Bench::new();
     bench.disks[&A].set_capacity(64 << 10);
     let mut written = 0;
-    while !bench.store(A).is_out_of_room() {
+    while !bench.store(A).is_out_of_space() {
         written += 1;
         bench.propose(A, &written.to_string());
     }
@@ -252,11 +252,11 @@ fn a_leader_without_room_hands_over_and_comes_back_with_room() {
 }
 
 #[test]
-fn a_full_log_makes_room_as_soon_as_its_entries_are_flushed() {
+fn a_full_log_frees_space_as_soon_as_its_entries_are_flushed() {
     let mut bench = Bench::new();
     bench.disks[&B].set_capacity(64 << 10);
     (0..60).for_each(|number| bench.propose(A, &number.to_string()));
-    assert!(bench.store(B).is_out_of_room());
+    assert!(bench.store(B).is_out_of_space());
     for _ in 0..10 * ELECTION_TICKS {
         bench.store(B).set_flushed(bench.store(B).committed().0);
         bench.pass(1);
@@ -271,24 +271,24 @@ fn transfer_from(sender: MemberId) -> (Bench, Position) {
     bench.nodes.remove(&C);
     bench.write_flushed(A, 20);
     let position = bench.store(sender).committed();
-    bench.give(sender, NodeInput::Transfer(C, TransferStep::Begun));
+    bench.submit(sender, NodeInput::Transfer(C, TransferEvent::Begun));
     bench.pass(ELECTION_TICKS);
     bench.write_flushed(A, 100);
     (bench, position)
 }
 
 #[test]
-fn one_copy_is_enough_whoever_sends_it_and_whoever_leads_afterwards() {
+fn one_snapshot_is_enough_whoever_sends_it_and_whoever_leads_afterwards() {
     for sender in [A, B] {
         let (mut bench, position) = transfer_from(sender);
-        bench.give(A, NodeInput::HandOver(Some(B)));
-        bench.give(sender, NodeInput::Transfer(C, TransferStep::Sent));
+        bench.submit(A, NodeInput::HandOver(Some(B)));
+        bench.submit(sender, NodeInput::Transfer(C, TransferEvent::Sent));
         bench.write_flushed(B, 50);
         let store = bench.open(C);
         store.go_on_from(bench.store(sender).point_at(position).unwrap()).unwrap();
         bench.start_on(C, store);
         // It answers heartbeats, and its entries take longer than the sender waits.
-        bench.holds_back = |message| message.to == C.0 && message.msg_type == MessageType::MsgAppend;
+        bench.delays = |message| message.to == C.0 && message.msg_type == MessageType::MsgAppend;
         bench.write_flushed(B, 20);
         bench.pass(130 * ELECTION_TICKS);
         bench.release();
@@ -305,22 +305,22 @@ fn a_failed_transfer_lets_the_log_go_on_all_members() {
     for sender in [A, B] {
         let (mut bench, position) = transfer_from(sender);
         assert!(bench.store(A).trimmed() <= position && bench.store(B).trimmed() <= position);
-        bench.give(sender, NodeInput::Transfer(C, TransferStep::Failed));
+        bench.submit(sender, NodeInput::Transfer(C, TransferEvent::Failed));
         bench.pass(7 * ELECTION_TICKS);
         assert!(bench.store(A).trimmed().0 > position.0 + 90 && bench.store(B).trimmed().0 > position.0 + 90);
     }
 }
 
 #[test]
-fn a_held_log_is_shed_on_request() {
+fn a_pinned_log_is_shed_on_request() {
     let (mut bench, _) = transfer_from(A);
     let before = bench.store(A).disk_bytes();
-    bench.give(A, NodeInput::ShedLog);
+    bench.submit(A, NodeInput::ShedLog);
     assert!(bench.store(A).disk_bytes() < before / 10);
 }
 
 #[test]
-fn a_member_without_room_refuses_changes_for_now() {
+fn a_member_without_space_refuses_changes_for_now() {
     let mut bench = Bench::new();
     bench.disks[&A].set_capacity(0);
     (0..10).for_each(|number| bench.propose(A, &number.to_string()));
@@ -332,12 +332,12 @@ fn a_member_without_room_refuses_changes_for_now() {
 fn a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost() {
     let mut bench = Bench::new();
     // B begins a term, and nobody hears of it.
-    bench.holds_back = |message| message.from == B.0;
-    bench.give(A, NodeInput::HandOver(Some(B)));
+    bench.delays = |message| message.from == B.0;
+    bench.submit(A, NodeInput::HandOver(Some(B)));
     bench.pass(ELECTION_TICKS / 2);
     assert_eq!(bench.leader_of(B), None);
-    bench.held.clear();
-    bench.holds_back = |_| false;
+    bench.delayed.clear();
+    bench.delays = |_| false;
     bench.pass(10 * ELECTION_TICKS);
     assert!(bench.leader_of(B).is_some());
 }
@@ -349,7 +349,7 @@ fn the_survivor_of_two_voters_shows_the_removal_only_once_its_commit_is_durable(
     bench.change(A, C, MemberChange::Remove);
     bench.pass(2 * ELECTION_TICKS);
 
-    bench.holds_back = |message| message.msg_type == MessageType::MsgAppendResponse;
+    bench.delays = |message| message.msg_type == MessageType::MsgAppendResponse;
     bench.change(A, B, MemberChange::Remove);
     bench.pass(ELECTION_TICKS / 2);
     let store = bench.store(A);
@@ -370,13 +370,13 @@ fn an_entry_commits_once_a_quorum_has_synced_it_and_no_read_waits_for_that() {
 
     for id in [A, B] {
         let (reply, mut read) = oneshot::channel();
-        bench.give(id, NodeInput::Read(reply));
+        bench.submit(id, NodeInput::Read(reply));
         assert_eq!(read.try_recv(), Ok(before));
     }
     assert!(bench.frames(A).is_empty());
 
     bench.store(C).write_ordered();
-    bench.give(C, NodeInput::Written);
+    bench.submit(C, NodeInput::Written);
     assert_eq!([A, B, C].map(|id| bench.frames(id).len()), [1, 0, 1]);
 }
 
@@ -390,7 +390,7 @@ fn only_a_leader_that_is_much_slower_than_a_quorum_hands_over() {
             bench.propose(A, &tick.to_string());
             for (id, _) in [A, B, C].into_iter().zip(paces).filter(|(_, pace)| tick.is_multiple_of(*pace)) {
                 bench.store(id).write_ordered();
-                bench.give(id, NodeInput::Written);
+                bench.submit(id, NodeInput::Written);
             }
             bench.pass(1);
         }
@@ -409,7 +409,7 @@ fn a_hung_leader_hands_over_whatever_the_followers_did_before_but_not_in_a_circl
         bench.pass(2 * ELECTION_TICKS);
         bench.slow_disks.clear();
         bench.pass(1);
-        bench.give(B, NodeInput::HandOver(Some(A)));
+        bench.submit(B, NodeInput::HandOver(Some(A)));
         bench.leader_of(B).unwrap()
     });
     assert_eq!(leaders, [A, C, A, A, A]);
@@ -469,20 +469,20 @@ fn a_read_through_a_follower_needs_no_heartbeat_unless_the_question_lacks_its_te
     bench.propose(A, "written");
     let read = |bench: &mut Bench| {
         let (reply, index) = tokio::sync::oneshot::channel();
-        bench.give(B, NodeInput::Read(reply));
+        bench.submit(B, NodeInput::Read(reply));
         index
     };
 
-    bench.holds_back = |message| message.msg_type == MessageType::MsgHeartbeat;
+    bench.delays = |message| message.msg_type == MessageType::MsgHeartbeat;
     assert_eq!(read(&mut bench).try_recv(), Ok(bench.store(A).committed()));
-    assert_eq!(bench.held, []);
+    assert_eq!(bench.delayed, []);
 
     // As 0.6.0 asks.
-    bench.holds_back = |_| true;
+    bench.delays = |_| true;
     let mut index = read(&mut bench);
-    let question = raft::prelude::Message { log_term: 0, ..bench.held.pop().unwrap() };
-    bench.give(A, NodeInput::Message(B, crate::PeerMessage::from_raft(question).unwrap()));
-    assert!(bench.held.iter().map(|message| message.msg_type).eq([MessageType::MsgHeartbeat; 2]));
+    let question = raft::prelude::Message { log_term: 0, ..bench.delayed.pop().unwrap() };
+    bench.submit(A, NodeInput::Message(B, crate::PeerMessage::from_raft(question).unwrap()));
+    assert!(bench.delayed.iter().map(|message| message.msg_type).eq([MessageType::MsgHeartbeat; 2]));
     bench.release();
     assert_eq!(index.try_recv(), Ok(bench.store(A).committed()));
 }
@@ -493,7 +493,7 @@ fn a_learner_has_no_leader_while_it_is_cut_off() {
     bench.pass(2 * ELECTION_TICKS);
     assert_eq!(bench.leader_of(C), Some(A));
 
-    bench.holds_back = |message| message.to == C.0;
+    bench.delays = |message| message.to == C.0;
     bench.pass(2 * ELECTION_TICKS);
     assert_eq!(bench.leader_of(C), None);
 

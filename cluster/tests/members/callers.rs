@@ -48,9 +48,9 @@ pub(crate) struct Call {
 
 impl World {
     /// Begins a write; `None` if the member does not run.
-    pub(crate) fn write(&mut self, nth: usize, value_bytes: usize, patience: Duration) -> Option<WriteId> {
+    pub(crate) fn write(&mut self, nth: usize, value_bytes: usize, time_limit: Duration) -> Option<WriteId> {
         let key = format!("key{}", self.calls_rng.below(KEYS));
-        self.write_key(nth, &key, value_bytes, PutLease::Detach, patience)
+        self.write_key(nth, &key, value_bytes, PutLease::Detach, time_limit)
     }
 
     pub(crate) fn write_key(
@@ -59,30 +59,30 @@ impl World {
         key: &str,
         value_bytes: usize,
         lease: PutLease,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Option<WriteId> {
         let machine = &self.machines[nth];
         let keyspace = &machine.member()?.keyspace;
         let id = self.ledger.begin(machine.id, self.time.now());
         let value = PutValue::Set(id.value(value_bytes));
         let pending = keyspace.put(Put { key: Key::new(key.to_owned()).unwrap(), value, lease, prev_kv: false });
-        self.call(nth, patience, Request::Write(id, pending));
+        self.call(nth, time_limit, Request::Write(id, pending));
         Some(id)
     }
 
-    fn call(&mut self, nth: usize, patience: Duration, request: Request) {
-        self.calls.push(Call { nth, deadline: self.time.now() + patience, request });
+    fn call(&mut self, nth: usize, time_limit: Duration, request: Request) {
+        self.calls.push(Call { nth, deadline: self.time.now() + time_limit, request });
     }
 
     /// Begins the calls of one tick.
     pub(crate) fn begin_calls(&mut self) {
         if self.calls_rng.below(TICKS_PER_SECOND) < self.load.writes_per_second {
-            let patience = *self.calls_rng.pick(&[seconds(1), seconds(3), REQUEST_TIMEOUT]);
+            let time_limit = *self.calls_rng.pick(&[seconds(1), seconds(3), REQUEST_TIMEOUT]);
             let writer = *self.calls_rng.pick(&ALL);
-            self.write(writer, self.load.value_bytes, patience);
+            self.write(writer, self.load.value_bytes, time_limit);
             let reader = *self.calls_rng.pick(&ALL);
             if let Some(process) = self.machines[reader].member() {
-                self.call(reader, patience, Request::Read(self.ledger.floor, process.keyspace.caught_up()));
+                self.call(reader, time_limit, Request::Read(self.ledger.min_revision, process.keyspace.caught_up()));
             }
         }
         if self.keeps_lease && self.time.now().subsec_millis() == 0 {
@@ -123,27 +123,31 @@ impl World {
 
     fn take_answer(&mut self, call: &mut Call) -> Option<()> {
         let machine = &self.machines[call.nth];
-        let is_judged = machine.condition != Condition::Odd;
+        let is_checked = machine.condition != Condition::Odd;
         match &mut call.request {
             Request::Write(id, pending) => {
                 let told = match at_once(pending)? {
-                    _ if !is_judged => Told::Void,
+                    _ if !is_checked => Told::Void,
                     Ok(reply) => Told::Acknowledged(reply.revision),
                     Err(Error::OutcomeUnknown | Error::Stopped) => Told::Unknown(self.time.now()),
                     Err(_) => Told::Refused,
                 };
                 self.ledger.tell(*id, told);
             }
-            Request::Read(floor, pending) => {
-                if at_once(pending)?.is_ok() && is_judged {
+            Request::Read(min_revision, pending) => {
+                if at_once(pending)?.is_ok() && is_checked {
                     let revision = machine.process()?.keyspace.revision();
-                    assert!(revision >= *floor, "member {} reads revision {revision} after {floor}", machine.id.0);
-                    self.ledger.floor = self.ledger.floor.max(revision);
+                    assert!(
+                        revision >= *min_revision,
+                        "member {} reads revision {revision} after {min_revision}",
+                        machine.id.0
+                    );
+                    self.ledger.min_revision = self.ledger.min_revision.max(revision);
                 }
             }
             Request::Renewal(pending) => {
                 let is_gone = at_once(pending)? == Ok(None);
-                assert!(!(is_gone && is_judged), "member {} has expired a lease that was renewed", machine.id.0);
+                assert!(!(is_gone && is_checked), "member {} has expired a lease that was renewed", machine.id.0);
             }
         }
         Some(())

@@ -23,10 +23,10 @@ fn database_file() -> PathBuf {
 /// Flips a bit wherever the database file has these bytes.
 fn corrupt(disk: &SimFs, bytes: &[u8]) {
     let file = disk.contents(database_file()).unwrap();
-    let places: Vec<_> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
+    let offsets: Vec<_> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
 
-    assert!(!places.is_empty(), "the database file lacks the value");
-    places.into_iter().for_each(|at| disk.flip_bit(database_file(), 8 * at as u64).unwrap());
+    assert!(!offsets.is_empty(), "the database file lacks the value");
+    offsets.into_iter().for_each(|at| disk.flip_bit(database_file(), 8 * at as u64).unwrap());
 }
 
 fn truncate(disk: &SimFs) {
@@ -42,8 +42,8 @@ impl World {
         let stored = self.write_random_value(spared);
         self.expect_service(&hit);
 
-        self.note(format!("all members but {} have a corrupt row", self.id(spared).0));
-        let copies = hit.map(|nth| self.machines[nth].copies);
+        self.log_event(format!("all members but {} have a corrupt row", self.id(spared).0));
+        let snapshots = hit.map(|nth| self.machines[nth].snapshots);
         hit.into_iter().for_each(|nth| self.process(nth).keyspace.flush().unwrap());
         hit.into_iter().for_each(|nth| self.stop(nth));
         for nth in hit {
@@ -60,9 +60,10 @@ impl World {
 
             let is_healed = |(nth, before): (usize, usize)| {
                 let machine = &world.machines[nth];
-                machine.copies > before && machine.process().is_some_and(|process| !process.duties.has_met_corruption)
+                machine.snapshots > before
+                    && machine.process().is_some_and(|process| !process.duties.has_met_corruption)
             };
-            hit.into_iter().zip(copies).all(is_healed).then_some(())
+            hit.into_iter().zip(snapshots).all(is_healed).then_some(())
         });
         hit.into_iter().for_each(|nth| self.machines[nth].has_corrupt_row = false);
     }
@@ -85,8 +86,8 @@ impl World {
     /// Neither member can start, so the third sends its state without a leader.
     pub(crate) fn corrupt_files(&mut self, spared: usize) {
         let hit = others(spared);
-        let copies = hit.map(|nth| self.machines[nth].copies);
-        self.note(format!("all members but {} have a truncated database file", self.id(spared).0));
+        let snapshots = hit.map(|nth| self.machines[nth].snapshots);
+        self.log_event(format!("all members but {} have a truncated database file", self.id(spared).0));
 
         hit.into_iter().for_each(|nth| self.stop(nth));
         for nth in hit {
@@ -95,6 +96,10 @@ impl World {
         }
 
         self.expect_service(&ALL);
-        assert_eq!(hit.map(|nth| self.machines[nth].copies), copies.map(|before| before + 1), "copies of the state");
+        assert_eq!(
+            hit.map(|nth| self.machines[nth].snapshots),
+            snapshots.map(|before| before + 1),
+            "copies of the state"
+        );
     }
 }

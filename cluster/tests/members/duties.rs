@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster::guards::defect::Defect;
 use cluster::guards::health::{HealthAction, HealthRules, HealthTable, PeerHealth, Stall};
 use cluster::guards::identity::{PeerGreeting, PeerRefusal, Reception};
-use cluster::guards::quorum::{LeaveDesk, LeaveRequest};
+use cluster::guards::quorum::{LeavePermits, LeaveRequest};
 use cluster::{LOG_VERSION, MemberChange, Publication};
 use storage::{Alarm, AlarmKind, Keyspace, MemberId, Pending};
 
@@ -25,7 +25,7 @@ pub(crate) struct Duties {
     pub(crate) has_met_corruption: bool,
     /// When it was allowed to step out.
     leave_granted: Option<Duration>,
-    leave_desk: LeaveDesk,
+    leave_permits: LeavePermits,
     rules: HealthRules,
     pub(crate) stall: Option<Stall>,
 }
@@ -37,7 +37,7 @@ impl Duties {
             has_had_leader: false,
             has_met_corruption: false,
             leave_granted: None,
-            leave_desk: LeaveDesk::default(),
+            leave_permits: LeavePermits::default(),
             rules: HealthRules::default(),
             stall: None,
         }
@@ -71,12 +71,12 @@ impl World {
     }
 
     /// The place of a member that takes questions from the one at `nth`.
-    fn colleague(&self, nth: usize, id: MemberId) -> Option<usize> {
+    fn peer(&self, nth: usize, id: MemberId) -> Option<usize> {
         if let Answer::Accepted(other) = self.ask(nth, id) { Some(other) } else { None }
     }
 
     fn leader_of(&self, nth: usize) -> Option<usize> {
-        self.colleague(nth, self.process(nth).leader()?)
+        self.peer(nth, self.process(nth).leader()?)
     }
 
     fn duties(&mut self, nth: usize) -> &mut Duties {
@@ -145,7 +145,7 @@ impl World {
     fn with_health_table<T>(&self, nth: usize, read: impl FnOnce(&HealthTable<'_>) -> T) -> T {
         let process = self.process(nth);
         let view = process.handle.view().borrow().clone();
-        let probe = |id| self.colleague(nth, id).map(|other| PeerHealth::Reported(self.process(other).health()));
+        let probe = |id| self.peer(nth, id).map(|other| PeerHealth::Reported(self.process(other).health()));
 
         read(&HealthTable {
             id: process.id(),
@@ -202,7 +202,7 @@ impl World {
 
         let term = process.handle.view().borrow().standing.term;
         let request = LeaveRequest { from, term, now: self.time.now(), election: ELECTION };
-        process.leads() && self.duties(leader).leave_desk.grant(request, &table, |id| healthy.contains(&id))
+        process.leads() && self.duties(leader).leave_permits.grant(request, &table, |id| healthy.contains(&id))
     }
 
     /// A member starts over if both others have another fingerprint. Only an odd member may ever differ.
@@ -218,7 +218,7 @@ impl World {
             let differs = theirs.is_some() && theirs != own;
             let is_excused = [machine, other].iter().any(|machine| machine.condition == Condition::Odd);
             assert!(is_excused || !differs, "members {} and {} differ at {position}", machine.id.0, other.id.0);
-            differs && self.colleague(nth, other.id).is_some()
+            differs && self.peer(nth, other.id).is_some()
         };
         if others(nth).map(differs) == [true; 2] {
             process.handle.start_over("the others have another state");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster::guards::identity::{Claim, Kinship, PeerGreeting, ServerIdentity};
 use storage::MemberId;
 
-use crate::flags::Seat;
+use crate::flags::MemberEntry;
 use crate::network::Address;
 use crate::process::Process;
 use crate::threads::at_once;
@@ -15,7 +15,7 @@ use crate::world::World;
 /// Within this time, a cluster that lists an address calls it.
 const SILENCE: Duration = Duration::from_millis(1700);
 
-pub(crate) struct SeatSearch {
+pub(crate) struct EntrySearch {
     /// The id that follows from the new directory.
     new_id: MemberId,
     begun: Duration,
@@ -23,9 +23,9 @@ pub(crate) struct SeatSearch {
     callers: BTreeMap<Address, Duration>,
 }
 
-impl SeatSearch {
-    pub(crate) fn new(new_id: MemberId, now: Duration) -> SeatSearch {
-        SeatSearch { new_id, begun: now, callers: BTreeMap::new() }
+impl EntrySearch {
+    pub(crate) fn new(new_id: MemberId, now: Duration) -> EntrySearch {
+        EntrySearch { new_id, begun: now, callers: BTreeMap::new() }
     }
 
     pub(crate) fn hear(&mut self, own: &ServerIdentity, caller: &PeerGreeting, now: Duration) {
@@ -41,7 +41,7 @@ impl SeatSearch {
 
 impl World {
     /// One round of questions. Only a server that lists nobody else asks its callers, or founds a cluster alone.
-    pub(crate) fn look_for_seat(&self, nth: usize, search: &SeatSearch) -> Option<Seat> {
+    pub(crate) fn search_member_entry(&self, nth: usize, search: &EntrySearch) -> Option<MemberEntry> {
         let flags = &self.machines[nth].flags;
         let now = self.time.now();
         let asked = if flags.listed.is_empty() { search.recent_callers(now) } else { flags.listed.clone() };
@@ -50,7 +50,7 @@ impl World {
         }
 
         let members = asked.into_iter().filter_map(|address| self.ask_as_outsider(nth, address));
-        self.ask_for_seat(nth, members.max_by_key(|member| member.table().edition)?, search.new_id)
+        self.ask_for_member_entry(nth, members.max_by_key(|member| member.table().edition)?, search.new_id)
     }
 
     fn ask_as_outsider(&self, nth: usize, address: Address) -> Option<&Process> {
@@ -62,16 +62,16 @@ impl World {
     }
 
     /// Takes an entry that was made for this directory, or asks the leader to make one.
-    fn ask_for_seat(&self, nth: usize, member: &Process, new_id: MemberId) -> Option<Seat> {
+    fn ask_for_member_entry(&self, nth: usize, member: &Process, new_id: MemberId) -> Option<MemberEntry> {
         let flags = &self.machines[nth].flags;
         let cluster = member.peers.own.cluster;
         let table = member.handle.store().table();
         let (&old, row) = table.members.iter().find(|(_, row)| row.peer_urls == flags.address.urls())?;
         flags.identity.check_succeeds(old, &table, &flags.identity.token).ok()?;
 
-        let is_founder = (cluster, old) == (flags.entry.cluster, flags.entry.id) && row.published.is_none();
-        if old == new_id || is_founder {
-            return Some(Seat { cluster, id: old, table });
+        let is_initial_member = (cluster, old) == (flags.entry.cluster, flags.entry.id) && row.published.is_none();
+        if old == new_id || is_initial_member {
+            return Some(MemberEntry { cluster, id: old, table });
         }
 
         let leader = self.ask_as_outsider(nth, Address::of(&table.members.get(&member.leader()?)?.peer_urls)?)?;

@@ -11,7 +11,7 @@ use crate::threads::at_once;
 use crate::world::{ALL, World, others};
 
 /// A member looks at a full volume again after pauses of real time. This is longer than the longest of them.
-const LOOK_AGAIN: Duration = Duration::from_millis(600);
+const RECHECK_PAUSE: Duration = Duration::from_millis(600);
 
 /// The directions in which a member is cut off.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ pub(crate) enum Cut {
 
 impl World {
     pub(crate) fn cut_off(&mut self, hit: usize, cut: Cut) {
-        self.note(format!("member {} is cut off: {cut:?}", self.id(hit).0));
+        self.log_event(format!("member {} is cut off: {cut:?}", self.id(hit).0));
         for other in others(hit) {
             if matches!(cut, Cut::Incoming | Cut::Both) {
                 self.network.cut(self.address(other), self.address(hit));
@@ -35,7 +35,7 @@ impl World {
     }
 
     pub(crate) fn throttle(&mut self, hit: usize, bytes_per_second: usize) {
-        self.note(format!("the links of member {} carry {bytes_per_second} bytes a second", self.id(hit).0));
+        self.log_event(format!("the links of member {} carry {bytes_per_second} bytes a second", self.id(hit).0));
         for other in others(hit) {
             self.network.throttle(self.address(other), self.address(hit), bytes_per_second);
             self.network.throttle(self.address(hit), self.address(other), bytes_per_second);
@@ -43,7 +43,7 @@ impl World {
     }
 
     pub(crate) fn heal(&mut self) {
-        self.note("the network heals");
+        self.log_event("the network heals");
         self.network.heal();
     }
 
@@ -67,14 +67,14 @@ impl World {
     }
 
     pub(crate) fn power_cut(&mut self, hit: usize, time: Duration) {
-        self.note(format!("member {} loses its power", self.id(hit).0));
+        self.log_event(format!("member {} loses its power", self.id(hit).0));
         self.stop(hit);
         self.go_on_without(hit, time);
         self.start(hit);
     }
 
     pub(crate) fn total_power_cut(&mut self) {
-        self.note("all members lose their power");
+        self.log_event("all members lose their power");
         ALL.into_iter().for_each(|nth| self.stop(nth));
         ALL.into_iter().for_each(|nth| self.start(nth));
     }
@@ -87,21 +87,21 @@ impl World {
             let is_off = matches!(self.machines[hit].phase, Phase::Off);
             match rng.below(8) {
                 _ if is_off => {
-                    self.note(format!("member {} starts", self.id(hit).0));
+                    self.log_event(format!("member {} starts", self.id(hit).0));
                     self.start(hit);
                 }
                 0 | 1 => {
-                    self.note(format!("member {} loses its power", self.id(hit).0));
+                    self.log_event(format!("member {} loses its power", self.id(hit).0));
                     self.stop(hit);
                 }
                 2 => self.cut_off(hit, *rng.pick(&[Cut::Incoming, Cut::Outgoing, Cut::Both])),
                 3 => self.throttle(hit, 30 << 10),
                 4 => {
-                    self.note(format!("the connections to member {} break", self.id(hit).0));
+                    self.log_event(format!("the connections to member {} break", self.id(hit).0));
                     self.network.break_connections_to(self.address(hit));
                 }
                 5 => {
-                    self.note(format!("member {} is to lead", self.id(hit).0));
+                    self.log_event(format!("member {} is to lead", self.id(hit).0));
                     for process in self.machines.iter().filter_map(Machine::process) {
                         at_once(process.handle.hand_over(Some(self.id(hit))));
                     }
@@ -128,7 +128,7 @@ impl World {
     }
 
     pub(crate) fn wrong_clock(&mut self, hit: usize, error_ms: i64, time: Duration) {
-        self.note(format!("the clock of member {} is wrong by {error_ms} ms", self.id(hit).0));
+        self.log_event(format!("the clock of member {} is wrong by {error_ms} ms", self.id(hit).0));
         self.machines[hit].clock.set_error_ms(error_ms);
         self.go_on_without(hit, time);
         self.machines[hit].clock.set_error_ms(0);
@@ -136,16 +136,16 @@ impl World {
 
     /// Another program takes all room on a member's volume, while clients write more than its buffers hold.
     pub(crate) fn full_volume(&mut self, hit: usize, time: Duration) {
-        self.note(format!("the volume of member {} is full", self.id(hit).0));
+        self.log_event(format!("the volume of member {} is full", self.id(hit).0));
         self.machines[hit].condition = Condition::Full;
         self.machines[hit].disk.set_capacity(0);
         let load = std::mem::replace(&mut self.load, Load::HEAVY);
         self.run_for(seconds(4));
         self.load = load;
         self.go_on_without(hit, time);
-        self.note("the volume has room");
+        self.log_event("the volume has room");
         self.machines[hit].disk.set_capacity(u64::MAX);
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(RECHECK_PAUSE);
         if let Phase::Ended(_) = self.machines[hit].phase {
             self.start(hit);
         }

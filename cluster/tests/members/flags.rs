@@ -17,15 +17,15 @@ pub(crate) enum Replacer {
 
 /// An entry for an empty directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct MemberEntry {
     pub(crate) cluster: u64,
     pub(crate) id: MemberId,
     pub(crate) table: MemberTable,
 }
 
-impl Seat {
+impl MemberEntry {
     /// True if the table has never changed, so that its log begins empty.
-    pub(crate) fn is_of_founder(&self) -> bool {
+    pub(crate) fn is_of_initial_member(&self) -> bool {
         self.table.edition == 0
     }
 }
@@ -38,25 +38,25 @@ pub(crate) struct ServerFlags {
     pub(crate) listed: Vec<Address>,
     pub(crate) replacer: Replacer,
     /// The entry that `--initial-cluster` describes.
-    pub(crate) entry: Seat,
+    pub(crate) entry: MemberEntry,
 }
 
 impl ServerFlags {
     /// The flags of servers that found a cluster together. Their ids count from 1.
-    pub(crate) fn of_founders(
+    pub(crate) fn of_initial_members(
         cluster: u64,
         servers: &[(ServerIdentity, Address)],
         replacer: Replacer,
     ) -> Vec<ServerFlags> {
-        let founders = || servers.iter().zip((1..).map(MemberId));
-        let table = MemberTable::founding(founders().map(|((_, address), id)| (id, address.urls())));
+        let initial_members = || servers.iter().zip((1..).map(MemberId));
+        let table = MemberTable::founding(initial_members().map(|((_, address), id)| (id, address.urls())));
 
-        let flags = founders().map(|((identity, address), id)| ServerFlags {
+        let flags = initial_members().map(|((identity, address), id)| ServerFlags {
             identity: identity.clone(),
             address: *address,
             listed: servers.iter().map(|(_, other)| *other).filter(|other| other != address).collect(),
             replacer,
-            entry: Seat { cluster, id, table: table.clone() },
+            entry: MemberEntry { cluster, id, table: table.clone() },
         });
         flags.collect()
     }
@@ -73,7 +73,7 @@ impl ServerFlags {
     pub(crate) fn of_start(&self) -> StartFlags {
         StartFlags {
             replicated: Some(true),
-            must_exist: !self.entry.is_of_founder(),
+            must_exist: !self.entry.is_of_initial_member(),
             member: Some(self.of_member()),
             ..StartFlags::default()
         }

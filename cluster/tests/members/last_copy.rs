@@ -42,6 +42,6 @@ fn exported_writes(folder: &Path, environment: &Environment) -> BTreeSet<WriteId
     StoppedLog::apply_to(&mut member).unwrap();
 
     let mut snapshot = member.snapshot();
-    let pieces: Vec<_> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
-    WriteId::all_in(&pieces.concat()).collect()
+    let chunks: Vec<_> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
+    WriteId::all_in(&chunks.concat()).collect()
 }

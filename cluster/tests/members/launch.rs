@@ -17,11 +17,11 @@ use storage::log::Log;
 use storage::{Environment, Error, LogId, MemberDirectory, Options, Position};
 
 use crate::clock::TICKS_PER_SECOND;
-use crate::flags::{Seat, ServerFlags};
+use crate::flags::{MemberEntry, ServerFlags};
 use crate::network::Network;
 use crate::peers::Peers;
 use crate::process::{Process, ProcessEnd};
-use crate::transfers::StateCopy;
+use crate::transfers::Snapshot;
 
 pub(crate) fn data_dir() -> &'static Path {
     Path::new("/data")
@@ -44,7 +44,7 @@ fn options() -> Options {
 #[derive(Clone, Default)]
 pub(crate) struct StartOrders {
     pub(crate) defect: Option<Defect>,
-    pub(crate) seat: Option<Seat>,
+    pub(crate) member_entry: Option<MemberEntry>,
     /// The places of the members that it asks next, if a copy fails.
     pub(crate) later_sources: Vec<usize>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct StartOrders {
 pub(crate) enum Fetched {
     NotAsked,
     Nothing,
-    Copy(StateCopy),
+    Snapshot(Snapshot),
 }
 
 /// A member that asks the others for their state.
@@ -64,8 +64,8 @@ pub(crate) struct Inquiry {
 
 /// Why a start gave no process.
 pub(crate) enum NoStart {
-    WantsSeat,
-    WantsCopy(Box<Inquiry>),
+    WantsMemberEntry,
+    WantsSnapshot(Box<Inquiry>),
     Ended(ProcessEnd),
 }
 
@@ -111,19 +111,19 @@ impl OpenRecords {
         LogState::of(&self.directory, &self.store)
     }
 
-    fn wish_for_copy(&self, table: MemberTable) -> NoStart {
-        NoStart::WantsCopy(Box::new(Inquiry { own: self.own.clone(), table }))
+    fn wish_for_snapshot(&self, table: MemberTable) -> NoStart {
+        NoStart::WantsSnapshot(Box::new(Inquiry { own: self.own.clone(), table }))
     }
 
     /// True if the copy is of use, and has replaced the database file.
-    fn take(&self, StateCopy { point, terms, pieces }: StateCopy, disk: &SimFs) -> Result<bool, Departure> {
+    fn take(&self, Snapshot { point, terms, chunks }: Snapshot, disk: &SimFs) -> Result<bool, Departure> {
         let OpenRecords { directory, store, own } = self;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
         if !receiver.accepts(&point, &terms)? {
             return Ok(false);
         }
 
-        let received = receiver.install(point, pieces.into_iter().map(Ok));
+        let received = receiver.install(point, chunks.into_iter().map(Ok));
         Ok(received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)).is_ok())
     }
 }
@@ -148,14 +148,14 @@ impl Launch {
                 StartStep::FinishMigration => {}
                 // Only a replacement leaves remains here, and its successor has a seat.
                 StartStep::CheckFormerStore => {}
-                StartStep::Replace | StartStep::FindSeat if self.orders.seat.is_none() => {
-                    return Err(NoStart::WantsSeat);
+                StartStep::Replace | StartStep::FindMemberEntry if self.orders.member_entry.is_none() => {
+                    return Err(NoStart::WantsMemberEntry);
                 }
                 StartStep::Replace => {
                     self.set_aside()?;
-                    facts.has_seat = true;
+                    facts.has_member_entry = true;
                 }
-                StartStep::FindSeat => facts.has_seat = true,
+                StartStep::FindMemberEntry => facts.has_member_entry = true,
                 StartStep::OpenLog => facts.log = Some(locked.insert(self.lock()?).state()?),
                 StartStep::Prepare(step) => self.prepare(step, locked.as_mut().unwrap())?,
                 StartStep::Serve => return self.serve(locked.unwrap()),
@@ -189,7 +189,7 @@ impl Launch {
             LogStep::CheckValueFiles => directory.check_value_files().map_err(ProcessEnd::of_keyspace)?,
             LogStep::KeepOutvoted => drop(keep_outvoted(directory, store, &self.disk, data_dir())?),
             LogStep::Resync => self.resync(records)?,
-            LogStep::TakeSeat => self.become_member(self.orders.seat.clone().unwrap(), records)?,
+            LogStep::TakeMemberEntry => self.become_member(self.orders.member_entry.clone().unwrap(), records)?,
             LogStep::Join | LogStep::Bootstrap => self.become_member(self.flags.entry.clone(), records)?,
             LogStep::StartLog => store.start_at(directory.flushed()?.unwrap_or_default())?,
             // No start has left the note of `--force-new-cluster`.
@@ -202,29 +202,29 @@ impl Launch {
     /// A member that gets no copy goes on with its own state, if it has one: the others may need its vote.
     fn resync(&mut self, records: &OpenRecords) -> Result<(), NoStart> {
         let has_asked_all = !matches!(self.fetched, Fetched::NotAsked) && self.orders.later_sources.is_empty();
-        let has_copy = self.take_copy(records)?;
+        let has_snapshot = self.take_snapshot(records)?;
 
-        if (has_copy || has_asked_all) && records.state()? == LogState::Whole {
+        if (has_snapshot || has_asked_all) && records.state()? == LogState::Whole {
             return Ok(());
         }
-        Err(records.wish_for_copy(records.store.table()))
+        Err(records.wish_for_snapshot(records.store.table()))
     }
 
-    fn become_member(&mut self, seat: Seat, records: &mut OpenRecords) -> Result<(), NoStart> {
-        records.own.cluster = seat.cluster;
-        records.own.from = seat.id;
+    fn become_member(&mut self, member_entry: MemberEntry, records: &mut OpenRecords) -> Result<(), NoStart> {
+        records.own.cluster = member_entry.cluster;
+        records.own.from = member_entry.id;
 
-        if seat.is_of_founder() {
-            records.store.found(Position(0), seat.table)?;
-        } else if !self.take_copy(records)? {
-            return Err(records.wish_for_copy(seat.table));
+        if member_entry.is_of_initial_member() {
+            records.store.found(Position(0), member_entry.table)?;
+        } else if !self.take_snapshot(records)? {
+            return Err(records.wish_for_snapshot(member_entry.table));
         }
-        Ok(records.directory.become_member(seat.cluster, seat.id)?)
+        Ok(records.directory.become_member(member_entry.cluster, member_entry.id)?)
     }
 
-    fn take_copy(&mut self, records: &OpenRecords) -> Result<bool, Departure> {
+    fn take_snapshot(&mut self, records: &OpenRecords) -> Result<bool, Departure> {
         match std::mem::replace(&mut self.fetched, Fetched::Nothing) {
-            Fetched::Copy(copy) => records.take(copy, &self.disk),
+            Fetched::Snapshot(snapshot) => records.take(snapshot, &self.disk),
             Fetched::NotAsked | Fetched::Nothing => Ok(false),
         }
     }

@@ -73,7 +73,7 @@ struct Write {
     through: MemberId,
     begun: Duration,
     /// The highest revision that any caller knew when it began.
-    floor: Revision,
+    min_revision: Revision,
     told: Told,
     /// Raft had it in a log before it was late.
     was_logged: bool,
@@ -94,15 +94,22 @@ pub(crate) struct Ledger {
     /// Every revision that a member has applied, with the time at which the first one did.
     order: BTreeMap<Revision, (Duration, Vec<Effect>)>,
     /// The highest revision that a caller was told.
-    pub(crate) floor: Revision,
+    pub(crate) min_revision: Revision,
     /// The latest beginning among the writes that are applied.
     latest_begun: Duration,
 }
 
 impl Ledger {
     pub(crate) fn begin(&mut self, through: MemberId, now: Duration) -> WriteId {
-        let floor = self.floor;
-        self.writes.push(Write { through, begun: now, floor, told: Told::Nothing, was_logged: false, applied: None });
+        let min_revision = self.min_revision;
+        self.writes.push(Write {
+            through,
+            begun: now,
+            min_revision,
+            told: Told::Nothing,
+            was_logged: false,
+            applied: None,
+        });
         WriteId(self.writes.len() - 1)
     }
 
@@ -110,8 +117,8 @@ impl Ledger {
         let write = &mut self.writes[id.0];
         write.told = told;
         if let Told::Acknowledged(revision) = told {
-            assert!(revision > write.floor, "{id:?} is ordered before an earlier answer: {write:?}");
-            self.floor = self.floor.max(revision);
+            assert!(revision > write.min_revision, "{id:?} is ordered before an earlier answer: {write:?}");
+            self.min_revision = self.min_revision.max(revision);
         }
     }
 
@@ -124,7 +131,7 @@ impl Ledger {
         self.order.iter().rfind(|(_, (at, _))| *at <= time).map_or(Revision::FIRST, |(revision, _)| *revision)
     }
 
-    /// True if a write that is not applied becomes late now. The members' logs are then to be shown to `note_logged`.
+    /// True if a write that is not applied becomes late now. The members' logs are then to be shown to `record_logged`.
     pub(crate) fn has_write_turning_late(&self, now: Duration) -> bool {
         let Some(failed) = now.checked_sub(LATE) else { return false };
         let mut recent = self.writes.iter().rev().take_while(|write| write.begun + 2 * LATE >= now);
@@ -132,7 +139,7 @@ impl Ledger {
     }
 
     /// Notes the writes in a frame that a member has in its log.
-    pub(crate) fn note_logged(&mut self, frame: &[u8], now: Duration) {
+    pub(crate) fn record_logged(&mut self, frame: &[u8], now: Duration) {
         for id in WriteId::all_in(frame) {
             let write = &mut self.writes[id.0];
             write.was_logged |= !matches!(write.told, Told::Unknown(failed) if now > failed + LATE);
@@ -148,12 +155,12 @@ impl Ledger {
                 assert_eq!(*known, effects, "two orders: member {} differs at revision {revision}", member.0);
                 continue;
             }
-            effects.iter().filter_map(|effect| effect.write).for_each(|id| self.note_applied(id, revision, now));
+            effects.iter().filter_map(|effect| effect.write).for_each(|id| self.record_applied(id, revision, now));
             self.order.insert(revision, (now, effects));
         }
     }
 
-    fn note_applied(&mut self, id: WriteId, revision: Revision, now: Duration) {
+    fn record_applied(&mut self, id: WriteId, revision: Revision, now: Duration) {
         let write = &mut self.writes[id.0];
         assert_eq!(write.applied.replace(revision), None, "{id:?} applies twice");
         if let Told::Unknown(failed) = write.told
@@ -170,7 +177,7 @@ impl Ledger {
     /// The majority has lost everything after a revision. Answers the acknowledged writes among that.
     pub(crate) fn go_back_to(&mut self, revision: Revision) -> Vec<WriteId> {
         self.order.retain(|kept, _| *kept <= revision);
-        self.floor = self.floor.min(revision);
+        self.min_revision = self.min_revision.min(revision);
 
         let mut lost = Vec::new();
         for (number, write) in self.writes.iter_mut().enumerate().filter(|(_, write)| write.applied > Some(revision)) {

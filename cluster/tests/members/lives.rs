@@ -13,7 +13,7 @@ use crate::flags::Replacer;
 use crate::ledger::Told;
 use crate::second_cluster::{Difference, Listing, earlier_installation};
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
-use crate::wrong_disks::NewHistory;
+use crate::wrong_disks::NewWrites;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -29,7 +29,7 @@ enum FaultKind {
     WrongClock,
     FullVolume,
     OldDirectory,
-    LostMajority,
+    LostQuorum,
     OldDiskFoundOut,
     WipedDisk,
     ClonedDisk,
@@ -54,7 +54,7 @@ fn all_kinds_shuffled(rng: &mut Rng) -> Vec<FaultKind> {
         WrongClock,
         FullVolume,
         OldDirectory,
-        LostMajority,
+        LostQuorum,
         OldDiskFoundOut,
         WipedDisk,
         ClonedDisk,
@@ -74,7 +74,7 @@ fn strike(world: &mut World, kind: FaultKind, earlier: &[SimFs; 3], rng: &mut Rn
     let follower = *rng.pick(&others(leader));
     let hit = *rng.pick(&[leader, follower]);
     let time = seconds(*rng.pick(&[1, 3, 6, 14]));
-    world.note(format!("{kind:?}, while member {} leads", world.id(leader).0));
+    world.log_event(format!("{kind:?}, while member {} leads", world.id(leader).0));
     match kind {
         FaultKind::Partition => world.partition(hit, Cut::Both, time),
         FaultKind::OneWayPartition => world.partition(hit, *rng.pick(&[Cut::Incoming, Cut::Outgoing]), time),
@@ -86,7 +86,7 @@ fn strike(world: &mut World, kind: FaultKind, earlier: &[SimFs; 3], rng: &mut Rn
         FaultKind::WrongClock => world.wrong_clock(hit, *rng.pick(&[-30 * DAY_MS, -20_000, 20_000, 30 * DAY_MS]), time),
         FaultKind::FullVolume => world.full_volume(hit, time),
         FaultKind::OldDirectory => world.old_directory(hit, rng.chance(50)),
-        FaultKind::LostMajority => world.lost_majority(1 + rng.below(30), NewHistory::Writes(1 + rng.below(30))),
+        FaultKind::LostQuorum => world.lost_quorum(1 + rng.below(30), NewWrites::Writes(1 + rng.below(30))),
         FaultKind::OldDiskFoundOut => world.old_disk_found_out(1 + rng.below(30)),
         FaultKind::WipedDisk => world.wiped_disk(hit),
         FaultKind::ClonedDisk => world.cloned_disk(hit, *rng.pick(&others(hit))),
@@ -105,7 +105,7 @@ fn live(seed: u64) {
     let mut rng = Rng::new(seed);
     let earlier = earlier_installation(seed, rng.below(2));
     let tail_bytes = *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]);
-    let mut world = World::found(seed, tail_bytes, *rng.pick(&[Replacer::Operator, Replacer::Rejoin]));
+    let mut world = World::bootstrap(seed, tail_bytes, *rng.pick(&[Replacer::Operator, Replacer::Rejoin]));
     world.load = *rng.pick(&[Load::LIGHT, Load::BULKY]);
     for (kind, lease) in all_kinds_shuffled(&mut rng).into_iter().zip(100..) {
         // Nobody renews this lease, so it expires during the fault or after it.
@@ -116,8 +116,8 @@ fn live(seed: u64) {
     world.check_end();
     let acknowledged = world.ledger.count(|told| matches!(told, Told::Acknowledged(_)));
     let unknown = world.ledger.count(|told| matches!(told, Told::Unknown(_)));
-    let copies: usize = world.machines.iter().map(|machine| machine.copies).sum();
-    println!("life {seed}: {:?}, {acknowledged} writes, {unknown} given up, {copies} copies", world.time.now());
+    let snapshots: usize = world.machines.iter().map(|machine| machine.snapshots).sum();
+    println!("life {seed}: {:?}, {acknowledged} writes, {unknown} given up, {snapshots} copies", world.time.now());
     assert!(acknowledged > 100 && unknown > 0, "the life was too quiet");
 }
 

@@ -10,7 +10,7 @@ use storage::fs::sim::CrashStyle;
 use storage::{Environment, MemberId, Revision};
 
 use crate::clock::{MachineClock, SeededEntropy, WorldTime};
-use crate::entry_search::SeatSearch;
+use crate::entry_search::EntrySearch;
 use crate::flags::ServerFlags;
 use crate::launch::{Inquiry, NoStart, StartOrders};
 use crate::process::Process;
@@ -20,7 +20,7 @@ pub(crate) enum Phase {
     Off,
     Starting(JoinHandle<Result<Process, NoStart>>),
     Running(Box<Process>),
-    Searching(SeatSearch),
+    Searching(EntrySearch),
     /// It asks for a copy at this time.
     Behind(Duration, Box<Inquiry>),
     Fetching(Transfer),
@@ -65,7 +65,7 @@ pub(crate) struct Machine {
     /// The changes of its process are in the ledger up to here.
     pub(crate) observed: Revision,
     /// The copies of the state that it has received.
-    pub(crate) copies: usize,
+    pub(crate) snapshots: usize,
 }
 
 impl Machine {
@@ -81,7 +81,7 @@ impl Machine {
             condition: Condition::Sound,
             has_corrupt_row: false,
             observed: Revision::FIRST,
-            copies: 0,
+            snapshots: 0,
         }
     }
 

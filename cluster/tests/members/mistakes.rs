@@ -4,7 +4,7 @@ use crate::callers::Load;
 use crate::flags::Replacer;
 use crate::second_cluster::{Difference, Listing, earlier_installation};
 use crate::world::{ALL, SHORT_TAIL, World, others};
-use crate::wrong_disks::NewHistory;
+use crate::wrong_disks::NewWrites;
 
 /// Tells a story under load, with and without `--rejoin`. It gets the places of the leader and of a follower.
 fn check(story: impl Fn(&mut World, usize, usize)) {
@@ -13,7 +13,7 @@ fn check(story: impl Fn(&mut World, usize, usize)) {
 }
 
 fn check_with(replacer: Replacer, story: impl Fn(&mut World, usize, usize)) {
-    let mut world = World::found(kit::seed(), SHORT_TAIL, replacer);
+    let mut world = World::bootstrap(kit::seed(), SHORT_TAIL, replacer);
     world.load = Load::LIGHT;
     let leader = world.leader();
 
@@ -22,7 +22,7 @@ fn check_with(replacer: Replacer, story: impl Fn(&mut World, usize, usize)) {
 }
 
 #[test]
-fn a_stranger_at_a_recycled_address_gets_no_seat() {
+fn a_stranger_at_a_recycled_address_gets_no_member_entry() {
     check_with(Replacer::Rejoin, |world, _, follower| {
         for difference in Difference::ALL {
             world.recycled_address(follower, difference, Listing::Nobody);
@@ -46,18 +46,18 @@ fn a_member_whose_old_disk_was_found_out_never_votes_again() {
 
 #[test]
 fn a_contradicted_member_keeps_the_last_copy_of_lost_writes() {
-    check_with(Replacer::Rejoin, |world, _, _| world.lost_majority(5, NewHistory::Writes(3)));
+    check_with(Replacer::Rejoin, |world, _, _| world.lost_quorum(5, NewWrites::Writes(3)));
 }
 
 #[test]
 fn a_member_keeps_the_last_copy_if_the_leader_has_trimmed_the_contradiction() {
-    check_with(Replacer::Rejoin, |world, _, _| world.lost_majority(5, NewHistory::BeyondTail));
+    check_with(Replacer::Rejoin, |world, _, _| world.lost_quorum(5, NewWrites::BeyondTail));
 }
 
 #[test]
 fn an_outvoted_member_whose_writes_the_snapshot_lacks_keeps_one_whole_copy() {
     check_with(Replacer::Rejoin, |world, leader, _| {
-        world.lost_majority(5, NewHistory::Outvoting);
+        world.lost_quorum(5, NewWrites::Outvoting);
         assert_eq!(world.machines[leader].diverged_folders().len(), 1);
     });
 }
@@ -85,7 +85,7 @@ fn two_leftovers_neither_end_nor_overwrite_the_last_member() {
 }
 
 #[test]
-fn a_leftover_that_knows_all_founders_as_removed_ends_no_member() {
+fn a_leftover_that_knows_all_initial_members_as_removed_ends_no_member() {
     let earlier = earlier_installation(kit::seed(), ALL.len());
     check_with(Replacer::Operator, |world, _, follower| world.leftovers(&[follower], &earlier));
 }

@@ -45,7 +45,7 @@ struct Lane {
 
 impl Lane {
     /// The messages that are complete after so many more bytes.
-    fn carry(&mut self, bytes: usize) -> Vec<Envelope> {
+    fn transmit(&mut self, bytes: usize) -> Vec<Envelope> {
         let mut arrived = Vec::new();
         self.passed += bytes;
         while let Some(size) = self.waiting.front().map(|first| HEAD_BYTES + first.message.entry_bytes()) {
@@ -80,17 +80,17 @@ impl Link {
     }
 
     /// Busy lanes share the bandwidth.
-    fn carry(&mut self) -> Vec<Envelope> {
+    fn transmit(&mut self) -> Vec<Envelope> {
         let busy = self.lanes.iter().filter(|lane| !lane.waiting.is_empty()).count();
         let share = self.bytes_per_tick() / busy.max(1);
-        self.lanes.iter_mut().flat_map(|lane| lane.carry(share)).collect()
+        self.lanes.iter_mut().flat_map(|lane| lane.transmit(share)).collect()
     }
 
     fn send(&mut self, envelope: Envelope) -> bool {
         let waiting = &mut self.lanes[usize::from(envelope.message.belongs_with_entries())].waiting;
-        let has_room = waiting.len() < WAITING_MAX;
-        waiting.extend(has_room.then_some(envelope));
-        has_room
+        let has_capacity = waiting.len() < WAITING_MAX;
+        waiting.extend(has_capacity.then_some(envelope));
+        has_capacity
     }
 }
 
@@ -113,8 +113,8 @@ impl Network {
     }
 
     /// The messages that arrive in this tick.
-    pub(crate) fn carry(&self) -> Vec<Delivery> {
-        self.links().iter_mut().map(|(&(_, to), link)| Delivery { to, envelopes: link.carry() }).collect()
+    pub(crate) fn transmit(&self) -> Vec<Delivery> {
+        self.links().iter_mut().map(|(&(_, to), link)| Delivery { to, envelopes: link.transmit() }).collect()
     }
 
     pub(crate) fn bytes_per_tick(&self, from: Address, to: Address) -> usize {

@@ -8,7 +8,7 @@ use storage::{KeyRange, LeaseId, MemberId, PutLease, RangeRequest};
 
 use crate::callers::{KEPT_LEASE, KEPT_LEASE_TTL, Load, REQUEST_TIMEOUT};
 use crate::clock::seconds;
-use crate::flags::{Replacer, Seat};
+use crate::flags::{MemberEntry, Replacer};
 use crate::ledger::Told;
 use crate::machine::{Condition, Phase};
 use crate::process::Process;
@@ -20,9 +20,9 @@ pub(crate) const RECOVERY: Duration = seconds(15);
 
 impl World {
     /// Three members that serve, and a lease that is renewed from now on.
-    pub(crate) fn found(seed: u64, tail_bytes: u64, replacer: Replacer) -> World {
+    pub(crate) fn bootstrap(seed: u64, tail_bytes: u64, replacer: Replacer) -> World {
         let mut world = World::new(seed, tail_bytes, replacer);
-        ALL.into_iter().for_each(|nth| world.start_founder(nth));
+        ALL.into_iter().for_each(|nth| world.start_initial_member(nth));
         world.await_established(&ALL);
 
         world.grant(KEPT_LEASE, KEPT_LEASE_TTL);
@@ -45,7 +45,7 @@ impl World {
     }
 
     pub(crate) fn move_leader(&mut self, to: usize) {
-        self.note(format!("member {} is to lead", self.id(to).0));
+        self.log_event(format!("member {} is to lead", self.id(to).0));
         self.run_until("the leader hands over", RECOVERY, |world| {
             let leader = world.present_leader()?;
             at_once(world.process(leader).handle.hand_over(Some(world.id(to))));
@@ -83,7 +83,7 @@ impl World {
 
     /// Gives a server that is off an empty disk and a new id. With `--rejoin` the server asks for the id itself.
     pub(crate) fn replace(&mut self, nth: usize) {
-        self.note(format!("the operator replaces the member at {:?}", self.address(nth)));
+        self.log_event(format!("the operator replaces the member at {:?}", self.address(nth)));
         if self.machines[nth].flags.replacer == Replacer::Operator {
             self.renew_entry(nth);
         }
@@ -95,7 +95,7 @@ impl World {
 
     /// Removes the member at a server's address, and adds a new one there.
     fn renew_entry(&mut self, nth: usize) {
-        let Seat { cluster, id: old, .. } = self.machines[nth].flags.entry;
+        let MemberEntry { cluster, id: old, .. } = self.machines[nth].flags.entry;
         let new = self.unused_id();
         let row = MemberRow { peer_urls: self.address(nth).urls(), ..MemberRow::default() };
 
@@ -105,7 +105,7 @@ impl World {
         let leader = self.leader();
         let table = self.process(leader).handle.store().table();
         self.machines[nth].id = new;
-        self.machines[nth].flags.entry = Seat { cluster, id: new, table };
+        self.machines[nth].flags.entry = MemberEntry { cluster, id: new, table };
     }
 
     /// Expects a member with a wrong directory to heal itself or to end. In the second case it is replaced.

@@ -36,7 +36,7 @@ impl Peers {
         self.own.refusal_of(caller, table, self.heard_from(caller.from).map(|told| told.directory))
     }
 
-    pub(crate) fn note_heard(&self, caller: Arc<PeerGreeting>) {
+    pub(crate) fn record_heard(&self, caller: Arc<PeerGreeting>) {
         self.heard.lock().unwrap().insert(caller.from, caller);
     }
 

@@ -97,7 +97,7 @@ impl Process {
         match self.refusal_of(&greeting) {
             None => {
                 let from = greeting.from;
-                self.peers.note_heard(greeting);
+                self.peers.record_heard(greeting);
                 at_once(self.handle.deliver(from, message));
             }
             Some(PeerRefusal::OtherCluster) if self.gives_way_to(&greeting) => {

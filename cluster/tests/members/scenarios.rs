@@ -6,11 +6,11 @@ use crate::faults::Cut;
 use crate::flags::Replacer;
 use crate::machine::Phase;
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
-use crate::wrong_disks::NewHistory;
+use crate::wrong_disks::NewWrites;
 
 /// A cluster at rest, with its leader and one follower.
 fn cluster(tail_bytes: u64) -> (World, usize, usize) {
-    let mut world = World::found(kit::seed(), tail_bytes, Replacer::Operator);
+    let mut world = World::bootstrap(kit::seed(), tail_bytes, Replacer::Operator);
     let leader = world.leader();
     (world, leader, others(leader)[0])
 }
@@ -31,9 +31,9 @@ fn writes_that_timed_out_stay_dead_when_a_partition_heals() {
 }
 
 #[test]
-fn a_member_with_another_history_ends_no_other() {
+fn a_member_with_a_diverged_log_ends_no_other() {
     let (mut world, ..) = cluster(LONG_TAIL);
-    world.lost_majority(3, NewHistory::Writes(5));
+    world.lost_quorum(3, NewWrites::Writes(5));
     world.check_end();
 }
 
@@ -59,7 +59,7 @@ fn a_leader_with_a_full_volume_hands_over_and_expires_no_lease() {
 }
 
 /// Lets a follower miss the tail, and writes several messages' worth of log while its copy is held up.
-fn fall_behind_during_a_copy(world: &mut World, leader: usize, late: usize) {
+fn fall_behind_during_a_transfer(world: &mut World, leader: usize, late: usize) {
     world.stop(late);
     world.load = Load::HEAVY;
     world.run_for(seconds(4));
@@ -75,9 +75,9 @@ fn fall_behind_during_a_copy(world: &mut World, leader: usize, late: usize) {
 }
 
 #[test]
-fn one_copy_is_enough_if_the_connection_breaks_while_the_member_catches_up() {
+fn one_snapshot_is_enough_if_the_connection_breaks_while_the_member_catches_up() {
     let (mut world, leader, late) = cluster(SHORT_TAIL);
-    fall_behind_during_a_copy(&mut world, leader, late);
+    fall_behind_during_a_transfer(&mut world, leader, late);
     world.throttle(late, 2 << 20);
     let committed = |world: &mut World| Some(world.machines[late].process()?.handle.store().committed());
     let copied = world.run_until("the member starts from its copy", seconds(5), committed);
@@ -85,21 +85,21 @@ fn one_copy_is_enough_if_the_connection_breaks_while_the_member_catches_up() {
     world.run_for(4 * TICK);
     world.network.break_connections_to(world.address(late));
     world.check_end();
-    assert_eq!(world.machines[late].copies, 1, "copies of the state");
+    assert_eq!(world.machines[late].snapshots, 1, "copies of the state");
 }
 
 #[test]
-fn one_copy_is_enough_if_the_leader_changes_meanwhile() {
+fn one_snapshot_is_enough_if_the_leader_changes_meanwhile() {
     let (mut world, leader, late) = cluster(SHORT_TAIL);
-    fall_behind_during_a_copy(&mut world, leader, late);
+    fall_behind_during_a_transfer(&mut world, leader, late);
     world.move_leader(others(late).into_iter().find(|other| *other != leader).unwrap());
     world.heal();
     world.check_end();
-    assert_eq!(world.machines[late].copies, 1, "copies of the state");
+    assert_eq!(world.machines[late].snapshots, 1, "copies of the state");
 }
 
 #[test]
-fn values_in_the_log_survive_power_cuts_and_reach_a_member_that_copies_the_state() {
+fn values_in_the_log_survive_power_cuts_and_reach_a_member_in_a_snapshot() {
     let (mut world, ..) = cluster(SHORT_TAIL);
     world.load = Load::HEAVY;
     world.run_for(seconds(4));
@@ -110,7 +110,7 @@ fn values_in_the_log_survive_power_cuts_and_reach_a_member_that_copies_the_state
     world.move_leader(0);
     world.start(1);
     world.expect_service(&ALL);
-    assert_eq!(world.machines[1].copies, 1, "copies of the state");
+    assert_eq!(world.machines[1].snapshots, 1, "copies of the state");
     // After each start the ledger reads all values again.
     world.total_power_cut();
     world.check_end();

@@ -68,7 +68,7 @@ pub(crate) fn earlier_installation(seed: u64, replaced: usize) -> [SimFs; 3] {
     world.last_id = MemberId(1000);
     for nth in ALL {
         world.machines[nth].condition = Condition::Foreign;
-        world.start_founder(nth);
+        world.start_initial_member(nth);
     }
     world.await_established(&ALL);
 
@@ -93,7 +93,7 @@ impl World {
 
     /// An empty server with `--rejoin` gets the address of a member that is down. Later the member gets it back.
     pub(crate) fn recycled_address(&mut self, hit: usize, difference: Difference, listing: Listing) {
-        self.note(format!("the address of member {} passes on: {difference:?}, {listing:?}", self.id(hit).0));
+        self.log_event(format!("the address of member {} passes on: {difference:?}, {listing:?}", self.id(hit).0));
         self.stop(hit);
         self.start_second_cluster(hit, difference, listing);
         self.go_on_without(hit, EXPOSURE);
@@ -116,11 +116,11 @@ impl World {
 
     fn start_second_cluster(&mut self, hit: usize, difference: Difference, listing: Listing) {
         let identity = difference.applied_to(self.machines[hit].flags.identity.clone());
-        let colleague = ServerIdentity { name: "colleague".to_owned(), ..identity.clone() };
+        let peer = ServerIdentity { name: "colleague".to_owned(), ..identity.clone() };
         let mut servers = vec![(identity, self.address(hit))];
-        servers.extend((listing == Listing::Colleague).then_some((colleague, Address(ALL.len()))));
+        servers.extend((listing == Listing::Colleague).then_some((peer, Address(ALL.len()))));
 
-        for flags in ServerFlags::of_founders(CLUSTER_ID, &servers, Replacer::Rejoin) {
+        for flags in ServerFlags::of_initial_members(CLUSTER_ID, &servers, Replacer::Rejoin) {
             let mut machine = Machine::new(flags, &self.time, self.calls_rng.number());
             machine.condition = Condition::Foreign;
             self.machines.push(machine);
@@ -130,7 +130,7 @@ impl World {
         }
 
         self.start(STRANGER);
-        (STRANGER + 1..self.machines.len()).for_each(|nth| self.start_founder(nth));
+        (STRANGER + 1..self.machines.len()).for_each(|nth| self.start_initial_member(nth));
     }
 
     /// Some machines get their volumes of an earlier installation back, until the operator notices.
@@ -151,7 +151,7 @@ impl World {
 
     /// Answers the right disk.
     fn mount_leftover(&mut self, nth: usize, leftover: &SimFs) -> SimFs {
-        self.note(format!("the machine of member {} starts on a leftover", self.id(nth).0));
+        self.log_event(format!("the machine of member {} starts on a leftover", self.id(nth).0));
         self.stop(nth);
         self.machines[nth].condition = Condition::Leftover;
 
@@ -162,7 +162,7 @@ impl World {
 
     /// A leftover with `--rejoin` may have got a new id meanwhile. The right disk is then that of a removed member.
     fn unmount_leftover(&mut self, nth: usize, right: SimFs) {
-        self.note(format!("the machine at {:?} gets its volume back", self.address(nth)));
+        self.log_event(format!("the machine at {:?} gets its volume back", self.address(nth)));
         self.stop(nth);
         self.machines[nth].disk = right;
         self.machines[nth].condition = Condition::Mistaken;

@@ -8,12 +8,12 @@ use storage::data_dir::inspect;
 
 use crate::clock::ELECTION;
 use crate::duties::Answer;
-use crate::entry_search::SeatSearch;
+use crate::entry_search::EntrySearch;
 use crate::launch::{Fetched, Inquiry, Launch, NoStart, StartOrders, data_dir};
 use crate::machine::{Condition, Phase};
 use crate::network::Address;
 use crate::process::{Process, ProcessEnd};
-use crate::transfers::{Transfer, TransferStep};
+use crate::transfers::{Transfer, TransferProgress};
 use crate::world::World;
 
 /// The pause before a member asks for a copy.
@@ -25,9 +25,9 @@ impl World {
     }
 
     /// Starts a founder that knows the other founders to be empty.
-    pub(crate) fn start_founder(&mut self, nth: usize) {
+    pub(crate) fn start_initial_member(&mut self, nth: usize) {
         let machine = &mut self.machines[nth];
-        machine.orders.seat = Some(machine.flags.entry.clone());
+        machine.orders.member_entry = Some(machine.flags.entry.clone());
         self.start(nth);
     }
 
@@ -82,7 +82,7 @@ impl World {
 
     fn begin_to_run(&mut self, nth: usize, process: Process) {
         let machine = &mut self.machines[nth];
-        machine.orders.seat = None;
+        machine.orders.member_entry = None;
         machine.orders.later_sources.clear();
         machine.id = process.id();
         machine.phase = Phase::Running(Box::new(process));
@@ -91,11 +91,11 @@ impl World {
     fn follow_up(&mut self, nth: usize, why: NoStart) {
         match why {
             NoStart::Ended(end) => self.remedy(nth, end),
-            NoStart::WantsSeat => {
-                let search = SeatSearch::new(self.unused_id(), self.time.now());
+            NoStart::WantsMemberEntry => {
+                let search = EntrySearch::new(self.unused_id(), self.time.now());
                 self.machines[nth].phase = Phase::Searching(search);
             }
-            NoStart::WantsCopy(inquiry) => {
+            NoStart::WantsSnapshot(inquiry) => {
                 self.end_process(nth);
                 let machine = &mut self.machines[nth];
                 // The start has set the unusable files aside.
@@ -110,7 +110,7 @@ impl World {
 
     /// Restarts the server if that can heal it. Only a member with an excuse may end, or lose its id.
     fn remedy(&mut self, nth: usize, ProcessEnd { defect, reason }: ProcessEnd) {
-        self.note(format!("member {} departs ({defect:?}): {reason}", self.id(nth).0));
+        self.log_event(format!("member {} departs ({defect:?}): {reason}", self.id(nth).0));
         self.end_process(nth);
 
         let machine = &mut self.machines[nth];
@@ -125,15 +125,20 @@ impl World {
         }
     }
 
-    fn search(&mut self, nth: usize, search: SeatSearch) {
-        let Some(seat) = self.look_for_seat(nth, &search) else {
+    fn search(&mut self, nth: usize, search: EntrySearch) {
+        let Some(member_entry) = self.search_member_entry(nth, &search) else {
             self.machines[nth].phase = Phase::Searching(search);
             return;
         };
 
-        self.note(format!("{:?} becomes member {} of cluster {}", self.address(nth), seat.id.0, seat.cluster));
-        self.machines[nth].id = seat.id;
-        self.machines[nth].orders.seat = Some(seat);
+        self.log_event(format!(
+            "{:?} becomes member {} of cluster {}",
+            self.address(nth),
+            member_entry.id.0,
+            member_entry.cluster
+        ));
+        self.machines[nth].id = member_entry.id;
+        self.machines[nth].orders.member_entry = Some(member_entry);
         self.start(nth);
     }
 
@@ -177,17 +182,17 @@ impl World {
         let source = transfer.source;
         let step = match self.machines[source].process() {
             Some(_) => transfer.step(self.network.bytes_per_tick(self.address(source), self.address(nth))),
-            None => TransferStep::Failed,
+            None => TransferProgress::Failed,
         };
 
         match step {
-            TransferStep::Going => self.machines[nth].phase = Phase::Fetching(transfer),
-            TransferStep::Failed => self.fetch_from_next(nth),
-            TransferStep::Arrived(copy) => {
+            TransferProgress::Going => self.machines[nth].phase = Phase::Fetching(transfer),
+            TransferProgress::Failed => self.fetch_from_next(nth),
+            TransferProgress::Arrived(snapshot) => {
                 let [to, from] = [nth, source].map(|nth| self.id(nth).0);
-                self.note(format!("member {to} has the state at {} of member {from}", copy.point.index));
-                self.machines[nth].copies += 1;
-                self.start_with(nth, Fetched::Copy(copy));
+                self.log_event(format!("member {to} has the state at {} of member {from}", snapshot.point.index));
+                self.machines[nth].snapshots += 1;
+                self.start_with(nth, Fetched::Snapshot(snapshot));
             }
         }
     }

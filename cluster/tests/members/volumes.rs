@@ -31,7 +31,7 @@ impl World {
         let load = std::mem::replace(&mut self.load, Load::NONE);
         self.come_to_rest(&ALL);
 
-        self.note(format!("only member {} has a large volume", self.id(large).0));
+        self.log_event(format!("only member {} has a large volume", self.id(large).0));
         for small in others(large) {
             let machine = &mut self.machines[small];
             let volume = machine.disk.volume(data_dir()).unwrap();
@@ -42,7 +42,7 @@ impl World {
         self.run_for(seconds(1));
         ALL.into_iter().for_each(|nth| self.expect_all_but_puts(nth));
 
-        self.note("the volumes are enlarged");
+        self.log_event("the volumes are enlarged");
         ALL.into_iter().for_each(|nth| self.machines[nth].disk.set_capacity(u64::MAX));
         self.run_in_real_time_until("NOSPACE is cleared", RECOVERY, |world| {
             ALL.into_iter().all(|nth| !world.has_no_space_alarm(nth) && !world.process(nth).has_trouble())
@@ -54,8 +54,8 @@ impl World {
     fn fill_through(&mut self, large: usize) {
         self.run_in_real_time_until("NOSPACE is raised", RECOVERY, |world| {
             let mut processes = ALL.into_iter().map(|nth| world.machines[nth].process());
-            let has_room = processes.all(|process| process.is_some_and(|process| !process.says_full()));
-            assert!(has_room, "puts through the large member have filled a small volume");
+            let has_space = processes.all(|process| process.is_some_and(|process| !process.says_full()));
+            assert!(has_space, "puts through the large member have filled a small volume");
 
             world.write(large, VALUE_BYTES, REQUEST_TIMEOUT);
             ALL.into_iter().all(|nth| world.has_no_space_alarm(nth))
@@ -67,14 +67,14 @@ impl World {
     fn run_in_real_time_until(
         &mut self,
         expected: &str,
-        patience: Duration,
-        mut holds: impl FnMut(&mut World) -> bool,
+        time_limit: Duration,
+        mut condition: impl FnMut(&mut World) -> bool,
     ) {
-        self.run_until(expected, patience, |world| {
+        self.run_until(expected, time_limit, |world| {
             if world.machines.iter().filter_map(Machine::process).any(Process::has_trouble) {
                 std::thread::sleep(TICK);
             }
-            holds(world).then_some(())
+            condition(world).then_some(())
         });
     }
 

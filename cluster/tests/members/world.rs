@@ -54,8 +54,10 @@ impl World {
         let time = WorldTime::default();
         let mut calls_rng = Rng::new(!seed);
         let identity = |nth| ServerIdentity { token: TOKEN.to_owned(), name: format!("m{nth}") };
-        let founders = ServerFlags::of_founders(CLUSTER_ID, &ALL.map(|nth| (identity(nth), Address(nth))), replacer);
-        let machines = founders.into_iter().map(|flags| Machine::new(flags, &time, calls_rng.number())).collect();
+        let initial_members =
+            ServerFlags::of_initial_members(CLUSTER_ID, &ALL.map(|nth| (identity(nth), Address(nth))), replacer);
+        let machines =
+            initial_members.into_iter().map(|flags| Machine::new(flags, &time, calls_rng.number())).collect();
 
         World {
             last_id: MemberId(3),
@@ -73,7 +75,7 @@ impl World {
         }
     }
 
-    pub(crate) fn note(&mut self, event: impl AsRef<str>) {
+    pub(crate) fn log_event(&mut self, event: impl AsRef<str>) {
         self.diary.push(format!("{:8.3} s  {}", self.time.now().as_secs_f64(), event.as_ref()));
     }
 
@@ -114,27 +116,27 @@ impl World {
         }
     }
 
-    /// Runs until `find` answers. Fails with the words `expected` if that takes longer than `patience`.
+    /// Runs until `find` answers. Fails with the words `expected` if that takes longer than `time_limit`.
     #[track_caller]
     pub(crate) fn run_until<T>(
         &mut self,
         expected: &str,
-        patience: Duration,
+        time_limit: Duration,
         mut find: impl FnMut(&mut World) -> Option<T>,
     ) -> T {
-        let end = self.time.now() + patience;
+        let end = self.time.now() + time_limit;
         loop {
             if let Some(found) = find(self) {
                 return found;
             }
-            assert!(self.time.now() < end, "not within {patience:?}: {expected}");
+            assert!(self.time.now() < end, "not within {time_limit:?}: {expected}");
             self.step();
         }
     }
 
     /// One tick, and one hop for the messages.
     fn step(&mut self) {
-        let deliveries = self.network.carry();
+        let deliveries = self.network.transmit();
         self.time.tick();
         self.begin_calls();
         deliveries.into_iter().for_each(|delivery| self.deliver(delivery));
@@ -164,8 +166,8 @@ impl World {
     fn settle(&mut self) {
         let begun = Instant::now();
         let is_flushing = |machine: &Machine| {
-            let with_room = machine.process().filter(|_| machine.condition != Condition::Full);
-            with_room.is_some_and(|process| process.keyspace.part_waits() && !process.has_ended())
+            let with_space = machine.process().filter(|_| machine.condition != Condition::Full);
+            with_space.is_some_and(|process| process.keyspace.part_waits() && !process.has_ended())
         };
         self.threads.await_sleep();
         while self.machines.iter().any(is_flushing) {
@@ -211,7 +213,7 @@ impl World {
 
     pub(crate) fn show_log(&mut self, nth: usize) {
         for frame in self.machines[nth].process().map(Process::unapplied_frames).unwrap_or_default() {
-            self.ledger.note_logged(&frame, self.time.now());
+            self.ledger.record_logged(&frame, self.time.now());
         }
     }
 }
@@ -219,7 +221,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.note("the end");
+            self.log_event("the end");
             self.diary.iter().for_each(|line| println!("{line}"));
             self.machines.iter().for_each(|machine| println!("{}", machine.describe()));
         }

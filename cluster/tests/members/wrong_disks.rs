@@ -10,7 +10,7 @@ use crate::operator::RECOVERY;
 use crate::world::{ALL, World, others};
 
 /// Writes that only the leader and one follower have. The other follower is off.
-struct NarrowMajority {
+struct NarrowQuorum {
     leader: usize,
     /// Its disk is to go back.
     back: usize,
@@ -21,7 +21,7 @@ struct NarrowMajority {
 
 /// What a majority writes after it has lost writes, before it meets the member that has them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum NewHistory {
+pub(crate) enum NewWrites {
     Writes(usize),
     /// So much that a short tail of the log begins after the contradiction.
     BeyondTail,
@@ -52,7 +52,7 @@ impl World {
             self.move_leader(others(hit).into_iter().find(|other| *other != leader).unwrap());
         }
 
-        self.note(format!("the directory of member {} goes back", self.id(hit).0));
+        self.log_event(format!("the directory of member {} goes back", self.id(hit).0));
         self.start_on(hit, old);
         self.expect_healing_or_end(hit);
     }
@@ -60,7 +60,7 @@ impl World {
     /// The member must not vote under its id again.
     pub(crate) fn wiped_disk(&mut self, hit: usize) {
         let old = self.id(hit);
-        self.note(format!("the disk of member {} is wiped", old.0));
+        self.log_event(format!("the disk of member {} is wiped", old.0));
         self.stop(hit);
         self.start_on(hit, SimFs::new());
 
@@ -71,7 +71,7 @@ impl World {
 
     /// A second process with the id of `original` would vote twice, so the start must end.
     pub(crate) fn cloned_disk(&mut self, hit: usize, original: usize) {
-        self.note(format!("member {} gets a clone of member {}'s disk", self.id(hit).0, self.id(original).0));
+        self.log_event(format!("member {} gets a clone of member {}'s disk", self.id(hit).0, self.id(original).0));
         self.stop(hit);
         self.start_on(hit, self.machines[original].copy_of_disk());
 
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// Needs a cluster at rest, and leaves it at rest.
-    fn write_narrowly(&mut self, writes: usize) -> NarrowMajority {
+    fn write_narrowly(&mut self, writes: usize) -> NarrowQuorum {
         let leader = self.leader();
         let [back, down] = others(leader);
         let old_disk = self.machines[back].copy_of_disk();
@@ -92,7 +92,7 @@ impl World {
         self.stop(down);
         (0..writes).for_each(|_| self.expect_service(&[leader]));
         self.come_to_rest(&[leader, back]);
-        NarrowMajority { leader, back, down, old_disk }
+        NarrowQuorum { leader, back, down, old_disk }
     }
 
     /// The leader finds out that a follower has gone back. That one starts again while the leader is away, and could
@@ -100,9 +100,9 @@ impl World {
     pub(crate) fn old_disk_found_out(&mut self, writes: usize) {
         let load = self.load;
         self.come_to_rest(&ALL);
-        let NarrowMajority { leader, back, down, old_disk } = self.write_narrowly(writes);
+        let NarrowQuorum { leader, back, down, old_disk } = self.write_narrowly(writes);
 
-        self.note(format!("the directory of member {} goes back", self.id(back).0));
+        self.log_event(format!("the directory of member {} goes back", self.id(back).0));
         self.stop(back);
         self.start_on(back, old_disk);
         self.run_until("the old disk is found out", RECOVERY, |world| {
@@ -124,15 +124,15 @@ impl World {
 
     /// Writes reach the leader and one follower, whose directory then goes back. The followers go on without them, and
     /// the former leader has their last copy.
-    pub(crate) fn lost_majority(&mut self, lost_writes: usize, new_history: NewHistory) {
+    pub(crate) fn lost_quorum(&mut self, lost_writes: usize, new_writes: NewWrites) {
         let load = self.load;
         self.come_to_rest(&ALL);
         let common = self.process(0).keyspace.revision();
-        let NarrowMajority { leader: odd, back, down, old_disk } = self.write_narrowly(lost_writes);
+        let NarrowQuorum { leader: odd, back, down, old_disk } = self.write_narrowly(lost_writes);
 
         self.cut_off(odd, Cut::Both);
         self.stop(back);
-        self.note(format!("members {} and {} are back at revision {common}", self.id(back).0, self.id(down).0));
+        self.log_event(format!("members {} and {} are back at revision {common}", self.id(back).0, self.id(down).0));
         self.machines[back].disk = old_disk;
         self.machines[odd].condition = Condition::Odd;
         self.machines[odd].observed = common;
@@ -140,10 +140,10 @@ impl World {
 
         self.start(back);
         self.start(down);
-        match new_history {
-            NewHistory::Writes(count) => (0..count).for_each(|_| self.expect_service(&[back, down])),
-            NewHistory::BeyondTail => self.outrun_tail(back, odd),
-            NewHistory::Outvoting => {
+        match new_writes {
+            NewWrites::Writes(count) => (0..count).for_each(|_| self.expect_service(&[back, down])),
+            NewWrites::BeyondTail => self.outrun_tail(back, odd),
+            NewWrites::Outvoting => {
                 self.outrun_tail(back, odd);
                 self.process(odd).handle.start_over("the others have another state");
             }

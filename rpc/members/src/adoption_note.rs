@@ -40,8 +40,8 @@ impl AdoptionNote {
 
 /// What a running member answers to one that is about to adopt.
 pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
-    let note = AdoptionNote::read(dir).await;
-    note.map_or(PeerAnswer::NotNow, |note| PeerAnswer::Adoption(AdoptionState::TakenOver(note.last)))
+    let marker = AdoptionNote::read(dir).await;
+    marker.map_or(PeerAnswer::NotNow, |marker| PeerAnswer::Adoption(AdoptionState::TakenOver(marker.last)))
 }
 
 impl Node {
@@ -52,9 +52,9 @@ impl Node {
         let mut table = self.table();
         if let Node::Member(member) = self
             && table.members.values().any(|row| row.published.is_none())
-            && let Some(note) = AdoptionNote::read(&member.dir).await
+            && let Some(marker) = AdoptionNote::read(&member.dir).await
         {
-            for EtcdMemberRow { id, name, client_urls, .. } in note.members {
+            for EtcdMemberRow { id, name, client_urls, .. } in marker.members {
                 if let Some(row) = table.members.get_mut(&MemberId(id)) {
                     row.published.get_or_insert(Publication { name, client_urls, ..Publication::default() });
                 }
@@ -69,13 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_notes_of_all_releases_are_read() {
+    fn the_markers_of_all_releases_are_read() {
         let members = r#"[{"id":7,"name":"a","clientURLs":["http://a:2379"]}]"#;
         for (text, urls) in [("3 20\n".to_owned(), ""), (format!("3 20\n{members}\n"), "http://a:2379")] {
-            let note = AdoptionNote::parse(&text).and_then(|note| AdoptionNote::parse(&note.text())).expect("a note");
+            let marker =
+                AdoptionNote::parse(&text).and_then(|marker| AdoptionNote::parse(&marker.text())).expect("a note");
 
-            assert_eq!(note.last, EntryId { term: 3, index: 20 });
-            assert_eq!(note.members.into_iter().flat_map(|row| row.client_urls).collect::<String>(), urls);
+            assert_eq!(marker.last, EntryId { term: 3, index: 20 });
+            assert_eq!(marker.members.into_iter().flat_map(|row| row.client_urls).collect::<String>(), urls);
         }
     }
 }

@@ -52,7 +52,7 @@ impl IdSeed {
     }
 
     /// The directory's id in a cluster that is yet to be founded.
-    pub(super) fn founder_id(self) -> MemberId {
+    pub(super) fn initial_member_id(self) -> MemberId {
         self.id(Role::Voter, &MemberTable::default())
     }
 }
@@ -70,10 +70,10 @@ mod tests {
     fn only_the_id_of_a_voter_is_marked_and_no_id_is_used_twice() {
         for seed in (0..100).map(IdSeed) {
             let mut table = MemberTable::default();
-            assert!(is_marked(seed.founder_id()) && !is_marked(seed.id(Role::Learner, &table)));
-            table.removed.insert(seed.founder_id());
+            assert!(is_marked(seed.initial_member_id()) && !is_marked(seed.id(Role::Learner, &table)));
+            table.removed.insert(seed.initial_member_id());
             let next = seed.id(Role::Voter, &table);
-            assert!(is_marked(next) && next != seed.founder_id());
+            assert!(is_marked(next) && next != seed.initial_member_id());
         }
     }
 }

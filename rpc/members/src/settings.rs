@@ -124,19 +124,19 @@ impl MemberSettings {
     }
 
     /// The id of a founding member, as etcd computes it.
-    pub(super) fn founder_id(&self, peer_urls: &[String]) -> MemberId {
-        founder_id(peer_urls, &self.token)
+    pub(super) fn initial_member_id(&self, peer_urls: &[String]) -> MemberId {
+        initial_member_id(peer_urls, &self.token)
     }
 }
 
 /// The same for sorted peer URLs and any token.
-pub(super) fn founder_id(peer_urls: &[String], token: &str) -> MemberId {
+pub(super) fn initial_member_id(peer_urls: &[String], token: &str) -> MemberId {
     MemberId(short_hash((peer_urls.concat() + token).as_bytes()))
 }
 
 /// The id of a cluster from the ids of its founders in ascending order, as etcd computes it.
-pub(super) fn cluster_id(founders: impl Iterator<Item = MemberId>) -> u64 {
-    short_hash(&founders.flat_map(|id| id.0.to_be_bytes()).collect::<Vec<_>>())
+pub(super) fn cluster_id(initial_members: impl Iterator<Item = MemberId>) -> u64 {
+    short_hash(&initial_members.flat_map(|id| id.0.to_be_bytes()).collect::<Vec<_>>())
 }
 
 pub fn short_hash(bytes: &[u8]) -> u64 {

@@ -33,11 +33,11 @@ impl StoredRow {
 
     /// `None` without the file. Errors: `Io`, also if the file is damaged, which harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
-        let damaged = |error| Error::Io {
+        let corrupt = |error| Error::Io {
             doing: format!("read {}", DirectoryNote(Entry::OwnMember).path(dir).display()),
             reason: format!("{error}; remove that file to take the peer URLs from the flags"),
         };
-        DirectoryNote(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        DirectoryNote(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(corrupt)).transpose()
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use self::reads::ReadFault;
 use super::network::{SimNetwork, SimPort, SimWriter};
 use crate::guards::verdict::Verdict;
-use crate::node::{AskedChange, NodeInput, RaftNode, TransferStep};
+use crate::node::{AskedChange, NodeInput, RaftNode, TransferEvent};
 use crate::store::TermEnds;
 use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
 
@@ -134,14 +134,14 @@ impl SimCluster<'_> {
         }
     }
 
-    fn give(&mut self, id: MemberId, input: NodeInput) {
+    fn submit(&mut self, id: MemberId, input: NodeInput) {
         let Some(member) = self.members.get_mut(&id) else { return };
         // Raft's own random numbers do not come from the seed.
         member.node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
         let store = member.node.raw.store().clone();
         let (applied, writer) = (&mut member.applied, &mut member.writer);
         let mut port = SimPort { id, store, applied, writer, network: &mut self.network, read_error: None };
-        let had_room = !port.store.is_out_of_room();
+        let had_space = !port.store.is_out_of_space();
         let starts_over = matches!(input, NodeInput::StartOver(_));
         self.planted.iter().for_each(|fault| fault.strike(&mut member.node, &input));
         let mut outcome = member.node.handle(input);
@@ -152,9 +152,9 @@ impl SimCluster<'_> {
             outcome = Err(error.into());
         }
         match outcome {
-            Ok(()) if port.store.is_out_of_room() => {
+            Ok(()) if port.store.is_out_of_space() => {
                 assert_eq!(member.node.view.standing.leader, None, "a member without room looks alive");
-                if had_room {
+                if had_space {
                     self.count("full volumes");
                 }
             }
@@ -187,7 +187,7 @@ impl SimCluster<'_> {
 
             if writer.has_report && self.random.chance(80) {
                 writer.has_report = false;
-                self.give(id, NodeInput::Written);
+                self.submit(id, NodeInput::Written);
             }
         }
     }
@@ -200,13 +200,13 @@ impl SimCluster<'_> {
     fn round(&mut self, trouble: u64) {
         for id in self.members.keys().copied().collect::<Vec<_>>() {
             if self.random.chance(85) && !self.timeless.contains(&id) {
-                self.give(id, NodeInput::Tick);
+                self.submit(id, NodeInput::Tick);
             }
             if let Some(member) = self.members.get_mut(&id)
                 && let Some(table) = member.outvoted_by.take_if(|_| self.random.chance(15))
                 && Verdict::Outvoted.now(&table, member.node.raw.store()) == Verdict::Outvoted
             {
-                self.give(id, NodeInput::StartOver("its keys differ".into()));
+                self.submit(id, NodeInput::StartOver("its keys differ".into()));
             }
         }
         for _ in 0..2 {
@@ -218,7 +218,7 @@ impl SimCluster<'_> {
                     (self.random.chance(if is_cut { 80 } else { trouble }), !is_cut && !self.random.chance(trouble));
                 self.network.flying.extend(kept.then(|| (from, to, message.clone())));
                 if delivered {
-                    self.give(to, NodeInput::Message(from, message));
+                    self.submit(to, NodeInput::Message(from, message));
                 }
             }
         }
@@ -248,7 +248,7 @@ impl SimCluster<'_> {
     fn read(&mut self, id: MemberId) {
         let (reply, read) = oneshot::channel();
         self.reads.push((self.network.last_committed(), read));
-        self.give(id, NodeInput::Read(reply));
+        self.submit(id, NodeInput::Read(reply));
     }
 
     fn act(&mut self) {
@@ -258,7 +258,7 @@ impl SimCluster<'_> {
         match self.random.below(115) {
             0..30 => {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
-                self.give(id, NodeInput::Propose(frame.into()));
+                self.submit(id, NodeInput::Propose(frame.into()));
             }
             30..58 => self.read(id),
             58..74 => {
@@ -285,22 +285,22 @@ impl SimCluster<'_> {
                 let fault = Fault::new(FaultKind::Freeze, 1 + self.random.below(3));
                 self.members[&id].disk.inject(fault.on(ops[self.random.below(9) as usize]));
             }
-            90..93 => self.give(leader, NodeInput::HandOver(Some(other))),
+            90..93 => self.submit(leader, NodeInput::HandOver(Some(other))),
             93..96 => {
                 self.last_id += 1;
                 self.unstarted.push(MemberId(self.last_id));
                 let row = MemberRow { is_learner: self.random.chance(50), ..MemberRow::default() };
-                self.give(leader, change(MemberId(self.last_id), MemberChange::Add(row)));
+                self.submit(leader, change(MemberId(self.last_id), MemberChange::Add(row)));
             }
-            96..98 => self.give(leader, change(other, MemberChange::Promote)),
-            98..100 | 114 => self.give(leader, change(other, MemberChange::Remove)),
+            96..98 => self.submit(leader, change(other, MemberChange::Promote)),
+            98..100 | 114 => self.submit(leader, change(other, MemberChange::Remove)),
             100..103 => self.members[&id].disk.set_capacity(self.random.below(4) * SEGMENT_BYTES),
             103 => self.members.values().for_each(|member| member.disk.set_capacity(u64::MAX)),
-            104 => self.give(id, NodeInput::ShedLog),
+            104 => self.submit(id, NodeInput::ShedLog),
             105 => {
                 let step =
-                    [TransferStep::Begun, TransferStep::Sent, TransferStep::Failed][self.random.below(3) as usize];
-                self.give(id, NodeInput::Transfer(other, step));
+                    [TransferEvent::Begun, TransferEvent::Sent, TransferEvent::Failed][self.random.below(3) as usize];
+                self.submit(id, NodeInput::Transfer(other, step));
             }
             106 => {
                 self.members.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.cut_power(id, false))
@@ -345,7 +345,7 @@ impl SimCluster<'_> {
                 return;
             }
             let id = self.anyone();
-            self.give(id, NodeInput::Propose("new".into()));
+            self.submit(id, NodeInput::Propose("new".into()));
             self.round(0);
         }
         panic!(
@@ -360,7 +360,7 @@ impl SimCluster<'_> {
     }
 }
 
-fn found<'a>(random: Prng, table: &MemberTable, seen: &'a mut BTreeMap<&'static str, u64>) -> SimCluster<'a> {
+fn bootstrap<'a>(random: Prng, table: &MemberTable, seen: &'a mut BTreeMap<&'static str, u64>) -> SimCluster<'a> {
     let (members, unstarted, stateless, network, reads, timeless, planted) = Default::default();
     let last_id = table.members.len() as u64;
     let mut cluster =
@@ -376,7 +376,8 @@ fn found<'a>(random: Prng, table: &MemberTable, seen: &'a mut BTreeMap<&'static 
 fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
     let mut random = Prng::new(seed);
     let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
-    let mut cluster = found(random, &MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new()))), seen);
+    let mut cluster =
+        bootstrap(random, &MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new()))), seen);
     for _ in 0..120 {
         cluster.round(trouble);
         cluster.act();

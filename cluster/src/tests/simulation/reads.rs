@@ -9,7 +9,7 @@ use storage::MemberId;
 use storage::fs::sim::Prng;
 use tokio::sync::oneshot;
 
-use super::{SimCluster, found};
+use super::{SimCluster, bootstrap};
 use crate::node::{AskedChange, NodeInput, RaftNode};
 use crate::{MemberChange, MemberTable};
 
@@ -62,13 +62,13 @@ impl SimCluster<'_> {
                 self.network.cut.clear();
                 self.timeless.clear();
             }
-            7..32 => self.give(leader, change(MemberChange::Promote)),
-            32..35 => self.give(leader, change(MemberChange::Remove)),
-            35..39 => self.give(leader, NodeInput::HandOver(Some(other))),
+            7..32 => self.submit(leader, change(MemberChange::Promote)),
+            32..35 => self.submit(leader, change(MemberChange::Remove)),
+            35..39 => self.submit(leader, NodeInput::HandOver(Some(other))),
             39..41 => self.cut_power(id, false),
             _ => {
                 let frame = self.random.next_u64().to_le_bytes().to_vec();
-                self.give(id, NodeInput::Propose(frame.into()));
+                self.submit(id, NodeInput::Propose(frame.into()));
             }
         }
         self.members.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.read(id));
@@ -82,7 +82,7 @@ fn live(seed: u64, planted: Option<ReadFault>, seen: &mut BTreeMap<&'static str,
     let mut table = MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new())));
     table.members.values_mut().skip(3).for_each(|row| row.is_learner = true);
 
-    let mut cluster = SimCluster { planted, ..found(random, &table, seen) };
+    let mut cluster = SimCluster { planted, ..bootstrap(random, &table, seen) };
     for _ in 0..120 {
         cluster.round(trouble);
         cluster.act_against_reads();

@@ -27,9 +27,9 @@ use tokio::time::timeout;
 
 pub use self::adoption::{AdoptionState, EntryId, EtcdStanding};
 pub use self::headers::Login;
-pub(super) use self::rejoin::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
+pub(super) use self::rejoin::{ChangedCluster, EntryChange, RejoinAnswer, RejoinQuestion, Vacancy};
 pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
-pub use self::reports::{ClusterSight, MemberCondition, Renewal};
+pub use self::reports::{ClusterReport, MemberCondition, Renewal};
 use rpc_state::traffic::KeyTraffic;
 
 /// The path has the version of the protocol.
@@ -108,7 +108,7 @@ pub enum PeerAnswer {
     Refused(PeerRefusal),
     /// Ask again, or ask another member.
     NotNow,
-    Members(ClusterSight),
+    Members(ClusterReport),
     Point(LogPoint),
     Piece(Bytes),
     Changed(Result<MemberTable, ChangeRefusal>),

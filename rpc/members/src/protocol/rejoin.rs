@@ -11,11 +11,11 @@ use storage::MemberId;
 pub struct RejoinQuestion {
     /// An address may have passed to a member of another cluster.
     pub(crate) cluster: u64,
-    pub(crate) change: SeatChange,
+    pub(crate) change: EntryChange,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SeatChange {
+pub(crate) enum EntryChange {
     /// Swaps a member for a learner with its peer URLs.
     Swap {
         old: MemberId,

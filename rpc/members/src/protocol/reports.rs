@@ -8,7 +8,7 @@ use rpc_state::backup::BackupReport;
 
 /// A cluster as one of its members sees it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ClusterSight {
+pub struct ClusterReport {
     pub(crate) id: u64,
     pub(crate) leader: Option<MemberId>,
     pub(crate) table: MemberTable,

@@ -13,7 +13,7 @@ use super::membership::Membership;
 const BYTES_MAX: u64 = 3 << 30;
 /// Stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
 const RESERVE_BYTES: u64 = 2 << 30;
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The log lowers `free` as it grows, so it ends at half of the room that it began with. The other half is left for new
 /// data, and the log shrinks as that comes.
@@ -27,12 +27,12 @@ impl Membership {
     /// Follows the free space of this member's volume until the process ends.
     pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
         let member = Arc::downgrade(&self);
-        let look = move || {
+        let check = move || {
             let Some(member) = member.upgrade() else { return };
             let free = fs.volume(&member.dir).map_or(0, |volume| volume.free);
             member.handle.store().keep_for_absent(allowance(free, member.keyspace.status().used_bytes));
         };
-        repeat_on_own_thread("absence-log", LOOK_INTERVAL, look).await;
+        repeat_on_own_thread("absence-log", CHECK_INTERVAL, check).await;
     }
 }
 

@@ -30,8 +30,8 @@ impl Node {
     }
 
     /// Has the leader upload all changes, and waits for it. Returns the bucket's revision, or one line.
-    pub async fn back_up_now(&self, desk: &BackupDesk, full: bool) -> Result<Revision, String> {
-        let Node::Member(member) = self else { return desk.upload_now(full).await };
+    pub async fn back_up_now(&self, backup: &BackupDesk, full: bool) -> Result<Revision, String> {
+        let Node::Member(member) = self else { return backup.upload_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
         match member.ask(leader, PeerQuestion::Backup(BackupQuestion::Now { full })).await {
             PeerAnswer::Backup(BackupAnswer::Uploaded(outcome)) => outcome,
@@ -42,15 +42,15 @@ impl Node {
 
 impl Membership {
     pub(super) async fn answer_about_backup(&self, question: BackupQuestion) -> BackupAnswer {
-        let desk = &self.server.backup;
+        let backup = &self.server.backup;
         let deposed = self.until(|view| view.standing.leader != Some(self.id()));
         match question {
             BackupQuestion::Report(from, report) => {
                 self.hear_backup_report(from, report);
-                BackupAnswer::Report(desk.report())
+                BackupAnswer::Report(backup.report())
             }
             BackupQuestion::Now { full } => BackupAnswer::Uploaded(tokio::select! {
-                outcome = desk.upload_now(full) => outcome,
+                outcome = backup.upload_now(full) => outcome,
                 () = deposed => Err("the leader has changed: run the command again".to_owned()),
             }),
         }

@@ -29,7 +29,7 @@ static STRAY_CALL: RareLine = RareLine::new();
 
 /// The keyspace that is served at these URLs now. Its methods may sync a file.
 #[derive(Debug)]
-pub(crate) struct Tenant {
+pub(crate) struct ServedKeyspace {
     keyspace: Keyspace,
     dir: PathBuf,
     identity: ServerIdentity,
@@ -39,9 +39,9 @@ pub(crate) struct Tenant {
     displaced: OnceLock<String>,
 }
 
-impl Tenant {
-    pub(crate) fn new(keyspace: &Keyspace, dir: &Path, identity: ServerIdentity) -> Tenant {
-        Tenant {
+impl ServedKeyspace {
+    pub(crate) fn new(keyspace: &Keyspace, dir: &Path, identity: ServerIdentity) -> ServedKeyspace {
+        ServedKeyspace {
             keyspace: keyspace.clone(),
             dir: dir.to_owned(),
             identity,
@@ -55,9 +55,9 @@ impl Tenant {
         self.hear(greeting, self.identity.kinship(greeting))
     }
 
-    /// The same for an etcd, which names neither token nor member. The id of a `founder` is a hash of token and URLs.
-    pub(super) fn hear_etcd(&self, caller: &PeerGreeting, founder: MemberId) -> Option<String> {
-        self.hear(caller, if caller.to == founder { Kinship::Own } else { Kinship::Unsure })
+    /// The same for an etcd, which names neither token nor member. The id of a `initial_member` is a hash of token and URLs.
+    pub(super) fn hear_etcd(&self, caller: &PeerGreeting, initial_member: MemberId) -> Option<String> {
+        self.hear(caller, if caller.to == initial_member { Kinship::Own } else { Kinship::Unsure })
     }
 
     fn hear(&self, greeting: &PeerGreeting, kinship: Kinship) -> Option<String> {
@@ -71,7 +71,7 @@ impl Tenant {
 
     /// Keeps later starts from serving the directory, and answers the reason.
     pub(super) fn give_way(&self, greeting: &PeerGreeting) -> String {
-        let leave_note = || {
+        let write_marker = || {
             let path = Entry::LostLog.path(&self.dir);
             let advice = format!("to serve this directory anyway, delete {}", path.display());
             let why = format!("{}{}; {advice}", StartBan::DIVERGED, reason(greeting));
@@ -80,7 +80,7 @@ impl Tenant {
             }
             why
         };
-        self.displaced.get_or_init(leave_note).clone()
+        self.displaced.get_or_init(write_marker).clone()
     }
 }
 

@@ -14,7 +14,7 @@ use tracing::info;
 
 use super::membership::Membership;
 use crate::member_ids::{IdSeed, Role, marked};
-use crate::protocol::{ChangedCluster, Login, PeerGreeting, RejoinAnswer, RejoinQuestion, SeatChange};
+use crate::protocol::{ChangedCluster, EntryChange, Login, PeerGreeting, RejoinAnswer, RejoinQuestion};
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
@@ -39,7 +39,7 @@ impl Membership {
         if !self.leads() {
             return RejoinAnswer::Refused(explain(ChangeRefusal::NotNow));
         }
-        if !matches!(question.change, SeatChange::Swap { .. }) {
+        if !matches!(question.change, EntryChange::Swap { .. }) {
             if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
                 return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
             }
@@ -52,9 +52,9 @@ impl Membership {
 
         let change = async {
             match question.change.clone() {
-                SeatChange::Swap { old, new } => self.swap(old, new).await,
-                SeatChange::Reserve(peer_urls) => self.reserve_seat(peer_urls).await,
-                SeatChange::Remove(id) => self.remove_seat(id).await,
+                EntryChange::Swap { old, new } => self.swap(old, new).await,
+                EntryChange::Reserve(peer_urls) => self.reserve_member_entry(peer_urls).await,
+                EntryChange::Remove(id) => self.remove_member_entry(id).await,
             }
         };
         let outcome = self.in_time(change).await;
@@ -78,7 +78,7 @@ impl Membership {
         &self,
         login: Option<Login>,
         origin: &mut CallOrigin,
-        change: &SeatChange,
+        change: &EntryChange,
     ) -> Result<(), String> {
         if !self.peers.settings.rejoins {
             return Err("it runs without --rejoin; change its members with `sternpost member add` and `member remove`"
@@ -106,11 +106,11 @@ impl Membership {
         })
     }
 
-    fn audit(&self, origin: CallOrigin, change: &SeatChange, failure: Option<Status>) {
+    fn audit(&self, origin: CallOrigin, change: &EntryChange, failure: Option<Status>) {
         let change = match change {
-            SeatChange::Swap { old, new } => format!("replace member {:x} by {:x}", old.0, new.0),
-            SeatChange::Reserve(peer_urls) => format!("add a member at {}", peer_urls.join(",")),
-            SeatChange::Remove(id) => format!("remove member {:x}", id.0),
+            EntryChange::Swap { old, new } => format!("replace member {:x} by {:x}", old.0, new.0),
+            EntryChange::Reserve(peer_urls) => format!("add a member at {}", peer_urls.join(",")),
+            EntryChange::Remove(id) => format!("remove member {:x}", id.0),
         };
 
         let mut facts = CallFacts::default();
@@ -146,7 +146,7 @@ impl Membership {
     async fn check_successor(&self, old: MemberId, new: MemberId) -> Result<(), String> {
         let table = self.view().table;
         let urls = &table.members.get(&old).ok_or_else(|| explain(ChangeRefusal::NotFound))?.peer_urls;
-        match Outsider::new(&self.peers.settings).look_at(urls).await {
+        match Outsider::new(&self.peers.settings).ask_who_is_at(urls).await {
             Ok(Occupant::Vacant(vacancy)) if IdSeed(vacancy.seed).id(Role::of(old, &table), &table) == new => {
                 let successor = ServerIdentity { token: vacancy.token, name: vacancy.name };
                 successor.check_succeeds(old, &table, &self.peers.settings.token).map_err(|why| why.to_string())
@@ -156,7 +156,7 @@ impl Membership {
         }
     }
 
-    async fn reserve_seat(&self, peer_urls: Vec<String>) -> Result<MemberTable, String> {
+    async fn reserve_member_entry(&self, peer_urls: Vec<String>) -> Result<MemberTable, String> {
         let id = marked(SystemEntropy.next_u64());
         let row = MemberRow { peer_urls, is_learner: true, published: None };
         let table = self.handle.change(id, MemberChange::Add(row)).await.map_err(explain)?;
@@ -164,7 +164,7 @@ impl Membership {
         Ok(table)
     }
 
-    async fn remove_seat(&self, id: MemberId) -> Result<MemberTable, String> {
+    async fn remove_member_entry(&self, id: MemberId) -> Result<MemberTable, String> {
         let member = self.peers.label(id);
         let table = self.handle.change(id, MemberChange::Remove).await.map_err(explain)?;
         info!(member, "resize has removed a member");

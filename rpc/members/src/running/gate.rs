@@ -119,8 +119,7 @@ impl MemberGate {
             _ if unseen.is_none() && is_admitted => return None,
             _ => None,
         };
-        let state = Arc::clone(&self.2);
-        let patience = 2 * member.peers.settings.election;
+        let time_limit = 2 * member.peers.settings.election;
         Some(Box::pin(async move {
             // First, so that no other call finds the token before its user is here.
             let caught_up = member.keyspace.caught_up();
@@ -133,12 +132,12 @@ impl MemberGate {
                     failure.get_or_init(|| refusal);
                     return;
                 }
-            } else if timeout(patience, caught_up).await.is_err() {
+            } else if timeout(time_limit, caught_up).await.is_err() {
                 // The call is judged by the state here.
                 return;
             }
             if let Some(token) = unseen {
-                drop(timeout(patience, member.learn_token(&token)).await);
+                drop(timeout(time_limit, member.learn_token(&token)).await);
             }
         }))
     }

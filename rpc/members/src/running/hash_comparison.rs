@@ -34,7 +34,7 @@ impl Membership {
             debug!(revision, members = hashes.len(), "compared the keys");
             if let Some(own) = hashes.get(&self.id()) {
                 let verdict = compare(*own, hashes.clone(), &table).now(&table, self.handle.store());
-                self.obey(verdict, &format!("the keys at revision {revision}")).await;
+                self.act_on_verdict(verdict, &format!("the keys at revision {revision}")).await;
             }
         }
     }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_majority_decides_among_hashes_of_one_compacted_revision() {
+    fn the_quorum_decides_among_hashes_of_one_compacted_revision() {
         let table = MemberTable::founding((1..=3).map(|id| (MemberId(id), Vec::new())));
         let check = |others: [(i64, u32); 2]| {
             let all = [(0, 7)].into_iter().chain(others).map(|(compacted, hash)| KeysHash { compacted, hash });

@@ -118,12 +118,12 @@ impl Membership {
             });
             for action in actions {
                 // The Raft thread may be the one that hangs. The rules repeat an action that has had no effect.
-                drop(timeout(election, self.carry_out(action)).await);
+                drop(timeout(election, self.execute(action)).await);
             }
         }
     }
 
-    async fn carry_out(&self, action: HealthAction) {
+    async fn execute(&self, action: HealthAction) {
         match action {
             HealthAction::SetStall(stall) => self.set_stall(stall),
             HealthAction::SetVolumeNeeded(is_needed) => {

@@ -16,12 +16,12 @@ use super::membership::Membership;
 use crate::notes::DirectoryNote;
 use crate::settings::MemberSettings;
 
-const NOTE: DirectoryNote = DirectoryNote(Entry::PeersChecked);
+const MARKER: DirectoryNote = DirectoryNote(Entry::PeersChecked);
 
 /// For a start that finds the files of a member in `dir`, before it opens the peer URLs. Blocks.
 pub(crate) fn begin_if_due(settings: &MemberSettings, dir: &Path) {
     if let Some(check) = settings.host_check()
-        && !NOTE.path(dir).exists()
+        && !MARKER.path(dir).exists()
     {
         check.begin_trial();
         info!("the peer URLs admit certificates for other hosts until every member has called with one for its own");
@@ -61,8 +61,8 @@ impl Membership {
 
     /// Blocks. A full disk must not stop the member.
     pub(super) fn rule_out_host_trials(&self) {
-        if !NOTE.path(&self.dir).exists()
-            && let Err(error) = NOTE.write(&self.dir, "")
+        if !MARKER.path(&self.dir).exists()
+            && let Err(error) = MARKER.write(&self.dir, "")
         {
             warn!(%error, "the next start will admit certificates for other hosts until every member has called");
         }

@@ -18,7 +18,7 @@ impl Membership {
     /// Resolves when this member may step out, and does not lead.
     pub(super) async fn await_leave(&self) {
         let granted = async {
-            while !timeout(2 * self.peers.patience(), self.ask_for_leave()).await.unwrap_or_default() {
+            while !timeout(2 * self.peers.silence_timeout(), self.ask_for_leave()).await.unwrap_or_default() {
                 sleep(self.peers.settings.election).await;
             }
         };
@@ -45,7 +45,7 @@ impl Membership {
             let request =
                 LeaveRequest { from, term: health.standing.term, now, election: self.peers.settings.election };
             health.standing.leader == Some(self.id())
-                && self.leave_desk.lock().grant(request, health.members, |id| health.is_healthy(id))
+                && self.leave_permits.lock().grant(request, health.members, |id| health.is_healthy(id))
         });
         if is_granted {
             info!(member = self.peers.label(from), "a member may step out to fetch a snapshot");

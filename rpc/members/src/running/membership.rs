@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::defect::store_departure;
 use cluster::guards::health::Stall;
-use cluster::guards::quorum::LeaveDesk;
+use cluster::guards::quorum::LeavePermits;
 use cluster::guards::verdict::Verdict;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::{error, info, warn};
 
-use super::displacement::Tenant;
+use super::displacement::ServedKeyspace;
 use super::lease_grace::GraceWindow;
 use super::readiness::Readiness;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
@@ -47,10 +47,10 @@ pub struct Membership {
     pub(crate) peers: Arc<Peers>,
     pub(crate) server: Arc<ServerState>,
     pub(crate) dir: PathBuf,
-    pub(crate) tenant: Arc<Tenant>,
+    pub(crate) served: Arc<ServedKeyspace>,
     /// True from the resync of an outvoted member until a comparison finds it sound.
     pub(crate) is_on_probation: AtomicBool,
-    pub(crate) leave_desk: Mutex<LeaveDesk>,
+    pub(crate) leave_permits: Mutex<LeavePermits>,
     /// The leader that granted the last renewal.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
     /// Set while this leader waits for an overdue confirmation of its quorum.
@@ -229,9 +229,9 @@ impl Membership {
         }
     }
 
-    pub(super) async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
+    pub(super) async fn until(&self, condition: impl FnMut(&ClusterView) -> bool) {
         // `self.handle` has the sender.
-        drop(self.view.clone().wait_for(holds).await);
+        drop(self.view.clone().wait_for(condition).await);
     }
 
     /// This member's role under a leader, or without one.

@@ -226,20 +226,20 @@ impl Node {
         }
     }
 
-    /// Renews a lease, and answers its TTL or 0. `judged_here` does that with `barrier` and `renew`; a member avoids it.
+    /// Renews a lease, and answers its TTL or 0. `authorized_here` does that with `barrier` and `renew`; a member avoids it.
     pub async fn renew_as(
         &self,
         caller: impl FnOnce() -> Option<Caller>,
         id: LeaseId,
-        judged_here: impl Future<Output = Result<i64, Status>>,
+        authorized_here: impl Future<Output = Result<i64, Status>>,
     ) -> Result<i64, Status> {
         if let Node::Member(member) = self
             && let Some(caller) = caller()
         {
-            let renewal = Box::pin(member.in_time(member.renew_anywhere(caller, id, judged_here)));
+            let renewal = Box::pin(member.in_time(member.renew_anywhere(caller, id, authorized_here)));
             return renewal.await.map_err(|error| status::of(&error))?;
         }
-        judged_here.await
+        authorized_here.await
     }
 
     /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.

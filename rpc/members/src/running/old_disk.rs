@@ -12,7 +12,7 @@ use tracing::{error, warn};
 
 use super::membership::Membership;
 use crate::notes::DirectoryNote;
-use crate::protocol::ClusterSight;
+use crate::protocol::ClusterReport;
 use crate::transport::outsider::{Occupant, Outsider};
 
 const OUTGROWN: &str = "this directory is a copy from before the cluster grew, which lacks any write since this start";
@@ -28,7 +28,7 @@ impl Membership {
             return false;
         }
         // A table that 0.4.0 has forced has no higher edition than the abandoned cluster's.
-        if !self.view().table.removed.is_empty() && self.sight_at(&caller.peer_urls).await.is_none() {
+        if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }
 
@@ -47,11 +47,11 @@ impl Membership {
             self.explain_missing_voter();
 
             let overruled = DirectoryNote(Entry::Overruled).read_ids(&self.dir).unwrap_or_default();
-            let sights = join_all(listed.iter().map(|(_, urls)| self.sight_at(urls))).await;
-            let says_removed = |sight: &&ClusterSight| {
-                sight.leader.is_some_and(|id| !overruled.contains(&id)) && sight.table.removed.contains(&self.id())
+            let reports = join_all(listed.iter().map(|(_, urls)| self.cluster_report_at(urls))).await;
+            let says_removed = |report: &&ClusterReport| {
+                report.leader.is_some_and(|id| !overruled.contains(&id)) && report.table.removed.contains(&self.id())
             };
-            let witnesses = sights.iter().flatten().filter(says_removed).count();
+            let witnesses = reports.iter().flatten().filter(says_removed).count();
 
             if 2 * witnesses > settings.initial_cluster.len() && self.standing().leader.is_none() {
                 return self.handle.depart(Departure::Removed);
@@ -62,15 +62,15 @@ impl Membership {
                      if they are the cluster, list only its members, or start with an empty directory"
                 );
             }
-            sleep(self.peers.patience()).await;
+            sleep(self.peers.silence_timeout()).await;
         }
     }
 
     /// This cluster as the member at some URLs sees it, unless that member has abandoned this one's history or vice versa.
-    async fn sight_at(&self, urls: &[String]) -> Option<ClusterSight> {
+    async fn cluster_report_at(&self, urls: &[String]) -> Option<ClusterReport> {
         let outsider = Outsider { token: None, ..Outsider::new(&self.peers.settings) };
-        let Ok(Occupant::Member(sight)) = outsider.look_at(urls).await else { return None };
+        let Ok(Occupant::Member(report)) = outsider.ask_who_is_at(urls).await else { return None };
 
-        (sight.id == self.peers.own.cluster && sight.table.may_follow(&self.view().table)).then_some(sight)
+        (report.id == self.peers.own.cluster && report.table.may_follow(&self.view().table)).then_some(report)
     }
 }

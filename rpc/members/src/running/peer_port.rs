@@ -18,9 +18,9 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::displacement::{self, Tenant};
+use super::displacement::{self, ServedKeyspace};
 use crate::notes::DirectoryNote;
-use crate::protocol::{ClusterSight, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::protocol::{ClusterReport, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::listener::{PeerHandler, PeerListener};
@@ -39,7 +39,7 @@ pub(crate) struct PeerPort {
 struct PortState {
     identity: ServerIdentity,
     /// The id that these flags give a founder.
-    founder: MemberId,
+    initial_member: MemberId,
     is_forced: bool,
     /// Unset while a new directory waits for calls.
     node: OnceLock<ListeningNode>,
@@ -49,7 +49,7 @@ struct PortState {
 
 #[derive(Debug)]
 struct ListeningNode {
-    tenant: Tenant,
+    served: ServedKeyspace,
     own: PeerGreeting,
     /// It has only this node, and those that were removed.
     table: MemberTable,
@@ -66,7 +66,7 @@ impl PeerPort {
         let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
         let state = Arc::new(PortState {
             identity: settings.identity(),
-            founder: settings.founder_id(&settings.peer_urls),
+            initial_member: settings.initial_member_id(&settings.peer_urls),
             is_forced: settings.force_new_cluster,
             node: OnceLock::new(),
             displaced: watch::Sender::default(),
@@ -88,7 +88,7 @@ impl PeerPort {
         let status = keyspace.status();
         let directory = directory_id(&RealFs, dir)?.unwrap_or_default();
         let node = ListeningNode {
-            tenant: Tenant::new(keyspace, dir, self.state.identity.clone()),
+            served: ServedKeyspace::new(keyspace, dir, self.state.identity.clone()),
             own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
@@ -122,7 +122,7 @@ impl PeerHandler for PortState {
     fn hear_etcd(&self, caller: &PeerGreeting) {
         let why = match self.node.get() {
             None => Some(displacement::reason(caller)),
-            Some(node) => node.tenant.hear_etcd(caller, self.founder),
+            Some(node) => node.served.hear_etcd(caller, self.initial_member),
         };
         if why.is_some() {
             self.displaced.send_replace(why);
@@ -137,7 +137,7 @@ impl PortState {
             // A new member that was started too early learns that it has to be added.
             let Some(ListeningNode { own, table, .. }) = node else { return PeerAnswer::NotNow };
             let leader = table.voters().next();
-            return PeerAnswer::Members(ClusterSight { id: own.cluster, leader, table: table.clone() });
+            return PeerAnswer::Members(ClusterReport { id: own.cluster, leader, table: table.clone() });
         }
         let of_own_cluster = node.filter(|node| node.own.cluster == greeting.cluster);
         if let Some(node) = of_own_cluster.filter(|node| node.table.removed.contains(&greeting.from)) {
@@ -164,9 +164,9 @@ impl PortState {
                 if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
                     return displacement::warn_of_stray_call(greeting);
                 }
-                Some(node.tenant.give_way(greeting))
+                Some(node.served.give_way(greeting))
             }
-            Some(node) => node.tenant.hear_other_cluster(greeting),
+            Some(node) => node.served.hear_other_cluster(greeting),
         };
         if why.is_some() {
             self.displaced.send_replace(why);

@@ -22,7 +22,7 @@ use super::membership::Membership;
 use super::traffic_reports::{answer_with_conflicts, own_traffic};
 use crate::adoption_note;
 use crate::protocol::{
-    ClusterSight, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
+    ClusterReport, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
 use crate::transport::listener::PeerHandler;
 
@@ -84,7 +84,7 @@ impl PeerHandler for Membership {
     fn hear_etcd(&self, caller: &PeerGreeting) {
         let settings = &self.peers.settings;
         if self.was_always_alone()
-            && let Some(why) = self.tenant.hear_etcd(caller, settings.founder_id(&settings.peer_urls))
+            && let Some(why) = self.served.hear_etcd(caller, settings.initial_member_id(&settings.peer_urls))
         {
             self.handle.depart(Departure::Failed(why));
         }
@@ -102,8 +102,8 @@ impl Membership {
         if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);
         }
-        let tenant = Arc::clone(&self.tenant);
-        if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {
+        let served = Arc::clone(&self.served);
+        if let Ok(Some(why)) = tokio::task::spawn_blocking(move || served.hear_other_cluster(&greeting)).await {
             self.handle.depart(Departure::Failed(why));
         }
     }
@@ -126,7 +126,7 @@ impl Membership {
         reader.spawn(async move {
             let signs = async {
                 while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
-                    sleep(until_beat(self.peers.patience() / 3)).await;
+                    sleep(until_beat(self.peers.silence_timeout() / 3)).await;
                     if let Some(refusal) = self.peers.admit(&greeting) {
                         warn!(
                             member = self.peers.label(greeting.from),
@@ -182,7 +182,7 @@ impl Membership {
             PeerQuestion::Members => {
                 let leader = self.view().standing.leader;
                 let table = self.handle.store().table();
-                Some(PeerAnswer::Members(ClusterSight { id: self.peers.own.cluster, leader, table }))
+                Some(PeerAnswer::Members(ClusterReport { id: self.peers.own.cluster, leader, table }))
             }
             PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await)
                 .filter(|outcome| *outcome != Err(ChangeRefusal::NotNow))
@@ -225,7 +225,7 @@ impl Membership {
     async fn state(self: Arc<Self>, receiver: PeerGreeting) -> Body {
         let to = receiver.from;
         // An earlier release knows no signs of life.
-        let pause_max = if receiver.claim.is_some() { self.peers.patience() / 3 } else { Duration::MAX };
+        let pause_max = if receiver.claim.is_some() { self.peers.silence_timeout() / 3 } else { Duration::MAX };
 
         let transfer = self.handle.begin_transfer(to).await;
         let (packets, waiting) = mpsc::channel(2);
@@ -255,16 +255,16 @@ impl Membership {
 
     fn send_state(&self, receiver: &PeerGreeting, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
         let store = self.handle.store();
-        let mut pieces = if receiver.reads_compressed {
+        let mut chunks = if receiver.reads_compressed {
             self.keyspace.state_pieces(store.committed())?
         } else {
             self.keyspace.plain_state_pieces(store.committed())?
         };
-        let Some(point) = store.point_at(pieces.position()) else {
+        let Some(point) = store.point_at(chunks.position()) else {
             send(PeerAnswer::NotNow)?;
-            return Err(Error::LogMismatch { position: pieces.position(), reason: "it was trimmed meanwhile".into() });
+            return Err(Error::LogMismatch { position: chunks.position(), reason: "it was trimmed meanwhile".into() });
         };
         send(PeerAnswer::Point(point))?;
-        pieces.try_for_each(|piece| send(PeerAnswer::Piece(piece?.into())))
+        chunks.try_for_each(|chunk| send(PeerAnswer::Piece(chunk?.into())))
     }
 }

@@ -11,7 +11,7 @@ use super::membership::Membership;
 
 /// A name server's cache keeps an old address for 30 s. A link that stays one-way for longer is taken as it is.
 const CALLERS_WAIT_MAX: Duration = Duration::from_secs(45);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How far a member is with its first calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Membership {
         // The table may be old until the member has caught up, which wrong URLs can prevent.
         let mut readiness = self.readiness.subscribe();
         let mut caught_up = async || drop(readiness.wait_for(|now| *now != Readiness::Starting).await);
-        drop(timeout(2 * self.peers.patience(), caught_up()).await);
+        drop(timeout(2 * self.peers.silence_timeout(), caught_up()).await);
         self.check_peer_urls();
         caught_up().await;
 
@@ -50,7 +50,7 @@ impl Membership {
                 warn!(members, "these members still cannot call this one, which is ready over its own connections");
                 break;
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
         }
         self.readiness.send_replace(Readiness::Ready);
     }

@@ -22,13 +22,13 @@ static CHECKS: Semaphore = Semaphore::const_new(4);
 impl Membership {
     /// Asks until a member renews, and answers the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So `judged_here`
+    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So `authorized_here`
     /// joins in after a refusal of the likely leader. It catches up, and checks the caller's rights itself.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,
         id: LeaseId,
-        judged_here: impl Future<Output = Result<i64, Status>>,
+        authorized_here: impl Future<Output = Result<i64, Status>>,
     ) -> Result<i64, Status> {
         let heartbeat = self.peers.settings.heartbeat;
         // This member may have acknowledged the revocation of the lease or of a right, which the leader has yet to apply.
@@ -45,7 +45,7 @@ impl Membership {
         let first = self.last_renewer.lock().or(self.standing().leader).unwrap_or(self.id());
         let mut search = RenewerSearch::new(first, self.view().table.voters(), heartbeat);
         let mut answers = FuturesUnordered::new();
-        let mut judged_here = pin!(judged_here.fuse());
+        let mut authorized_here = pin!(authorized_here.fuse());
         let mut has_first_refused = false;
         let begun = Instant::now();
 
@@ -62,9 +62,9 @@ impl Membership {
                         return Ok(ttl);
                     }
                     has_first_refused |= member == first;
-                    search.note_refusal(member, begun.elapsed());
+                    search.record_refusal(member, begun.elapsed());
                 }
-                outcome = &mut judged_here, if has_first_refused => {
+                outcome = &mut authorized_here, if has_first_refused => {
                     if !outcome.as_ref().is_err_and(status::is_passing) {
                         return outcome;
                     }

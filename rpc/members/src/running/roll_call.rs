@@ -99,7 +99,7 @@ impl Membership {
         if let Some((why, since)) = self.peers.silence_of(id) {
             return Presence::Silent { why, since };
         }
-        let answer = timeout(self.peers.patience(), self.ask_for_condition(id)).await.ok().flatten();
+        let answer = timeout(self.peers.silence_timeout(), self.ask_for_condition(id)).await.ok().flatten();
         answer.unwrap_or_else(|| Presence::Silent { why: "it does not answer".to_owned(), since: Duration::ZERO })
     }
 

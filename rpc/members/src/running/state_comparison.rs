@@ -92,7 +92,7 @@ impl Membership {
         let since = progress.position.unwrap_or(position).max(Position(position.0.saturating_sub(FRAMES_MAX)));
         let first_key = progress.next_key.clone().unwrap_or(KeyRange::all().start);
         let question = StateQuestion { since, position, first_key };
-        let Some((own, next_key)) = self.look_at_state(question.clone()).await else { return Verdict::Unknown };
+        let Some((own, next_key)) = self.read_state(question.clone()).await else { return Verdict::Unknown };
         let next_key = next_key.and_then(|next| shortened(&next)).filter(|next| *next != question.first_key);
 
         if self.is_beyond_commit(position).await {
@@ -103,26 +103,26 @@ impl Membership {
         let others = table.members.keys().filter(|id| **id != self.id());
         let mut asked: FuturesUnordered<_> = others.map(|id| self.ask_for_state(*id, question.clone())).collect();
         let mut answers = BTreeMap::from([(self.id(), own.clone())]);
-        let judge = |answers: &_| Verdict::of(&own, answers, &table, |one, other| one.difference(other).is_none());
-        while judge(&answers) != Verdict::Sound
+        let decide = |answers: &_| Verdict::of(&own, answers, &table, |one, other| one.difference(other).is_none());
+        while decide(&answers) != Verdict::Sound
             && let Some(answer) = asked.next().await
         {
             answers.extend(answer);
         }
-        let verdict = judge(&answers).now(&table, self.handle.store());
+        let verdict = decide(&answers).now(&table, self.handle.store());
         // The next round looks at an undecided difference again.
         if verdict != Verdict::Undecided {
             *progress = Progress { position: Some(position), next_key };
         }
 
         let part = answers.values().find_map(|other| own.difference(other)).unwrap_or("the state");
-        self.obey(verdict, &format!("{part} at position {position}")).await;
+        self.act_on_verdict(verdict, &format!("{part} at position {position}")).await;
         verdict
     }
 
     /// Acts on the verdict about `subject`. A member that is outvoted fetches the state of another, and replays its own
     /// log on that. If it is then outvoted again, that log is wrong.
-    pub(super) async fn obey(&self, verdict: Verdict, subject: &str) {
+    pub(super) async fn act_on_verdict(&self, verdict: Verdict, subject: &str) {
         if verdict != Verdict::Unknown {
             self.peers.metrics.peers.set_differs(verdict != Verdict::Sound);
         }
@@ -165,11 +165,11 @@ impl Membership {
         if self.keyspace.status().applied < question.position {
             self.keyspace.caught_up().await.ok()?;
         }
-        self.look_at_state(question).await.map(|(answer, _)| answer)
+        self.read_state(question).await.map(|(answer, _)| answer)
     }
 
     /// This member's answer, and the first key behind its sample.
-    async fn look_at_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
+    async fn read_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
         let fingerprint = self.keyspace.fingerprint(question.position)?;
         let changes = self.keyspace.changes_sum(question.since, question.position);
         let keyspace = self.keyspace.clone();

@@ -14,11 +14,11 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
+use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, is_force_spent, refuse_if_quorum_answers};
 use super::opening::Opening;
 use super::progress::StartStage;
 use crate::notes::DirectoryNote;
-use crate::running::displacement::Tenant;
+use crate::running::displacement::ServedKeyspace;
 use crate::running::membership::Membership;
 use crate::running::readiness::Readiness;
 use crate::running::tasks;
@@ -114,10 +114,10 @@ pub(crate) fn serve(
     let keyspace =
         opened.map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })?;
 
-    progress.enter(StartStage::AwaitingMajority);
+    progress.enter(StartStage::AwaitingQuorum);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
     let member = Arc::new(Membership {
-        tenant: Arc::new(Tenant::new(&keyspace, &dir, peers.settings.identity())),
+        served: Arc::new(ServedKeyspace::new(&keyspace, &dir, peers.settings.identity())),
         keyspace,
         view: handle.view(),
         handle,
@@ -128,7 +128,7 @@ pub(crate) fn serve(
         stall: watch::Sender::default(),
         readiness: watch::Sender::new(Readiness::Starting),
         is_on_probation: was_outvoted.into(),
-        leave_desk: Mutex::default(),
+        leave_permits: Mutex::default(),
         last_renewer: None.into(),
         grace_window: watch::Sender::default(),
         started: Instant::now(),
@@ -188,7 +188,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
         && !is_force_spent(&opening.dir)?
     {
-        check_majority_is_lost(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
+        refuse_if_quorum_answers(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
         rpc_state::backup::note::leave_line(&opening.dir)?;
         store.reclaim()?;
     } else if let Some(ban) = StartBan::read(&RealFs, &opening.dir) {

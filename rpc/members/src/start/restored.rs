@@ -10,19 +10,19 @@ use std::time::Duration;
 use cluster::{MemberTable, RaftStore};
 use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
 
-use crate::settings::{Seat, cluster_id, founder_id, short_hash};
+use crate::settings::{Seat, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
 
 impl Seat {
     /// The member `name` among the founders, whose peer URLs are sorted. `advertised` is compared with its URLs there.
     /// Its `cluster` is the id of a cluster that the same founders begin empty. The error is one line.
     pub fn among(
-        founders: &BTreeMap<String, Vec<String>>,
+        initial_members: &BTreeMap<String, Vec<String>>,
         name: &str,
         advertised: Option<&[String]>,
         token: &str,
     ) -> Result<Seat, String> {
-        let Some(listed) = founders.get(name) else {
+        let Some(listed) = initial_members.get(name) else {
             return Err(format!("--initial-cluster lacks this member, which --name calls {name:?}"));
         };
         if let Some(advertised) = advertised
@@ -34,8 +34,9 @@ impl Seat {
                 advertised.join(",")
             ));
         }
-        let table = MemberTable::founding(founders.values().map(|urls| (founder_id(urls, token), urls.clone())));
-        Ok(Seat { cluster: cluster_id(table.voters()), id: founder_id(listed, token), table })
+        let table =
+            MemberTable::founding(initial_members.values().map(|urls| (initial_member_id(urls, token), urls.clone())));
+        Ok(Seat { cluster: cluster_id(table.voters()), id: initial_member_id(listed, token), table })
     }
 
     /// Makes `dir` this member's, and answers the ids of cluster and member. An import or a restore must have filled

@@ -204,13 +204,13 @@ impl<'a> Start<'a> {
             }
             StartStep::Restore => self.backup.expect("the flags have a backup").restore(opening)?,
             StartStep::CheckFormerStore => self.check_former_store(),
-            StartStep::Replace | StartStep::FindSeat => {
+            StartStep::Replace | StartStep::FindMemberEntry => {
                 let settings = member_settings(&mut self.flags)?;
                 settings.seat = Some(match step {
                     StartStep::Replace => rejoin::replace(opening, settings, state)?,
-                    _ => rejoin::find_seat(opening, settings)?,
+                    _ => rejoin::find_member_entry(opening, settings)?,
                 });
-                self.facts.has_seat = true;
+                self.facts.has_member_entry = true;
             }
             StartStep::LeaveCluster => member::leave_cluster(opening, self.flags.member.as_ref().ok())?,
             StartStep::AwaitCallers => {
@@ -237,7 +237,7 @@ impl<'a> Start<'a> {
                 // The warning also explains a refusal by members that have migrated.
                 let seat = self.flags.member.as_ref().ok().and_then(|settings| settings.seat.as_ref());
                 if step == LogStep::Bootstrap
-                    || (step == LogStep::TakeSeat && seat.is_some_and(Seat::is_in_new_cluster))
+                    || (step == LogStep::TakeMemberEntry && seat.is_some_and(Seat::is_in_new_cluster))
                 {
                     self.warn_of_nothing_to_adopt();
                 }

@@ -76,14 +76,14 @@ impl ClusterClock {
         own_ms.wrapping_sub(lower_median(clocks)).cast_signed()
     }
 
-    /// `judge` gets each reading with the time that it gives now, and returns the time to count.
-    fn clocks_with(&self, own_ms: u64, judge: impl Fn(&ClockReading, u64) -> u64) -> Vec<u64> {
+    /// `adjust` gets each reading with the time that it gives now, and returns the time to count.
+    fn clocks_with(&self, own_ms: u64, adjust: impl Fn(&ClockReading, u64) -> u64) -> Vec<u64> {
         let now = self.own.monotonic();
-        let carried = |reading: &ClockReading| {
+        let advanced = |reading: &ClockReading| {
             let since_ms = u64::try_from(now.saturating_sub(reading.at).as_millis()).unwrap_or(u64::MAX);
-            judge(reading, reading.wall_ms.saturating_add(since_ms))
+            adjust(reading, reading.wall_ms.saturating_add(since_ms))
         };
-        self.readings.lock().values().map(carried).chain([own_ms]).collect()
+        self.readings.lock().values().map(advanced).chain([own_ms]).collect()
     }
 }
 

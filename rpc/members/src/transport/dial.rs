@@ -35,7 +35,7 @@ pub(super) struct PeerAddress {
     authority: Authority,
     trust: PeerTrust,
     /// The election timeout, and a second at least.
-    pub(super) patience: Duration,
+    pub(super) timeout_unit: Duration,
 }
 
 impl PeerAddress {
@@ -45,8 +45,8 @@ impl PeerAddress {
         let uri = with_host.parse::<Uri>().map_err(|error| error.to_string())?;
         let authority = uri.into_parts().authority.ok_or("its URL has no host")?;
 
-        let patience = election.max(Duration::from_secs(1));
-        Ok(PeerAddress { url: url.to_owned(), authority, trust: trust.clone(), patience })
+        let timeout_unit = election.max(Duration::from_secs(1));
+        Ok(PeerAddress { url: url.to_owned(), authority, trust: trust.clone(), timeout_unit })
     }
 
     /// `connect` encrypts; to the libraries above it the connection is an ordinary one.
@@ -57,9 +57,9 @@ impl PeerAddress {
 
     pub(super) fn ping_timeout(&self, lane: Lane) -> Duration {
         match lane {
-            Lane::Signals => 2 * self.patience,
+            Lane::Signals => 2 * self.timeout_unit,
             // The ping waits behind the entries, and a slow link is not a dead one.
-            Lane::Entries => 60 * self.patience,
+            Lane::Entries => 60 * self.timeout_unit,
         }
     }
 
@@ -69,7 +69,7 @@ impl PeerAddress {
         }
 
         let uri = self.request_uri();
-        let limit = 2 * self.patience;
+        let limit = 2 * self.timeout_unit;
         let stream = open(&uri, self.trust.source, limit).await?;
         if !self.url.starts_with("https://") {
             return Ok(Box::new(stream));
@@ -87,7 +87,7 @@ fn socket_path(url: &str) -> Option<&str> {
 pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> Result<Channel, String> {
     let address = PeerAddress::new(url, trust, election)?;
     let endpoint = Endpoint::from(address.request_uri())
-        .http2_keep_alive_interval(address.patience)
+        .http2_keep_alive_interval(address.timeout_unit)
         .keep_alive_timeout(address.ping_timeout(lane))
         .keep_alive_while_idle(true);
 

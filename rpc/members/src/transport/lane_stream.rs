@@ -61,7 +61,7 @@ pub(super) async fn send_all(
         biased;
         never = task.drive(work) => Ok(never),
         ended = read_answers(response, &signs, dial::silence_max(settings)) => ended,
-        ended = ping_in_silence(pings, &signs, address.patience * 9 / 8, address.ping_timeout(lane)) => ended,
+        ended = ping_in_silence(pings, &signs, address.timeout_unit * 9 / 8, address.ping_timeout(lane)) => ended,
     }
 }
 

@@ -9,13 +9,13 @@ use tokio::time::timeout;
 use super::dial;
 use super::dial_error::DialError;
 use crate::protocol::{
-    ChangedCluster, ClusterSight, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion,
-    SeatChange, Vacancy,
+    ChangedCluster, ClusterReport, EntryChange, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer,
+    RejoinQuestion, Vacancy,
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
 /// The election timeouts that a question may take. A change includes a call back and a roll call.
-const LOOK_ELECTIONS: u32 = 3;
+const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
 /// Makes a new connection for each question, so that it finds a name at its present address. Errors are one line.
@@ -42,22 +42,22 @@ pub(crate) enum ChangeFailure {
 /// Who answers at a peer URL.
 #[derive(Clone, Debug)]
 pub(crate) enum Occupant {
-    Member(ClusterSight),
+    Member(ClusterReport),
     Vacant(Vacancy),
 }
 
-impl ClusterSight {
+impl ClusterReport {
     /// One sight per cluster: its newest table, and a leader if any member knows one.
-    pub(crate) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterSight> {
-        let mut clusters = Vec::<ClusterSight>::new();
+    pub(crate) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterReport> {
+        let mut clusters = Vec::<ClusterReport>::new();
         for occupant in occupants {
-            let Occupant::Member(sight) = occupant else { continue };
-            match clusters.iter_mut().find(|known| known.id == sight.id) {
-                Some(known) if sight.table.edition > known.table.edition => {
-                    *known = ClusterSight { leader: sight.leader.or(known.leader), ..sight.clone() };
+            let Occupant::Member(report) = occupant else { continue };
+            match clusters.iter_mut().find(|known| known.id == report.id) {
+                Some(known) if report.table.edition > known.table.edition => {
+                    *known = ClusterReport { leader: report.leader.or(known.leader), ..report.clone() };
                 }
-                Some(known) => known.leader = known.leader.or(sight.leader),
-                None => clusters.push(sight.clone()),
+                Some(known) => known.leader = known.leader.or(report.leader),
+                None => clusters.push(report.clone()),
             }
         }
         clusters
@@ -79,14 +79,14 @@ impl<'a> Outsider<'a> {
     }
 
     /// Asks who is at the peer URLs of one server.
-    pub(crate) async fn look_at(self, urls: &[String]) -> Result<Occupant, String> {
-        self.look_as(PeerGreeting::default(), urls).await
+    pub(crate) async fn ask_who_is_at(self, urls: &[String]) -> Result<Occupant, String> {
+        self.ask_who_is_at_as(PeerGreeting::default(), urls).await
     }
 
     /// The same in the name of a member.
-    pub(crate) async fn look_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
-        match self.ask(urls, greeting, &PeerQuestion::Members, LOOK_ELECTIONS).await? {
-            PeerAnswer::Members(sight) => Ok(Occupant::Member(sight)),
+    pub(crate) async fn ask_who_is_at_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
+        match self.ask(urls, greeting, &PeerQuestion::Members, QUESTION_ELECTIONS).await? {
+            PeerAnswer::Members(report) => Ok(Occupant::Member(report)),
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(vacancy)) => Ok(Occupant::Vacant(vacancy)),
             PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
             _ => Err("it cannot answer now".to_owned()),
@@ -96,8 +96,8 @@ impl<'a> Outsider<'a> {
     /// Asks the leader for a change.
     pub(crate) async fn change(
         self,
-        cluster: &ClusterSight,
-        change: SeatChange,
+        cluster: &ClusterReport,
+        change: EntryChange,
     ) -> Result<ChangedCluster, ChangeFailure> {
         let leader = cluster.leader.ok_or_else(|| ChangeFailure::NotNow("the cluster has no leader".to_owned()))?;
         let urls = cluster.urls_of(leader);
@@ -128,7 +128,7 @@ impl<'a> Outsider<'a> {
         question: &PeerQuestion,
         elections: u32,
     ) -> Result<PeerAnswer, DialError> {
-        let patience = elections * self.election.max(Duration::from_secs(1));
+        let time_limit = elections * self.election.max(Duration::from_secs(1));
         let claim = Claim { token: self.token.map(str::to_owned), expected: None };
         let greeting = PeerGreeting { claim: Some(claim), ..greeting };
         let login = self.login.filter(|_| matches!(question, PeerQuestion::Rejoin(_)));
@@ -139,7 +139,7 @@ impl<'a> Outsider<'a> {
                 let channel = dial::channel(url, self.trust, self.election, Lane::Signals)?;
                 Ok(dial::ask(channel, greeting.clone(), question, login).await?.0)
             };
-            outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
+            outcome = timeout(time_limit, call).await.unwrap_or(Err(DialError::TimedOut));
             if outcome.is_ok() {
                 break;
             }

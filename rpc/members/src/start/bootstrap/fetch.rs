@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::inquiry::{OfOneUrl, PeerAddress, PeerReply, within};
 use super::{Bootstrap, OpenRecords};
-use crate::protocol::{ClusterSight, LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
+use crate::protocol::{ClusterReport, LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
 use crate::start::progress::StartStage;
 use crate::start::restart_order::RestartOrder;
 use crate::start_error::StartError;
@@ -21,7 +21,7 @@ use crate::transport::dial;
 use crate::transport::dial_error::DialError;
 
 /// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
-pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause between two fetches.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the log shows the progress of a copy.
@@ -43,8 +43,8 @@ impl Bootstrap<'_> {
             warn!(restarts = order.restarts, ?pause, "the last fetch did not bring this member back");
             self.pause(pause);
         }
-        let patience = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_PATIENCE };
-        match self.fetch(self.records.store.table(), &order.heard_urls, patience) {
+        let time_limit = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_TIMEOUT };
+        match self.fetch(self.records.store.table(), &order.heard_urls, time_limit) {
             // The others may need this member's vote. The leader will say again that it is behind.
             Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
             Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
@@ -58,15 +58,15 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    /// Tries until `patience` is over, once at least.
+    /// Tries until `time_limit` is over, once at least.
     pub(super) fn fetch(
         &self,
         table: MemberTable,
         heard_urls: &[String],
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<(), StartError> {
         let begun = Instant::now();
-        let mut known = ClusterSight { id: self.records.own.cluster, leader: None, table };
+        let mut known = ClusterReport { id: self.records.own.cluster, leader: None, table };
         let mut failures = 0;
         loop {
             self.progress.enter(StartStage::Inquiring);
@@ -86,7 +86,7 @@ impl Bootstrap<'_> {
                 }
             }
             let why = if sources.is_empty() { "there is no other member".to_owned() } else { reasons.join("; ") };
-            if sources.is_empty() || begun.elapsed() >= patience {
+            if sources.is_empty() || begun.elapsed() >= time_limit {
                 return Err(StartError::Refused(format!("no member sends its state: {why}")));
             }
             let pause = pause_after(failures, self.settings.election);
@@ -107,7 +107,7 @@ impl Bootstrap<'_> {
     }
 
     /// Learns the leader and the newest table. Members that have moved or were replaced are found through the flags and `heard_urls`.
-    fn survey(&self, known: &mut ClusterSight, heard_urls: &[String]) -> Result<(), StartError> {
+    fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
         let inquiry = self.inquiry();
         let others = inquiry.others(&known.table);
         let mut reports = Vec::new();
@@ -130,15 +130,15 @@ impl Bootstrap<'_> {
 
     /// `from` names the source in the log.
     fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
-        if let Some(lack) = self.lack_of_room(source)? {
+        if let Some(lack) = self.lack_of_space(source)? {
             return Ok(Err(lack.into()));
         }
 
-        let patience = dial::silence_max(self.settings);
-        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, patience)? {
-            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, patience),
+        let time_limit = dial::silence_max(self.settings);
+        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, time_limit)? {
+            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, time_limit),
             // An earlier release knows neither the question nor signs of life.
-            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_PATIENCE),
+            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_TIMEOUT),
             Ok(other) => return Ok(Err(other.complaint())),
             Err(why) => return Ok(Err(why)),
         };
@@ -168,7 +168,7 @@ impl Bootstrap<'_> {
     }
 
     /// Why the state of a member would not fit. A copy that fails at its end costs the sender and the link for nothing.
-    fn lack_of_room(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
+    fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
         // An earlier release does not know the question.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
@@ -187,7 +187,7 @@ impl Bootstrap<'_> {
         let position = point.index;
         let mut logged = Instant::now();
         let mut bytes = 0;
-        let pieces = std::iter::repeat_with(|| {
+        let chunks = std::iter::repeat_with(|| {
             if bytes == 0 {
                 info!(from, position, "copying the state of another member");
             }
@@ -198,9 +198,9 @@ impl Bootstrap<'_> {
                 info!(from, bytes, "still copying the state");
             }
             match next_part(&mut rest) {
-                Ok(PeerAnswer::Piece(piece)) => {
-                    bytes += piece.len() as u64;
-                    Ok(piece)
+                Ok(PeerAnswer::Piece(chunk)) => {
+                    bytes += chunk.len() as u64;
+                    Ok(chunk)
                 }
                 other => Err(Error::Io {
                     doing: "receiving".into(),
@@ -209,7 +209,7 @@ impl Bootstrap<'_> {
             }
         });
 
-        let received = match to.install(point, pieces) {
+        let received = match to.install(point, chunks) {
             // A copy needs a little more room than the state has bytes.
             Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
@@ -221,7 +221,7 @@ impl Bootstrap<'_> {
 
 /// The next answer that is no sign of life.
 fn next_part(answers: &mut PacketStream) -> OfOneUrl<PeerAnswer> {
-    within(FETCH_PATIENCE, async {
+    within(FETCH_TIMEOUT, async {
         loop {
             match answers.next(LARGE_BYTES).await? {
                 PeerAnswer::Listening => {}

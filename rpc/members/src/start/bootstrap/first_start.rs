@@ -10,17 +10,17 @@ use tokio::runtime::Handle;
 use tracing::info;
 
 use super::Bootstrap;
-use super::fetch::FETCH_PATIENCE;
+use super::fetch::FETCH_TIMEOUT;
 use super::inquiry::{PeerAddress, PeerReply};
 use crate::notes::DirectoryNote;
-use crate::protocol::{ClusterSight, PeerAnswer, PeerQuestion, PeerRefusal};
+use crate::protocol::{ClusterReport, PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::settings::{MemberSettings, cluster_id};
 use crate::start::listed_etcd::check_joins_no_etcd;
 use crate::start::progress::StartStage;
 use crate::start_error::StartError;
 use crate::transport::dial_error::DialError;
 use crate::transport::peer_probe::PeerProbe;
-use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
+use rpc_net::edge::peer_urls::{self, LOOKUP_TIMEOUT};
 
 /// Refuses to convert a single node with the flags of several members.
 pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
@@ -52,14 +52,15 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    pub(super) fn found(&mut self) -> Result<(), StartError> {
+    pub(super) fn bootstrap_cluster(&mut self) -> Result<(), StartError> {
         let settings = self.settings;
         self.progress.enter(StartStage::Inquiring);
-        let founders = settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone()));
-        let table = MemberTable::founding(founders);
+        let initial_members =
+            settings.initial_cluster.values().map(|urls| (settings.initial_member_id(urls), urls.clone()));
+        let table = MemberTable::founding(initial_members);
         self.records.own.cluster = cluster_id(table.voters());
         // The others derive this member's id from the list, so its spelling counts.
-        self.records.own.from = settings.founder_id(listed_urls(settings)?);
+        self.records.own.from = settings.initial_member_id(listed_urls(settings)?);
         let mut is_running = false;
         let mut is_led = false;
         for other in self.inquiry().others(&table) {
@@ -73,8 +74,10 @@ impl Bootstrap<'_> {
                 return Err(Departure::Removed.into());
             }
             is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members(_), .. }));
-            is_led |=
-                matches!(reply, Ok(PeerReply { first: PeerAnswer::Members(ClusterSight { leader: Some(_), .. }), .. }));
+            is_led |= matches!(
+                reply,
+                Ok(PeerReply { first: PeerAnswer::Members(ClusterReport { leader: Some(_), .. }), .. })
+            );
             // An etcd ends our call at once, so a silent port is not waited for twice.
             let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
             if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
@@ -94,8 +97,8 @@ impl Bootstrap<'_> {
         Ok(self.records.store.found(Position(0), table)?)
     }
 
-    fn other_cluster(&self, founders: &MemberTable, other: &PeerAddress) -> StartError {
-        let label = self.settings.label(founders, other.id);
+    fn other_cluster(&self, initial_members: &MemberTable, other: &PeerAddress) -> StartError {
+        let label = self.settings.label(initial_members, other.id);
         let lists_this = self.inquiry().report_at(&other.url).is_ok_and(|report| self.own_id(&report.table).is_some());
         StartError::Refused(if lists_this {
             format!(
@@ -111,7 +114,7 @@ impl Bootstrap<'_> {
     }
 
     /// Takes the seat that `--rejoin` has found.
-    pub(super) fn take_seat(&mut self) -> Result<(), StartError> {
+    pub(super) fn take_member_entry(&mut self) -> Result<(), StartError> {
         let seat = self.settings.seat.clone().expect("an earlier step has found it");
         self.records.own.cluster = seat.cluster;
         self.records.own.from = seat.id;
@@ -119,7 +122,7 @@ impl Bootstrap<'_> {
         if seat.is_in_new_cluster() {
             return Ok(self.records.store.found(Position(0), seat.table)?);
         }
-        self.fetch(seat.table, &[], FETCH_PATIENCE)
+        self.fetch(seat.table, &[], FETCH_TIMEOUT)
     }
 
     pub(super) fn convert(&self) -> Result<(), StartError> {
@@ -156,7 +159,7 @@ impl Bootstrap<'_> {
                 self.records.own.cluster = report.id;
                 self.records.own.from = id;
                 self.progress.set_has_colleagues(true);
-                return self.fetch(report.table, &[], FETCH_PATIENCE);
+                return self.fetch(report.table, &[], FETCH_TIMEOUT);
             }
             let own = settings.peer_urls.join(",");
             reasons.push(format!("the cluster has no member at {own}; add it with `sternpost member add`"));
@@ -181,8 +184,8 @@ impl Bootstrap<'_> {
         let resolved = || {
             table.members.iter().find(|(_, row)| {
                 // The name of another member may well not resolve.
-                let patience = if Some(&row.peer_urls) == listed { LOOKUP_PATIENCE } else { Duration::ZERO };
-                peer_urls::are_same(&row.peer_urls, own, patience) == Ok(true)
+                let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_TIMEOUT } else { Duration::ZERO };
+                peer_urls::are_same(&row.peer_urls, own, time_limit) == Ok(true)
             })
         };
         spelt_alike.or_else(resolved).map(|(id, _)| *id)
@@ -194,7 +197,7 @@ fn listed_urls(settings: &MemberSettings) -> Result<&[String], StartError> {
     let own = settings.own_entries();
     let rule = format!("--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}");
     let Some(listed) = settings.initial_cluster.get(&settings.name) else { return Err(StartError::Refused(rule)) };
-    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_PATIENCE) {
+    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_TIMEOUT) {
         Ok(true) => Ok(listed),
         Ok(false) => Err(StartError::Refused(rule)),
         Err(why) => Err(StartError::Refused(format!("{rule}; {why}"))),

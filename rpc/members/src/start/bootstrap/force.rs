@@ -32,7 +32,7 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
 /// Refuses if other members answer that are a majority together with this one.
 ///
 /// The refusal spends the flag. Else a supervisor would repeat the start until the others are away for a moment.
-pub(crate) fn check_majority_is_lost(
+pub(crate) fn refuse_if_quorum_answers(
     inquiry: &Inquiry<'_>,
     own_table: &MemberTable,
     dir: &Path,
@@ -63,7 +63,7 @@ pub(crate) fn check_majority_is_lost(
 
 impl Bootstrap<'_> {
     pub(super) fn check_quorum_is_lost(&self) -> Result<(), StartError> {
-        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
+        refuse_if_quorum_answers(&self.inquiry(), &self.records.store.table(), self.dir)?;
 
         if self.records.store.awaits_state() {
             warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::notes::DirectoryNote;
-use crate::protocol::{ClusterSight, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::protocol::{ClusterReport, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::dial;
@@ -51,9 +51,9 @@ impl PeerReply {
         })
     }
 
-    fn into_report(self) -> OfOneUrl<ClusterSight> {
+    fn into_report(self) -> OfOneUrl<ClusterReport> {
         match self.first {
-            PeerAnswer::Members(sight) => Ok(sight),
+            PeerAnswer::Members(report) => Ok(report),
             _ => Err(self.complaint()),
         }
     }
@@ -73,11 +73,11 @@ impl Inquiry<'_> {
         &self,
         to: &PeerAddress,
         question: &PeerQuestion,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<OfOneUrl<PeerReply>, StartError> {
         // A table that only this start has heard of must not make a stranger known.
         let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
-        let reply = self.call(&to.url, greeting, question, patience);
+        let reply = self.call(&to.url, greeting, question, time_limit);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
             && let Some(departure) = self.own.departure_after(*refusal, &to.table)
             && !self.overruled().contains(&to.id)
@@ -88,12 +88,12 @@ impl Inquiry<'_> {
     }
 
     /// Asks a member of this cluster for its table. Errors: as `ask`.
-    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterSight>, StartError> {
+    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterReport>, StartError> {
         Ok(self.ask(member, &PeerQuestion::Members, self.settings.election)?.and_then(PeerReply::into_report))
     }
 
     /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
-    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterSight> {
+    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterReport> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
@@ -111,17 +111,17 @@ impl Inquiry<'_> {
         url: &str,
         greeting: PeerGreeting,
         question: &PeerQuestion,
-        patience: Duration,
+        time_limit: Duration,
     ) -> OfOneUrl<PeerReply> {
         // The answer to a ping waits behind a snapshot, as it does behind entries.
         let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
-        within(patience, async {
+        within(time_limit, async {
             let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;
             dial::ask(channel, greeting, question, None).await.map(|(first, rest)| PeerReply { first, rest })
         })
     }
 }
 
-pub(super) fn within<T>(patience: Duration, work: impl Future<Output = OfOneUrl<T>>) -> OfOneUrl<T> {
-    Handle::current().block_on(timeout(patience, work)).map_err(|_| DialError::TimedOut)?
+pub(super) fn within<T>(time_limit: Duration, work: impl Future<Output = OfOneUrl<T>>) -> OfOneUrl<T> {
+    Handle::current().block_on(timeout(time_limit, work)).map_err(|_| DialError::TimedOut)?
 }

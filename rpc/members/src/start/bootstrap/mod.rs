@@ -17,7 +17,7 @@ use storage::{Error, MemberDirectory};
 use tracing::warn;
 
 pub(super) use first_start::check_alone;
-pub(crate) use force::{check_majority_is_lost, is_force_spent};
+pub(crate) use force::{is_force_spent, refuse_if_quorum_answers};
 pub(super) use inquiry::Inquiry;
 
 use super::progress::StartProgress;
@@ -110,9 +110,9 @@ impl Bootstrap<'_> {
             LogStep::KeepOutvoted => self.keep_outvoted(),
             LogStep::Resync => self.catch_up(&self.reason_to_resync()),
             LogStep::Convert => self.become_member(|bootstrap| bootstrap.convert()),
-            LogStep::TakeSeat => self.become_member(Self::take_seat),
+            LogStep::TakeMemberEntry => self.become_member(Self::take_member_entry),
             LogStep::Join => self.become_member(Self::join),
-            LogStep::Bootstrap => self.become_member(Self::found),
+            LogStep::Bootstrap => self.become_member(Self::bootstrap_cluster),
             LogStep::StartLog => {
                 Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
             }

@@ -5,7 +5,7 @@ use cluster::guards::identity::ServerIdentity;
 use storage::MemberId;
 
 use crate::member_ids::{IdSeed, Role, is_marked};
-use crate::protocol::{ClusterSight, Vacancy};
+use crate::protocol::{ClusterReport, Vacancy};
 use crate::settings::{Seat, cluster_id};
 use crate::transport::outsider::Occupant;
 
@@ -19,13 +19,13 @@ pub(super) struct Neighbour {
 #[derive(Debug)]
 pub(super) enum Choice {
     /// Found the cluster of this table.
-    Found(Seat),
+    Bootstrap(Seat),
     /// The row was made for this directory.
     Take(Seat),
     /// `member add` has made the row. Take it unless the leader has heard from it; else swap it.
-    TakeIfUnheard { cluster: ClusterSight, old: MemberId, new: MemberId },
+    TakeIfUnheard { cluster: ClusterReport, old: MemberId, new: MemberId },
     /// Ask the leader to swap the member at this server's URLs.
-    Swap { cluster: ClusterSight, old: MemberId, new: MemberId },
+    Swap { cluster: ClusterReport, old: MemberId, new: MemberId },
     /// The reason, in one line.
     Wait(String),
 }
@@ -40,9 +40,9 @@ pub(super) struct Applicant<'a> {
 
 impl Applicant<'_> {
     pub(super) fn choose(&self, neighbours: &[Neighbour]) -> Choice {
-        let mut clusters = ClusterSight::merge(neighbours.iter().flat_map(|neighbour| &neighbour.occupant));
+        let mut clusters = ClusterReport::merge(neighbours.iter().flat_map(|neighbour| &neighbour.occupant));
         if clusters.is_empty() {
-            return self.founders(neighbours).map_or_else(Choice::Wait, Choice::Found);
+            return self.initial_members(neighbours).map_or_else(Choice::Wait, Choice::Bootstrap);
         }
         clusters.retain(|cluster| cluster.member_at(self.peer_urls).is_some());
         if clusters.iter().any(|cluster| cluster.leader.is_some()) {
@@ -56,7 +56,7 @@ impl Applicant<'_> {
         }
     }
 
-    fn choose_in(&self, cluster: ClusterSight) -> Choice {
+    fn choose_in(&self, cluster: ClusterReport) -> Choice {
         let table = &cluster.table;
         let old = cluster.member_at(self.peer_urls).expect("the caller has looked");
         // A member with another token has refused to answer.
@@ -91,13 +91,13 @@ impl Applicant<'_> {
     }
 
     /// This server's seat in a new cluster, or why it founds none now.
-    fn founders(&self, neighbours: &[Neighbour]) -> Result<Seat, String> {
-        let id = IdSeed(self.own.seed).founder_id();
-        let mut founders = vec![(id, self.peer_urls.to_vec())];
+    fn initial_members(&self, neighbours: &[Neighbour]) -> Result<Seat, String> {
+        let id = IdSeed(self.own.seed).initial_member_id();
+        let mut initial_members = vec![(id, self.peer_urls.to_vec())];
         let mut missing = Vec::new();
         for (name, urls) in self.own.initial_cluster.iter().filter(|(name, _)| **name != self.own.name) {
-            match self.founder_id(name, neighbours) {
-                Ok(id) => founders.push((id, urls.clone())),
+            match self.initial_member_id(name, neighbours) {
+                Ok(id) => initial_members.push((id, urls.clone())),
                 Err(why) => missing.push(format!("{name} at {}: {why}", urls.join(","))),
             }
         }
@@ -110,14 +110,14 @@ impl Applicant<'_> {
         if let Some(first) = self.own.initial_cluster.keys().next().filter(|first| **first != self.own.name) {
             return Err(format!("all members are empty, and {first} is to found the cluster"));
         }
-        let table = MemberTable::founding(founders);
+        let table = MemberTable::founding(initial_members);
         if table.members.len() < self.own.initial_cluster.len() {
             return Err("two empty data directories are copies of each other; delete one".to_owned());
         }
         Ok(Seat { cluster: cluster_id(table.voters()), id, table })
     }
 
-    fn founder_id(&self, name: &str, neighbours: &[Neighbour]) -> Result<MemberId, String> {
+    fn initial_member_id(&self, name: &str, neighbours: &[Neighbour]) -> Result<MemberId, String> {
         let neighbour = neighbours.iter().find(|neighbour| neighbour.name.as_deref() == Some(name));
         let Occupant::Vacant(other) = neighbour.ok_or("it was not asked")?.occupant.clone()? else {
             return Err("it is a member".to_owned());
@@ -128,7 +128,7 @@ impl Applicant<'_> {
         if other.initial_cluster != self.own.initial_cluster || other.token != self.own.token {
             return Err("its --initial-cluster or --initial-cluster-token differs".to_owned());
         }
-        other.objection.map_or(Ok(IdSeed(other.seed).founder_id()), Err)
+        other.objection.map_or(Ok(IdSeed(other.seed).initial_member_id()), Err)
     }
 }
 
@@ -166,12 +166,12 @@ mod tests {
 
     fn member(id: u64, has_leader: bool, table: &MemberTable) -> Result<Occupant, String> {
         let leader = table.voters().next().filter(|_| has_leader);
-        Ok(Occupant::Member(ClusterSight { id, leader, table: table.clone() }))
+        Ok(Occupant::Member(ClusterReport { id, leader, table: table.clone() }))
     }
 
-    fn founded() -> MemberTable {
+    fn bootstrapped() -> MemberTable {
         match choose(&empty("a", 1), [vacant(empty("b", 2)), vacant(empty("c", 3))]) {
-            Choice::Found(seat) => seat.table,
+            Choice::Bootstrap(seat) => seat.table,
             other => panic!("{other:?}"),
         }
     }
@@ -182,8 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_member_founds_and_only_if_all_are_empty() {
-        assert_eq!(founded().voters().count(), 3);
+    fn only_the_first_member_bootstraps_and_only_if_all_are_empty() {
+        assert_eq!(bootstrapped().voters().count(), 3);
         check_waits(choose(&empty("b", 2), [vacant(empty("a", 1)), vacant(empty("c", 3))]), "a is to found");
         let objection = Some("its log is damaged".to_owned());
         for (third, text) in [
@@ -196,13 +196,13 @@ mod tests {
         ] {
             check_waits(choose(&empty("a", 1), [vacant(empty("b", 2)), third]), text);
         }
-        let damaged = Vacancy { objection, ..empty("a", 1) };
-        check_waits(choose(&damaged, [vacant(empty("b", 2)), vacant(empty("c", 3))]), "damaged");
+        let corrupt = Vacancy { objection, ..empty("a", 1) };
+        check_waits(choose(&corrupt, [vacant(empty("b", 2)), vacant(empty("c", 3))]), "damaged");
     }
 
     #[test]
-    fn a_seat_is_taken_only_by_the_directory_that_it_was_made_for() {
-        let mut table = founded();
+    fn a_member_entry_is_taken_only_by_the_directory_that_it_was_made_for() {
+        let mut table = bootstrapped();
         assert!(matches!(choose(&empty("b", 2), [member(7, false, &table), silent()]), Choice::Take(_)));
         check_waits(choose(&empty("b", 4), [member(7, false, &table), vacant(empty("c", 5))]), "no leader");
         assert!(matches!(choose(&empty("b", 4), [member(7, true, &table), silent()]), Choice::Swap { .. }));
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_newest_table_counts_and_two_clusters_get_no_member() {
-        let table = founded();
+        let table = bootstrapped();
         let mut newer = MemberTable { edition: 1, ..table.clone() };
         newer.members.retain(|_, row| row.peer_urls != urls("b"));
         check_waits(choose(&empty("b", 2), [member(7, true, &table), member(7, true, &newer)]), "has no member at");

@@ -17,4 +17,4 @@ mod search;
 mod vacancy;
 
 pub use resize::Resize;
-pub(super) use search::{find_seat, replace};
+pub(super) use search::{find_member_entry, replace};

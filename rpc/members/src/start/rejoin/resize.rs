@@ -8,7 +8,7 @@ use storage::MemberId;
 use tokio::time::sleep;
 
 use crate::member_ids::Role;
-use crate::protocol::{ClusterSight, Login, SeatChange};
+use crate::protocol::{ClusterReport, EntryChange, Login};
 use crate::settings::PeerTrust;
 use crate::transport::outsider::{ChangeFailure, Occupant, Outsider};
 
@@ -32,7 +32,7 @@ pub struct Resize {
 }
 
 /// What one look at the cluster has led to.
-enum ResizeStep {
+enum ResizeOutcome {
     Changed(String),
     Done(String),
     /// The list is wrong, so waiting does not help.
@@ -51,9 +51,9 @@ impl Resize {
         let begun = Instant::now();
         loop {
             match self.step().await {
-                Ok(ResizeStep::Done(line)) => return Ok(line),
-                Ok(ResizeStep::Changed(line)) => report(&line),
-                Ok(ResizeStep::Refused(why)) => return Err(format!("the cluster is not resized: {why}")),
+                Ok(ResizeOutcome::Done(line)) => return Ok(line),
+                Ok(ResizeOutcome::Changed(line)) => report(&line),
+                Ok(ResizeOutcome::Refused(why)) => return Err(format!("the cluster is not resized: {why}")),
                 Err(why) if begun.elapsed() >= self.timeout => {
                     return Err(format!("the cluster is not resized: {why}"));
                 }
@@ -77,22 +77,22 @@ impl Resize {
     }
 
     /// Makes one change at most.
-    async fn step(&self) -> Result<ResizeStep, String> {
+    async fn step(&self) -> Result<ResizeOutcome, String> {
         let outsider = Outsider {
             trust: &self.trust,
             election: ELECTION,
             token: self.token.as_deref(),
             login: self.login.as_ref(),
         };
-        let occupants = join_all(self.members.values().map(|urls| outsider.look_at(urls))).await;
+        let occupants = join_all(self.members.values().map(|urls| outsider.ask_who_is_at(urls))).await;
         let cluster = self.cluster_among(&occupants)?;
         if let Some(why) = self.misspelling(&cluster).or_else(|| self.misnomer(&cluster)) {
-            return Ok(ResizeStep::Refused(why));
+            return Ok(ResizeOutcome::Refused(why));
         }
         let mut refusals = Vec::new();
         for change in self.changes_of(&cluster) {
             let outcome = match change {
-                SeatChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
+                EntryChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
                     Err(ChangeFailure::NotNow(
                         "no voter is removed until a majority of the listed members are voters and answer".to_owned(),
                     ))
@@ -100,8 +100,8 @@ impl Resize {
                 _ => outsider.change(&cluster, change.clone()).await,
             };
             match outcome {
-                Ok(_) => return Ok(ResizeStep::Changed(describe(&change, &cluster))),
-                Err(ChangeFailure::Forbidden(why)) => return Ok(ResizeStep::Refused(why)),
+                Ok(_) => return Ok(ResizeOutcome::Changed(describe(&change, &cluster))),
+                Err(ChangeFailure::Forbidden(why)) => return Ok(ResizeOutcome::Refused(why)),
                 Err(ChangeFailure::NotNow(why)) => refusals.push(why),
             }
         }
@@ -109,11 +109,11 @@ impl Resize {
         if !refusals.is_empty() {
             return Err(refusals.join("; "));
         }
-        Ok(ResizeStep::Done(self.summary(&cluster)))
+        Ok(ResizeOutcome::Done(self.summary(&cluster)))
     }
 
     /// A listed name whose member has other URLs. Obeying the list would remove that member.
-    fn misspelling(&self, cluster: &ClusterSight) -> Option<String> {
+    fn misspelling(&self, cluster: &ClusterReport) -> Option<String> {
         cluster.table.members.keys().find_map(|id| {
             let name = &cluster.table.published(*id)?.name;
             let listed = self.members.get(name).filter(|urls| cluster.member_at(urls).is_none())?.join(",");
@@ -125,14 +125,14 @@ impl Resize {
     }
 
     /// A listed URL whose member has another name. The list may be meant for another cluster.
-    fn misnomer(&self, cluster: &ClusterSight) -> Option<String> {
+    fn misnomer(&self, cluster: &ClusterReport) -> Option<String> {
         self.members.iter().find_map(|(listed, urls)| {
             let name = &cluster.table.published(cluster.member_at(urls)?)?.name;
             (name != listed).then(|| format!("the member at {} is {name}, and the list says {listed}", urls.join(",")))
         })
     }
 
-    fn summary(&self, cluster: &ClusterSight) -> String {
+    fn summary(&self, cluster: &ClusterReport) -> String {
         let describe = |(name, urls): (&String, &Vec<String>)| match cluster.member_at(urls) {
             Some(id) if is_voter(cluster, id) => name.clone(),
             _ => format!("{name} (no vote yet)"),
@@ -142,15 +142,14 @@ impl Resize {
     }
 
     /// The one cluster that has members of the list.
-    fn cluster_among(&self, occupants: &[Result<Occupant, String>]) -> Result<ClusterSight, String> {
-        let mut clusters = ClusterSight::merge(occupants.iter().flatten());
+    fn cluster_among(&self, occupants: &[Result<Occupant, String>]) -> Result<ClusterReport, String> {
+        let mut clusters = ClusterReport::merge(occupants.iter().flatten());
         clusters.retain(|cluster| self.members.values().any(|urls| cluster.member_at(urls).is_some()));
         if clusters.len() > 1 {
-            let describe = |cluster: &ClusterSight| {
-                let listed =
-                    self.members.iter().zip(occupants).filter(
-                        |(_, occupant)| matches!(occupant, Ok(Occupant::Member(sight)) if sight.id == cluster.id),
-                    );
+            let describe = |cluster: &ClusterReport| {
+                let listed = self.members.iter().zip(occupants).filter(
+                    |(_, occupant)| matches!(occupant, Ok(Occupant::Member(report)) if report.id == cluster.id),
+                );
                 let names: Vec<_> = listed.map(|((name, _), _)| name.as_str()).collect();
                 format!("{:x} ({})", cluster.id, names.join(", "))
             };
@@ -172,19 +171,19 @@ impl Resize {
     }
 
     /// Additions first. The leader goes last, so that the leadership moves once.
-    fn changes_of(&self, cluster: &ClusterSight) -> Vec<SeatChange> {
+    fn changes_of(&self, cluster: &ClusterReport) -> Vec<EntryChange> {
         let missing = self.members.values().filter(|urls| cluster.member_at(urls).is_none());
         let is_wanted = |id: &MemberId| self.members.values().any(|urls| urls == cluster.urls_of(*id));
         let of_voters = cluster.table.members.keys().filter(|id| Role::of(**id, &cluster.table) == Role::Voter);
         let mut surplus: Vec<_> = of_voters.copied().filter(|id| !is_wanted(id)).collect();
         surplus.sort_by_key(|id| (is_voter(cluster, *id), cluster.leader == Some(*id)));
-        missing.cloned().map(SeatChange::Reserve).chain(surplus.into_iter().map(SeatChange::Remove)).collect()
+        missing.cloned().map(EntryChange::Reserve).chain(surplus.into_iter().map(EntryChange::Remove)).collect()
     }
 
     /// True if the listed members have a majority among themselves.
-    fn can_stand_alone(&self, cluster: &ClusterSight, occupants: &[Result<Occupant, String>]) -> bool {
+    fn can_stand_alone(&self, cluster: &ClusterReport, occupants: &[Result<Occupant, String>]) -> bool {
         let votes = self.members.values().zip(occupants).filter(|(urls, occupant)| {
-            matches!(occupant, Ok(Occupant::Member(sight)) if sight.id == cluster.id)
+            matches!(occupant, Ok(Occupant::Member(report)) if report.id == cluster.id)
                 && cluster.member_at(urls).is_some_and(|id| is_voter(cluster, id))
         });
         2 * votes.count() > self.members.len()
@@ -196,14 +195,14 @@ fn is_unknown_name(error: &std::io::Error) -> bool {
     !["Temporary failure", "Try again"].iter().any(|words| error.to_string().contains(words))
 }
 
-fn is_voter(cluster: &ClusterSight, id: MemberId) -> bool {
+fn is_voter(cluster: &ClusterReport, id: MemberId) -> bool {
     cluster.table.voters().any(|voter| voter == id)
 }
 
-fn describe(change: &SeatChange, before: &ClusterSight) -> String {
+fn describe(change: &EntryChange, before: &ClusterReport) -> String {
     match change {
-        SeatChange::Reserve(urls) => format!("added {}", urls.join(",")),
-        SeatChange::Remove(id) | SeatChange::Swap { old: id, .. } => {
+        EntryChange::Reserve(urls) => format!("added {}", urls.join(",")),
+        EntryChange::Remove(id) | EntryChange::Swap { old: id, .. } => {
             format!("removed {}", before.urls_of(*id).join(","))
         }
     }

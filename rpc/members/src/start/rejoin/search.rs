@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::choice::{Applicant, Choice, Neighbour};
 use super::vacancy::VacantPort;
-use crate::protocol::{ClusterSight, PeerGreeting, SeatChange, Vacancy};
+use crate::protocol::{ClusterReport, EntryChange, PeerGreeting, Vacancy};
 use crate::settings::{MemberSettings, Seat};
 use crate::start::listed_etcd::check_joins_no_etcd;
 use crate::start::opening::Opening;
@@ -26,7 +26,7 @@ use rpc_state::metrics::Role;
 
 /// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
 /// matters if the fault has passed and the cluster needs this member.
-const LEADERLESS_PATIENCE: Duration = Duration::from_secs(300);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often the log repeats why the server waits.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -34,7 +34,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirState) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
     let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
-    let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
+    let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, corruption_of(state)));
     check_own_entry(settings)?;
 
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
@@ -56,21 +56,21 @@ pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirS
 }
 
 /// Finds a seat for an empty directory. Blocks; needs a runtime.
-pub(crate) fn find_seat(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
+pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
 
     // The directory keeps this random id until it is a member's, so a restart loses no seat.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
-    let (seat, founds) = search(opening, settings, seed, None)?;
-    match settings.bootstrap_refusal.clone().filter(|_| founds) {
+    let (seat, bootstraps) = search(opening, settings, seed, None)?;
+    match settings.bootstrap_refusal.clone().filter(|_| bootstraps) {
         Some(why) => Err(StartError::CannotJoin(why)),
         None => Ok(seat),
     }
 }
 
-fn damage_of(state: &DirState) -> String {
+fn corruption_of(state: &DirState) -> String {
     match &state.contents {
         Contents::Corrupt(error) => error.to_string(),
         Contents::Foreign { has_raft_log: true } => "its identity is missing".to_owned(),
@@ -89,7 +89,7 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
 }
 
 /// A seat, and true if it founds a cluster of empty members.
-type FoundSeat = (Seat, bool);
+type SearchOutcome = (Seat, bool);
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
 fn search(
@@ -97,7 +97,7 @@ fn search(
     settings: &MemberSettings,
     seed: u64,
     unfit: Option<String>,
-) -> Result<FoundSeat, StartError> {
+) -> Result<SearchOutcome, StartError> {
     opening.state.metrics.peers.begin_as_member();
     opening.state.metrics.peers.set_role(Role::Starting);
     opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
@@ -118,22 +118,22 @@ fn search(
     let progress = opening.progress.clone();
     let task = tokio::spawn(async move {
         let port = VacantPort::open(&settings, own.clone()).await.map_err(StartError::Refused)?;
-        let found = SeatSearch { settings: &settings, own, unfit, port: &port }.run(&progress).await;
+        let found = EntrySearch { settings: &settings, own, unfit, port: &port }.run(&progress).await;
         port.close().await;
         found
     });
     Handle::current().block_on(task).unwrap_or_else(|ended| Err(StartError::refused(ended.to_string())))
 }
 
-struct SeatSearch<'a> {
+struct EntrySearch<'a> {
     settings: &'a MemberSettings,
     own: Vacancy,
     unfit: Option<String>,
     port: &'a VacantPort,
 }
 
-impl SeatSearch<'_> {
-    async fn run(self, progress: &StartProgress) -> Result<FoundSeat, StartError> {
+impl EntrySearch<'_> {
+    async fn run(self, progress: &StartProgress) -> Result<SearchOutcome, StartError> {
         let mut leader_seen = Instant::now();
         let mut logged = None::<(String, Instant)>;
         loop {
@@ -145,7 +145,7 @@ impl SeatSearch<'_> {
                 Ok(found) => return Ok(found),
                 Err(why) => why,
             };
-            if let Some(reason) = self.unfit.as_ref().filter(|_| leader_seen.elapsed() > LEADERLESS_PATIENCE) {
+            if let Some(reason) = self.unfit.as_ref().filter(|_| leader_seen.elapsed() > LEADERLESS_TIMEOUT) {
                 return Err(StartError::Refused(format!(
                     "{reason}; no cluster replaces this member: {why}; if no member has sound data, {AFTER_CORRUPTION}"
                 )));
@@ -157,7 +157,7 @@ impl SeatSearch<'_> {
                 info!("waiting for a seat in the cluster: {why}");
                 logged = Some((why.clone(), Instant::now()));
             }
-            progress.enter(StartStage::AwaitingSeat(why));
+            progress.enter(StartStage::AwaitingMemberEntry(why));
             sleep(self.settings.election / 4).await;
         }
     }
@@ -177,15 +177,15 @@ impl SeatSearch<'_> {
     }
 
     async fn ask(&self, name: Option<String>, urls: Vec<String>) -> Neighbour {
-        Neighbour { name, occupant: Outsider::new(self.settings).look_at(&urls).await }
+        Neighbour { name, occupant: Outsider::new(self.settings).ask_who_is_at(&urls).await }
     }
 
     /// The error says why this server has to wait.
-    async fn act_on(&self, neighbours: &[Neighbour]) -> Result<FoundSeat, String> {
+    async fn act_on(&self, neighbours: &[Neighbour]) -> Result<SearchOutcome, String> {
         let applicant = Applicant { own: &self.own, peer_urls: &self.settings.peer_urls, joins: self.settings.joins };
         let seat = match applicant.choose(neighbours) {
             Choice::Wait(why) => return Err(why),
-            Choice::Found(seat) => {
+            Choice::Bootstrap(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
                 return Ok((seat, true));
@@ -195,7 +195,7 @@ impl SeatSearch<'_> {
                 Seat { cluster: cluster.id, id: old, table: cluster.table }
             }
             Choice::TakeIfUnheard { cluster, old, new } | Choice::Swap { cluster, old, new } => {
-                let changed = Outsider::new(self.settings).change(&cluster, SeatChange::Swap { old, new }).await;
+                let changed = Outsider::new(self.settings).change(&cluster, EntryChange::Swap { old, new }).await;
                 let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
@@ -206,15 +206,15 @@ impl SeatSearch<'_> {
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.
-    async fn is_unheard(&self, cluster: &ClusterSight, id: MemberId) -> bool {
+    async fn is_unheard(&self, cluster: &ClusterReport, id: MemberId) -> bool {
         let Some(leader) = cluster.leader else { return false };
         let greeting = PeerGreeting { cluster: cluster.id, from: id, to: leader, ..PeerGreeting::default() };
-        let answer = Outsider::new(self.settings).look_as(greeting, cluster.urls_of(leader)).await;
-        let Ok(Occupant::Member(sight)) = answer else { return false };
-        sight.leader == Some(leader) && sight.table.members.get(&id).is_some_and(|row| row.is_learner)
+        let answer = Outsider::new(self.settings).ask_who_is_at_as(greeting, cluster.urls_of(leader)).await;
+        let Ok(Occupant::Member(report)) = answer else { return false };
+        report.leader == Some(leader) && report.table.members.get(&id).is_some_and(|row| row.is_learner)
     }
 }
 
 fn knows_a_leader(neighbour: &Neighbour) -> bool {
-    matches!(&neighbour.occupant, Ok(Occupant::Member(sight)) if sight.leader.is_some())
+    matches!(&neighbour.occupant, Ok(Occupant::Member(report)) if report.leader.is_some())
 }

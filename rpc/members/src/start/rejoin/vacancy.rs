@@ -18,14 +18,14 @@ const CALLERS_MAX: usize = 8;
 
 /// The served peer URLs.
 pub(super) struct VacantPort {
-    desk: Arc<VacantDesk>,
+    handler: Arc<VacantHandler>,
     listener: PeerListener,
     opened: Instant,
     /// Within this time, a cluster that lists these URLs calls.
     silence: Duration,
 }
 
-struct VacantDesk {
+struct VacantHandler {
     own: Vacancy,
     identity: ServerIdentity,
     /// The peer URLs of running members, each with the time of its last call. The oldest is first.
@@ -36,14 +36,14 @@ impl VacantPort {
     /// The error is one line.
     pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
         let listeners = edge::bind(&settings.listen).await?;
-        let desk = Arc::new(VacantDesk { own, identity: settings.identity(), callers: Mutex::default() });
-        let listener = PeerListener::serve(listeners, settings, Arc::clone(&desk));
-        Ok(VacantPort { desk, listener, opened: Instant::now(), silence: settings.call_wait() })
+        let handler = Arc::new(VacantHandler { own, identity: settings.identity(), callers: Mutex::default() });
+        let listener = PeerListener::serve(listeners, settings, Arc::clone(&handler));
+        Ok(VacantPort { handler, listener, opened: Instant::now(), silence: settings.call_wait() })
     }
 
     /// The peer URLs of the members that have called lately. `--initial-cluster` may lack them.
     pub(super) fn callers(&self) -> Vec<Vec<String>> {
-        let callers = self.desk.callers.lock();
+        let callers = self.handler.callers.lock();
         callers.iter().filter(|(_, called)| called.elapsed() < self.silence).map(|(urls, _)| urls.clone()).collect()
     }
 
@@ -65,7 +65,7 @@ impl VacantPort {
     }
 }
 
-impl PeerHandler for VacantDesk {
+impl PeerHandler for VacantHandler {
     async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
         let answer = if greeting.cluster == 0 {
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(self.own.clone()))
@@ -74,7 +74,7 @@ impl PeerHandler for VacantDesk {
             let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
             // Founders without the flag ask for the members before their cluster exists.
             if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
-                self.note_caller(greeting.peer_urls);
+                self.record_caller(greeting.peer_urls);
             }
             PeerAnswer::Refused(if is_meant { PeerRefusal::Vacant } else { PeerRefusal::Stranger })
         };
@@ -82,8 +82,8 @@ impl PeerHandler for VacantDesk {
     }
 }
 
-impl VacantDesk {
-    fn note_caller(&self, peer_urls: Vec<String>) {
+impl VacantHandler {
+    fn record_caller(&self, peer_urls: Vec<String>) {
         let mut callers = self.callers.lock();
         callers.retain(|(known, _)| *known != peer_urls);
         if callers.len() == CALLERS_MAX {

@@ -45,7 +45,7 @@ impl Peers {
         loop {
             let MemberTable { members, removed, .. } = self.store.table();
             for id in members.keys().filter(|id| **id != self.own.from) {
-                probes.entry(*id).or_insert_with(|| tasks.spawn(Arc::clone(&self).attend_to(*id)));
+                probes.entry(*id).or_insert_with(|| tasks.spawn(Arc::clone(&self).probe_and_collect(*id)));
             }
             for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
                 probes.remove(&id).iter().for_each(AbortHandle::abort);
@@ -72,7 +72,7 @@ impl Peers {
     }
 
     /// The time after which a member counts as silent.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn silence_timeout(&self) -> Duration {
         3 * self.settings.election.max(Duration::from_secs(1))
     }
 
@@ -84,7 +84,7 @@ impl Peers {
     }
 
     pub(crate) fn health_of(&self, id: MemberId) -> PeerHealth {
-        let is_silent = self.silence_of(id).is_some_and(|(_, since)| since > self.patience());
+        let is_silent = self.silence_of(id).is_some_and(|(_, since)| since > self.silence_timeout());
         if is_silent && self.return_path(id).is_none() {
             return PeerHealth::Absent;
         }
@@ -97,7 +97,7 @@ impl Peers {
     }
 
     /// Probes one member for ever, and collects its messages while it cannot call.
-    async fn attend_to(self: Arc<Self>, id: MemberId) -> Infallible {
+    async fn probe_and_collect(self: Arc<Self>, id: MemberId) -> Infallible {
         let (collects, told) = watch::channel(false);
         tokio::select! {
             never = self.keep_probing(id, collects) => never,
@@ -155,7 +155,7 @@ impl Peers {
     pub(crate) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
         let turn = self.url_turn(id);
         let begun = Instant::now();
-        let answer = timeout(self.patience(), self.ask_how_it_fares(id)).await;
+        let answer = timeout(self.silence_timeout(), self.ask_for_health(id)).await;
         let (failure, probed) = match answer {
             Ok(Ok(probed @ Probed { reception: Reception::Refuses(refusal), .. })) => {
                 (Some(format!("it refuses: {refusal}")), probed)
@@ -207,7 +207,7 @@ impl Peers {
     }
 
     /// Asks the newest question that the member's release knows.
-    async fn ask_how_it_fares(&self, id: MemberId) -> Result<Probed, DialError> {
+    async fn ask_for_health(&self, id: MemberId) -> Result<Probed, DialError> {
         for question in [PeerQuestion::Health, PeerQuestion::Probe, PeerQuestion::Members] {
             let begun = Instant::now();
             let answer = self.try_to_ask(id, &question).await;

@@ -30,12 +30,12 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// False until a further member has been overruled for all of `patience`. The answers to one round of probes differ
+    /// False until a further member has been overruled for all of `silence_timeout`. The answers to one round of probes differ
     /// in age, so an ordinary removal looks the same for a moment.
-    fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, patience: Duration) -> bool {
+    fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
         let is_contested = !overruled.is_subset(&self.overruled);
         self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
-        self.contested_since.is_none_or(|since| now - since > patience)
+        self.contested_since.is_none_or(|since| now - since > silence_timeout)
     }
 
     /// Syncs a file if the overruled members change.
@@ -47,7 +47,7 @@ impl Verdicts {
         self.has_had_leader |= has_leader;
 
         let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
-        let is_settled = self.is_settled(&overruled, Instant::now(), peers.patience());
+        let is_settled = self.is_settled(&overruled, Instant::now(), peers.silence_timeout());
 
         if overruled != self.overruled && is_settled {
             for id in overruled.difference(&self.overruled) {
