@@ -1,6 +1,6 @@
 //! The form of the extensions that say where an issuer and its revocation list are found.
 //!
-//! Nobody follows these URLs, so they may hold any bytes, as in Go. x509-cert's types demand ASCII.
+//! These URLs are never fetched, so they may contain any bytes, as in Go. x509-cert's types demand ASCII.
 
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
 use der::oid::AssociatedOid;

@@ -1,4 +1,4 @@
-//! Finds certificates and keys in PEM by their content. As in Go, labels may vary, and a damaged block hides no other.
+//! Finds certificates and keys in PEM by their content. As in Go, labels may vary, and a corrupt block hides no other.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -13,7 +13,7 @@ pub struct PemBlocks<'a> {
 }
 
 impl<'a> PemBlocks<'a> {
-    /// Leaves out text between blocks, and blocks that are damaged or encrypted.
+    /// Leaves out text between blocks, and blocks that are corrupt or encrypted.
     pub fn parse(text: &'a [u8]) -> PemBlocks<'a> {
         let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
         let mut found = PemBlocks { blocks: Vec::new(), is_damaged: false };
@@ -39,7 +39,7 @@ impl<'a> PemBlocks<'a> {
         self.is_damaged
     }
 
-    /// True if one of these certificates is missing, and damage may be the reason.
+    /// True if one of the `former` certificates is missing, and a corrupt block may be the reason.
     pub fn may_have_lost(&self, former: &[CertificateDer<'_>]) -> bool {
         self.is_damaged && !former.iter().all(|old| self.blocks.iter().any(|(_, bytes)| **bytes == **old))
     }

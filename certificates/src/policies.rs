@@ -68,7 +68,7 @@ impl SkipCounts {
 
 /// The policy extensions of one certificate.
 ///
-/// Identifiers stay encoded: x509-cert's type has no room for the UUIDs below 2.25, which private CAs use.
+/// Identifiers stay encoded: x509-cert's type is too short for the UUIDs below 2.25, which private CAs use.
 #[derive(Debug)]
 pub(crate) struct CertificatePolicies {
     policies: BTreeSet<Vec<u8>>,

@@ -45,10 +45,10 @@ pub enum RevocationError {
     Older(DateTime, DateTime),
 }
 
-/// A list of version 1 or 2 that a trusted authority signed.
+/// A list of version 1 or 2 that a trusted CA signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationList {
-    /// The public key of that authority.
+    /// The public key of that CA.
     signer: Vec<u8>,
     issued: DateTime,
     next_update: Option<DateTime>,

@@ -1,4 +1,4 @@
-//! Judges the certificate of a dialled server in the handshake: a member, the endpoint of a command, or a bucket.
+//! Verifies the certificate of a dialled server in the handshake: a member, the endpoint of a command, or a bucket.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;

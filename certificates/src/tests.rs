@@ -41,7 +41,7 @@ fn check(levels: &[&[CustomExtension]], expected: &str) {
     assert!(found.contains(expected), "expected {expected:?}, found {found:?}");
 }
 
-/// The constraints must hold alike in a root, in an intermediate, and two levels above the name.
+/// The constraints must apply alike in a root, in an intermediate, and two levels above the name.
 #[track_caller]
 fn check_names(constraints: CustomExtension, own: &[Vec<u8>], expected: &str) {
     let constraints = [constraints];

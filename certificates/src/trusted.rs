@@ -86,7 +86,7 @@ impl TrustedCertificates {
         &self.certificates
     }
 
-    /// The others, by their place in the file, from 1.
+    /// The malformed certificates, each with its index in the file, counted from 1.
     pub fn skipped(&self) -> &[(usize, Malformed)] {
         &self.skipped
     }

@@ -1,4 +1,4 @@
-//! The one place that turns records and messages into bytes: bincode, and for the network packets around it.
+//! Turns all records and messages into bytes: bincode, and for the network a packet around it.
 //!
 //! A packet is the length of its content (u32), the CRC-32 of the content (u32), both little-endian, and the content.
 

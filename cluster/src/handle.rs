@@ -1,7 +1,8 @@
 //! The thread that runs a member's raft, and the handle through which everybody else reaches it.
 //!
-//! Waking the thread takes longer than raft's work on a message. So while the thread is idle, a caller itself handles an
-//! input that waits for no disk: a read, a heartbeat, new frames, a confirmation. The log's writer handles its own report.
+//! Waking the thread takes longer than raft's work on a message. So while the thread is idle, the caller itself handles
+//! any input that needs no disk: a read, a heartbeat, new frames, a confirmation. Likewise, the thread that writes the
+//! log tells the node itself when a write has finished.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -24,7 +25,7 @@ use crate::store::{OldEntryReader, RaftStore};
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 use crate::ticker::Ticker;
 
-/// Inputs that may wait. Then messages and reads wait too.
+/// The capacity of the input queue. When it is full, the senders of messages and reads wait.
 const INPUTS_MAX: usize = 16_384;
 /// The reader of old entries closes its files after so long without an order.
 const READER_IDLE: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub struct ClusterHandle {
     cell: Arc<NodeCell>,
 }
 
-/// The node, for one user at a time.
+/// The node behind its lock, with the inputs that wait for it.
 struct NodeCell {
     /// `None` once the member has ended.
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
@@ -221,13 +222,13 @@ impl ClusterHandle {
         &self.shared.reluctant
     }
 
-    /// Changes a member, if this one leads. Answers the committed table.
+    /// Changes a member, if this one leads. Returns the committed table.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id, change, successor: None }).await
     }
 
-    /// Removes a member and adds a learner with its peer URLs in one change, if this member leads. Answers the committed
-    /// table. Errors: those of a removal; `UrlsTaken` while the old member is heard.
+    /// Removes a member and adds a learner with its peer URLs in one change, if this member leads. Returns the
+    /// committed table. Errors: those of a removal; `UrlsTaken` while the old member is heard.
     pub async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id: old, change: MemberChange::Remove, successor: Some(new) }).await
     }
@@ -243,30 +244,31 @@ impl ClusterHandle {
         self.submit(NodeInput::HandOver(to)).await;
     }
 
-    /// Keeps the log from the committed position on, until a member that fetches the state has caught up.
-    /// [`ClusterHandle::begin_transfer`] also lets go of it if the transfer fails.
+    /// Pins the log from the committed position on, until a member that fetches a snapshot has caught up. Unlike this
+    /// call, [`ClusterHandle::begin_transfer`] releases the pin if the transfer fails.
     pub async fn hold_for(&self, id: MemberId) {
         self.submit(NodeInput::PinFor(id)).await;
     }
 
-    /// Gives the database file up for good, keeps log, term and vote, and ends the member as [`Departure::Behind`]. Every
-    /// later start needs the state of another member. The only voter ends as [`Departure::Failed`] instead.
+    /// Begins a resync: marks the database file as wrong for good, keeps log, term and vote, and ends the member as
+    /// [`Departure::Behind`]. Every later start needs a snapshot from another member. The only voter ends as
+    /// [`Departure::Failed`] instead.
     pub fn start_over(&self, reason: impl Into<String>) {
         self.submit_without_waiting(NodeInput::StartOver(reason.into()));
     }
 
-    /// True while the volume has no room for the log. The view shows no leader meanwhile.
+    /// True while the volume has no space for the log. The view shows no leader meanwhile.
     pub fn is_out_of_room(&self) -> bool {
         self.shared.store.is_out_of_space()
     }
 
-    /// Frees the log's tail, its holds included, on a volume on which the database file has no room. Members that lag
-    /// have to fetch the state then. A log without room does this by itself.
+    /// Frees the log's tail, pinned entries included, when the volume has no space for the database file. Members that
+    /// lag then need a snapshot. A log that is out of space itself does this without being asked.
     pub fn shed_log(&self) {
         self.submit_without_waiting(NodeInput::ShedLog);
     }
 
-    /// As `submit`, without waiting. For rare inputs only.
+    /// Like `submit`, but never waits: if the queue is full, the input goes to `overflow`. For rare inputs only.
     pub(crate) fn submit_without_waiting(&self, input: NodeInput) {
         match self.inputs.try_reserve() {
             Ok(slot) => self.enqueue(slot, input),
@@ -296,7 +298,7 @@ impl ClusterHandle {
             return Some(input);
         }
 
-        // The ticks that have passed before a message are no silence after it.
+        // Ticks that passed before a message must come first, or they would count as silence of its sender.
         let ticks = self.cell.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
         work_on(&mut running, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
         None
@@ -308,7 +310,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> 
     spawned.map(drop).map_err(|error| Error::io(format!("start the {name} thread"), &error))
 }
 
-/// Syncs the log beside raft. It keeps the node alive only while it reports.
+/// Fsyncs the log beside raft. It keeps the node alive only while it reports.
 fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     while orders.recv().is_ok() {
         store.write_ordered();
@@ -355,7 +357,7 @@ fn run(cell: &NodeCell, mut inputs: mpsc::Receiver<NodeInput>) {
     loop {
         let mut running = cell.node.lock();
         cell.queued.fetch_sub(batch.len(), Ordering::SeqCst);
-        // The time that this member hung is no silence of the others.
+        // If this member hung, the missed ticks must not count as silence of the others.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
         batch.append(&mut cell.overflow.lock());

@@ -7,7 +7,7 @@ use storage::MemberId;
 
 use crate::records::LogEntry;
 
-/// The kinds that travel between members; a message has the place in this list. New kinds go last.
+/// The kinds that travel between members. A message stores its kind as an index into this list, so new kinds go last.
 const KINDS: [MessageType; 13] = [
     MessageType::MsgPropose,
     MessageType::MsgAppend,
@@ -29,7 +29,7 @@ const KINDS: [MessageType; 13] = [
 pub struct PeerMessage {
     kind: usize,
     term: u64,
-    /// With `log_term` the place that the message is about; for a snapshot, where the sender's log begins.
+    /// With `log_term`, the entry that the message is about; for a snapshot, where the sender's log begins.
     index: u64,
     log_term: u64,
     commit: u64,
@@ -50,7 +50,7 @@ impl PeerMessage {
         Some(PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries })
     }
 
-    /// The bytes of the entries that it carries.
+    /// The bytes of the entries that it contains.
     pub fn entry_bytes(&self) -> usize {
         self.entries.iter().map(|entry| entry.content.len()).sum()
     }
@@ -61,8 +61,8 @@ impl PeerMessage {
         matches!(KINDS.get(self.kind), Some(MessageType::MsgPropose | MessageType::MsgAppend))
     }
 
-    /// True if the message brings a receiver in this term nothing but frames behind its `last` entry, and sends it back
-    /// to no old entry.
+    /// True if the message is routine for a receiver in `term`: it adds at most frames behind the `last` entry, and
+    /// makes the receiver read no old entry.
     pub(crate) fn is_routine(&self, term: u64, last: u64) -> bool {
         use MessageType::*;
         let is_routine = self.term == term && !self.reject;

@@ -58,8 +58,8 @@ impl PendingReads {
 
     /// Gives the question of another member a name that this leader has never used.
     ///
-    /// A name may come twice: a message is repeated, or a directory has gone back to a copy. Old confirmations of that
-    /// name would also confirm the newer questions before it.
+    /// A name may come twice: a message is repeated, or a directory was rolled back. Old confirmations of that name
+    /// would also confirm the newer questions before it.
     pub(crate) fn tag(&mut self, name: &mut Bytes) {
         self.tagged += 1;
         *name = [&name[..], &self.tagged.to_be_bytes()[..]].concat().into();

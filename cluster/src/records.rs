@@ -16,7 +16,7 @@ use crate::table::MemberTable;
 const FORMAT: u8 = 2;
 /// The bytes of frames that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// The room that stays free in the last file, for the point that lets a full log shrink.
+/// The space that stays free in the last file. A full log needs it to write the `Point` that lets it delete old files.
 const RESERVE_BYTES: usize = 4096;
 pub(crate) const LOCATION: &str = "the log of this member";
 
@@ -47,7 +47,7 @@ impl RaftRecord {
     }
 }
 
-/// Whether a write may take the last room in the files.
+/// Whether a write may use the space of `RESERVE_BYTES`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reserve {
     Kept,
@@ -73,7 +73,7 @@ pub(crate) struct HardRecord {
     pub(crate) starts: u64,
 }
 
-/// A committed place of the log, with everything that raft needs to go on from there.
+/// A committed position of the log, with everything that raft needs to go on from there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPoint {
     /// The position.
@@ -125,7 +125,7 @@ pub(crate) struct WrittenFrame {
 pub(crate) struct RecordLog {
     pub(crate) log: LocalLog,
     digest: Digest,
-    /// The length of the last frame for which there was no room.
+    /// The length of the last frame for which there was no space.
     refused_bytes: usize,
 }
 
@@ -134,7 +134,7 @@ impl RecordLog {
         RecordLog { digest: log.recovery().digest, log, refused_bytes: 0 }
     }
 
-    /// Writes and syncs one frame. After `NoSpace` nothing of it is written.
+    /// Writes and fsyncs one frame. After `NoSpace` nothing of it is written.
     pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<WrittenFrame, Error> {
         let mut frame = FrameBuffer::new(&FrameHeader::of_term(0));
         let mut offsets = Vec::with_capacity(records.len());
@@ -184,7 +184,7 @@ impl RecordLog {
         self.log.erase(below, self.digest)
     }
 
-    /// The records of some frames from `from` on, each with its frame's place.
+    /// The records of some frames from `from` on, each with its frame's position.
     pub(crate) fn read(&mut self, from: Position) -> Result<Vec<(Position, RaftRecord)>, Error> {
         let mut records = Vec::new();
         for stored in self.log.read(from, READ_BYTES)? {

@@ -42,7 +42,7 @@ impl Log for SharedLog {
         self.store.trimmed().next()
     }
 
-    /// The digests that writers put into their frames compare the histories.
+    /// Always `None`: members compare their logs by the digests that writers put into their frames.
     fn digest_near(&self, _: Position) -> Option<(Position, Digest)> {
         None
     }

@@ -33,7 +33,7 @@ impl StoppedLog {
     pub fn apply_to(member: &mut StoppedMember) -> Result<StoppedLog, Error> {
         let (cluster, id) = member.ids();
         let store = RaftStore::open(member.records()?)?;
-        // Data that the member has given up may be the only copy of writes that the others have lost.
+        // A database file that awaits a resync may be the only copy of writes that the others have lost.
         store.overlook_outvoting();
         let unreadable = |error: raft::Error| Error::corrupt(LOCATION, error.to_string());
         let last = store.last_index().map_err(unreadable)?;

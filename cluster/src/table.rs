@@ -84,7 +84,7 @@ pub enum ChangeRefusal {
 }
 
 impl MemberTable {
-    /// The first table of a cluster: voters with their peer URLs.
+    /// The table with which a cluster is bootstrapped: its initial members, all voters, with their peer URLs.
     pub fn founding(members: impl IntoIterator<Item = (MemberId, Vec<String>)>) -> MemberTable {
         let members = members.into_iter().map(|(id, peer_urls)| (id, MemberRow { peer_urls, ..MemberRow::default() }));
         MemberTable { log_version: 1, members: members.collect(), ..MemberTable::default() }
@@ -95,7 +95,7 @@ impl MemberTable {
         self.members.iter().filter(|(_, row)| !row.is_learner).map(|(id, _)| *id)
     }
 
-    /// True if the condition holds for more than half of the voters.
+    /// True if the voters for which the condition holds are a quorum: more than half of all voters.
     pub fn majority(&self, condition: impl Fn(MemberId) -> bool) -> bool {
         2 * self.voters().filter(|id| condition(*id)).count() > self.voters().count()
     }
@@ -105,8 +105,8 @@ impl MemberTable {
         self.members.get(&id)?.published.as_ref()
     }
 
-    /// True if this table may be `earlier`, or have come from it. A removal is for good, so a table that lists a removed
-    /// member has another history, whatever its edition.
+    /// True if this table may be `earlier`, or have come from it. A removal is for good, so a table that lists a
+    /// removed member belongs to a diverged log, whatever its edition.
     pub fn may_follow(&self, earlier: &MemberTable) -> bool {
         self.edition >= earlier.edition && !self.members.keys().any(|id| earlier.removed.contains(id))
     }
@@ -139,7 +139,8 @@ impl MemberTable {
         Ok(next)
     }
 
-    /// The table with a new learner in place of a member. Raft allows that in one step, because one voter goes at most.
+    /// The table with a new learner instead of a member. Raft allows that in one change, because at most one voter
+    /// goes.
     pub(crate) fn swapped(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         let row = self.members.get(&old).filter(|_| !self.members.contains_key(&new)).ok_or(ChangeRefusal::NotFound)?;
         let learner = MemberRow { peer_urls: row.peer_urls.clone(), is_learner: true, published: None };

@@ -27,8 +27,8 @@ impl Ticker {
         (self.last + self.period * stride).saturating_sub(self.clock.monotonic())
     }
 
-    /// The ticks that have passed, but no more than were planned: the time that this member hung is no silence of the
-    /// others.
+    /// The ticks that have passed, but no more than were planned. If this member hung, the missed ticks must not count
+    /// as silence of the others.
     pub(crate) fn take_due(&mut self) -> u32 {
         let passed = self.passed();
         self.last += self.period * passed;

@@ -1,11 +1,11 @@
-//! The hold on the log that a member has while it sends its state to another.
+//! The pin that keeps the log while a member sends a snapshot to another.
 
 use storage::MemberId;
 
 use crate::handle::ClusterHandle;
 use crate::node::{NodeInput, TransferEvent};
 
-/// A running transfer. All members keep the log from its start on; dropping it lets the log go.
+/// A running snapshot transfer. All members keep the log from its start on; dropping it releases that pin.
 #[derive(Debug)]
 pub struct StateTransfer {
     member: ClusterHandle,
@@ -14,7 +14,7 @@ pub struct StateTransfer {
 }
 
 impl ClusterHandle {
-    /// Announces that the state at the committed position or a later one is about to be sent to a member.
+    /// Announces that a snapshot at the committed position or a later one is about to be sent to a member.
     pub async fn begin_transfer(&self, to: MemberId) -> StateTransfer {
         self.submit(NodeInput::Transfer(to, TransferEvent::Begun)).await;
         StateTransfer { member: self.clone(), to, end: TransferEvent::Failed }
@@ -22,7 +22,7 @@ impl ClusterHandle {
 }
 
 impl StateTransfer {
-    /// The last piece is sent. The log stays until the member has started and caught up, or has failed to.
+    /// The last chunk is sent. The log stays until the member has started and caught up, or has failed to.
     pub fn finish(mut self) {
         self.end = TransferEvent::Sent;
     }

@@ -1,6 +1,7 @@
 //! Never destroy the last copy: what is wrong with a member's directory, and what must be stored or kept for that.
 //!
-//! A defect has two exits. With an intact log the member fetches a snapshot under its id; without one it needs a new id.
+//! A defect has one of two remedies. With an intact log, the member fetches a snapshot and keeps its id. Without one,
+//! it needs a new id.
 
 use std::path::{Path, PathBuf};
 
@@ -15,8 +16,8 @@ use crate::node::Departure;
 use crate::records::LogPoint;
 use crate::store::RaftStore;
 
-/// Why a member starts again. Only a lost log and an outvoted state are stored: every other defect shows again by itself,
-/// unless it has passed.
+/// Why a member restarts. Only a lost log and an outvoted state are recorded on the disk. Every other defect shows
+/// again at the next start, unless it has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
     /// The leader lacks the entries that the member needs, or the member was outvoted.
@@ -58,8 +59,8 @@ impl Defect {
 
 /// Stores that a member's log is lost or contradicted, so that no later start votes. Errors: `Io`, `NoSpace`.
 ///
-/// A directory that no quorum has accepted has lost nothing. The others refuse it anyway, and it may be a restored one whose
-/// colleagues are yet to be restored.
+/// Nothing is stored for a directory that no quorum has accepted, because it has lost nothing. The other members refuse
+/// it anyway, and it may have been restored before them.
 pub fn store_departure(
     departure: &Departure,
     own: &PeerGreeting,
@@ -71,8 +72,8 @@ pub fn store_departure(
     if has_lost_log || departure.is_divergence() { StartBan::impose(fs, dir, &departure.to_string()) } else { Ok(()) }
 }
 
-/// Opens the log of a locked directory, and answers it with the error of the database file if that is found corrupt.
-/// Errors: `Corrupt` is about the log; `Io`.
+/// Opens the log of a locked directory. Also returns the error of the database file, if that file is corrupt. Errors:
+/// `Corrupt` is about the log; `Io`.
 pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalLog, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();
@@ -87,7 +88,7 @@ pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Resu
     }
 }
 
-/// Copies the files of an outvoted member to `diverged/`, and answers that folder. The member then lacks its database
+/// Copies the files of an outvoted member to `diverged/`, and returns that folder. The member then lacks its database
 /// file. Errors: `Io`, `NoSpace`, `Corrupt`.
 pub fn keep_outvoted(
     directory: &MemberDirectory,

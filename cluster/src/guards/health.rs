@@ -2,8 +2,9 @@
 //!
 //! Raft alone notices none of them: a member whose committer waits still answers heartbeats, and may go on leading.
 //!
-//! A member leaves service only if its clients have a better place: a quorum is ahead of it, or its own WAL cannot be
-//! written. The age of a disk call decides nothing, because shared storage pauses under all members at once.
+//! A member leaves service only if another member would serve its clients better: a quorum is ahead of it, or its own
+//! WAL cannot be written. The age of a disk call decides nothing, because shared storage pauses under all members at
+//! once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +17,10 @@ use super::reluctant::ReluctantMembers;
 use crate::handle::ClusterHandle;
 use crate::table::MemberTable;
 
-/// A member is stalled if it has not applied, within so many election timeouts, what a quorum had applied at their
-/// beginning. A slow flush delays a healthy member too, so one timeout is too short where the cause is unknown.
+/// A member is stalled if it takes more than this many election timeouts to apply what a quorum has applied. A slow
+/// flush delays a healthy member too, so one timeout is too short where the cause is unknown.
 const CATCH_UP_ELECTIONS: u32 = 5;
-/// The election timeouts between two transfers of a leader that cannot be called. Each try holds writes up.
+/// The election timeouts between two leadership transfers of a leader that cannot be called. Each try delays writes.
 const TRANSFER_ELECTIONS: u32 = 30;
 /// The same for a leader that avoids the leadership.
 const GIVE_WAY_ELECTIONS: u32 = 5;
@@ -27,7 +28,7 @@ const GIVE_WAY_ELECTIONS: u32 = 5;
 /// Why a member is out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Stall {
-    /// Its volume has no room for the log, or for a flush.
+    /// Its volume has no space for the log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
     /// It does not apply what the others have committed. Older members know no other variant.
@@ -46,7 +47,7 @@ pub enum FreeSpace {
     None,
 }
 
-/// What a member says of itself. It travels in a packet, so it cannot grow.
+/// The health that a member reports. Its encoding is part of the peer protocol, so it cannot get new fields.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct MemberHealth {
     /// The last position that it has applied.
@@ -284,7 +285,7 @@ impl HealthTable<'_> {
         self.members.voters().any(|id| id == voter) && !self.members.majority(|id| id != voter && has_space(id))
     }
 
-    /// A member clears its own NOSPACE when it has room again, unless it is gone.
+    /// Clears the NOSPACE alarms of members that are gone. Any other member clears its own when it has space again.
     fn needless_alarms(&self) -> impl Iterator<Item = HealthAction> {
         self.alarms.iter().filter_map(|(&id, &needs_operator)| match self.peers.get(&id) {
             _ if self.members.removed.contains(&id) => Some(HealthAction::ClearAlarm(id)),

@@ -7,10 +7,10 @@
 //! A member that cannot be called must have the receiver's token, unless one of the two has the default token.
 //!
 //! A refusal ends a member only if it comes from the member that was meant, on the directory that this member has
-//! published. `BothRemoved` lacks that proof, so it counts only from a majority, or from the only other voter.
+//! published. `BothRemoved` lacks that proof, so it counts only from a quorum, or from the only other voter.
 //!
-//! A sole voter that a member of a later table calls runs on a disk from before the cluster grew. A caller with a token
-//! of its own does not count as such a member, nor does one from before `--force-new-cluster`.
+//! If a sole voter is called by a member with a later table, it runs on a disk from before the cluster grew. Two
+//! callers do not count as such a member: one with a token of its own, and one from before `--force-new-cluster`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -103,7 +103,7 @@ pub enum PeerRefusal {
     /// Another process answers at the sender's peer URLs. Only for a sender with an incarnation, like the next one.
     #[error("another server answers at this member's peer URLs; if this one is a copy, stop it")]
     Duplicate,
-    /// The receiver has the token and the name of the member that the sender means, and waits for a seat.
+    /// The receiver has the token and the name of the member that the sender means, and waits for a member entry.
     #[error("the server there has no usable data, and waits for a seat")]
     Vacant,
 }
@@ -245,8 +245,9 @@ impl PeerGreeting {
         })
     }
 
-    /// The members whose verdicts no longer count, given those of `before`: a quorum has gone on with this member in
-    /// spite of them. Else one member that was forced by mistake would end the others at their next restart.
+    /// The members whose refusals no longer count, including those of `before`: a quorum has kept working with this
+    /// member in spite of them. Otherwise one member that was forced by mistake would end the others at their next
+    /// restart.
     pub fn overruled(
         &self,
         before: &BTreeSet<MemberId>,
@@ -274,7 +275,7 @@ impl PeerGreeting {
 }
 
 impl ServerIdentity {
-    /// Judges the call of a cluster whose data this server lacks.
+    /// How a caller is related to this server, which lacks the data of the caller's cluster.
     pub fn kinship(&self, caller: &PeerGreeting) -> Kinship {
         let compare = |told: Option<&str>, own: &str, default: &str| match told {
             Some(told) if told == own => Kinship::Own,

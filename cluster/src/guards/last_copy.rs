@@ -1,7 +1,8 @@
 //! A snapshot replaces a member's files. If it lacks their writes, they are copied to `diverged/` first.
 //!
-//! A later term at an earlier position proves that the member's log is wrong. The sender's list of terms shows more
-//! cases, but that of 0.5.0 may have gaps, so it costs no member its vote.
+//! A snapshot with a later term at an earlier position proves that the member's log is wrong. The sender's list of
+//! terms reveals more such cases. But the list of release 0.5.0 may have gaps, so the list alone never costs a member
+//! its vote.
 
 use std::path::Path;
 
@@ -59,8 +60,8 @@ impl SnapshotReceiver<'_> {
         Ok(true)
     }
 
-    /// Replaces the database file by an accepted snapshot, once all pieces have arrived. Errors: those of the pieces and
-    /// the files.
+    /// Replaces the database file by an accepted snapshot, once all chunks have arrived. Errors: those of the chunks
+    /// and the files.
     pub fn install(
         self,
         point: LogPoint,

@@ -1,4 +1,4 @@
-//! A remedy never costs the quorum: when a member may step out.
+//! A remedy never costs the quorum: decides when a member may leave service to resync.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use storage::MemberId;
 
 use crate::table::MemberTable;
 
-/// The election timeouts within which a member that may step out has done so. From then on its silence shows it.
+/// A permitted member leaves within this many election timeouts. After that, the leader sees it as silent.
 const LEAVING_ELECTIONS: u32 = 5;
 
-/// The leader's permissions to step out for a snapshot transfer, one member at a time.
+/// The leader's permissions to leave service for a snapshot transfer, one member at a time.
 #[derive(Debug, Default)]
 pub struct LeavePermits {
     term: u64,
-    /// A member may be on its way out until then.
+    /// Until this time a permitted member may still be leaving, so no other is permitted.
     closed_until: Duration,
 }
 
-/// A member that asks to step out.
+/// A member's request to leave service.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaveRequest {
     /// The member.
@@ -31,7 +31,7 @@ pub struct LeaveRequest {
 }
 
 impl LeavePermits {
-    /// True if all other voters are healthy, are a quorum, and none has just been allowed to step out.
+    /// True if all other voters are healthy, are a quorum, and none has just been permitted to leave.
     pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
         if self.term != request.term {

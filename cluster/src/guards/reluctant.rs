@@ -1,4 +1,4 @@
-//! The members that avoid the leadership, such as one on a small machine.
+//! The *reluctant* members: those that avoid the leadership, because they have `--avoid-leadership` or are stopping.
 //!
 //! Such a member cannot refuse to lead. If `a` and the small `c` commit a write while `b` lags, and `a` dies, only `c` can
 //! win. So it campaigns late, is a leader's last choice for a transfer, and hands the leadership on when it has won.
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::MemberId;
 
-/// This member if it is reluctant, and those that have said so in their last answer to its heartbeats. Clones share the
-/// set, so that the health rules need not wait for the Raft thread.
+/// The reluctant members that this member knows of: itself, and those that said so in their last answer to its
+/// heartbeats. Clones share the set, so that the health rules need not wait for the Raft thread.
 #[derive(Clone, Debug, Default)]
 pub struct ReluctantMembers(Arc<Mutex<BTreeSet<MemberId>>>);
 
 impl ReluctantMembers {
-    /// Notes whether a member avoids the leadership.
+    /// Records whether a member avoids the leadership.
     pub fn set(&self, id: MemberId, is_reluctant: bool) {
         if is_reluctant {
             self.0.lock().insert(id);

@@ -34,7 +34,7 @@ impl RenewerSearch {
         asked
     }
 
-    /// Notes that a member has refused, or has not answered in time.
+    /// Records that a member has refused, or has not answered in time.
     pub fn record_refusal(&mut self, of: MemberId, now: Duration) {
         if !std::mem::replace(&mut self.has_met_refusal, true) {
             self.due.values_mut().for_each(|at| *at = now);

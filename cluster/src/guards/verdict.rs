@@ -1,4 +1,4 @@
-//! Decides by majority which member is wrong when their states differ.
+//! Decides by quorum which member is wrong when their states differ.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use crate::table::MemberTable;
 /// The result of a comparison, for the member that asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A majority has the same state.
+    /// A quorum has the same state.
     Sound,
     /// No answer differs, but too few came.
     Unknown,
-    /// A majority has another state.
+    /// A quorum has another state.
     Outvoted,
     /// Answers differ, and the voters that could decide are silent, or are changing.
     Undecided,
-    /// All voters have answered, and no state has a majority.
+    /// All voters have answered, and no state has a quorum.
     Split,
 }
 
@@ -45,8 +45,8 @@ impl Verdict {
         }
     }
 
-    /// The verdict at the moment when the member acts. A majority of a table that is about to change decides nothing: it
-    /// may include a removed voter, without which the others are no quorum and have no snapshot.
+    /// The verdict at the moment when the member acts. If the table is about to change, its quorum decides nothing.
+    /// That quorum may include a removed voter, without which the others are no quorum and cannot send a snapshot.
     #[must_use]
     pub fn now(self, asked: &MemberTable, store: &RaftStore) -> Verdict {
         if self == Verdict::Outvoted && store.newest_table() != *asked { Verdict::Undecided } else { self }

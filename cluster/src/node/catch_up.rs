@@ -6,7 +6,7 @@ use super::{RaftNode, Surroundings};
 use crate::store::OldEntryReader;
 
 impl RaftNode {
-    /// Passes on what raft has asked the store for in vain.
+    /// Orders a background read of the entries that raft has asked for and not found in memory.
     pub(super) fn order_old_entries(&mut self, around: &mut impl Surroundings) {
         while let Some(first) = self.store.next_order() {
             if !around.read_ahead(first) {

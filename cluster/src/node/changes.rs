@@ -1,5 +1,6 @@
-//! Changes of the members. One that could cost the majority waits until the voters that it needs have answered anew,
-//! and have synced what was committed then. A member whose disk hangs still answers.
+//! Changes of the members. A change that could cost the quorum waits for a *roll call*: the voters that it needs must
+//! answer a new heartbeat, and fsync what was committed when the change was asked for. An answer alone is not enough,
+//! because a member whose disk hangs still answers.
 
 use std::collections::BTreeSet;
 
@@ -100,8 +101,8 @@ impl RaftNode {
         }
     }
 
-    /// The table after a change, unless the cluster could then lack a majority. The step from one voter to two has no
-    /// other way.
+    /// The table after a change, unless the cluster could then lack a quorum. Adding a second voter is exempt: that
+    /// voter cannot start before it is added.
     fn next_table(
         &self,
         &AskedChange { id, ref change, successor }: &AskedChange,

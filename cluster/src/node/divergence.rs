@@ -1,10 +1,10 @@
 //! Notices a member whose committed entries contradict another's, before raft panics or confirms what it has not seen.
 //!
-//! That happens when a majority loses entries: a disk lied about a sync, or a machine went back to a snapshot. The
-//! history of the elected leader holds, and the odd member keeps its files and never votes again.
+//! Logs diverge like that when a quorum loses entries: a disk lied about an fsync, or a machine was rolled back. The
+//! elected leader's log wins. The diverged member keeps its files and never votes again.
 //!
 //! A member stores its commit with the next write, or after two election timeouts. Storing each commit would cost a
-//! second sync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
+//! second fsync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
 use storage::data_dir::StartBan;
@@ -64,7 +64,8 @@ impl RaftNode {
         }
     }
 
-    /// Raft drops such entries in every healthy cluster. The line is the only trace if a quorum has lost them instead.
+    /// Logs a replacement of entries. Raft drops uncommitted entries in every healthy cluster. But if a quorum has lost
+    /// them, this log line is the only trace.
     pub(super) fn report_replaced_entries(&self, new: &[Entry]) {
         let last = self.store.last_synced();
         if let Some(first) = new.first().filter(|first| first.index <= last) {
@@ -99,7 +100,7 @@ impl RaftNode {
         }
     }
 
-    /// Marks the database file as wrong, and answers the departure that leads to a copy.
+    /// Marks the database file as wrong, and returns the departure that leads to a resync.
     pub(super) fn start_over(&self, reason: &str) -> Departure {
         if self.view.table.voters().all(|id| id == self.settings.id) {
             return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));

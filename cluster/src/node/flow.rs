@@ -20,7 +20,7 @@ impl RaftNode {
             is_unconfirmed && progress.state != ProgressState::Snapshot && (progress.is_paused() || has_all_sent)
         });
         let Some(progress) = waiting else { return drop(self.raw.step(message)) };
-        // In this state raft counts the answer for its reads and its majority, and sends no entries.
+        // In this state raft counts the answer for its reads and its quorum, and sends no entries.
         let state = std::mem::replace(&mut progress.state, ProgressState::Snapshot);
         let paused = progress.paused;
         let sent = progress.next_idx - 1;
@@ -44,7 +44,7 @@ impl RaftNode {
     }
 
     pub(super) fn take_confirmation(&mut self, message: Message) {
-        // Only a member with another history confirms entries that the leader lacks.
+        // Only a member whose log has diverged confirms entries that the leader lacks.
         if message.index > self.raw.raft.raft_log.last_index() {
             return;
         }

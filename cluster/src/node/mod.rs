@@ -1,4 +1,16 @@
-//! One member's raft: takes inputs, has synced what must be synced, and only then lets the messages go that depend on it.
+//! One member's raft: it takes inputs, fsyncs what must be durable, and only then sends the messages that depend on it.
+//!
+//! Each file adds one rule to raft-rs:
+//!
+//! - `ready.rs` persists, sends and applies. `syncs.rs` lets raft go on during an fsync.
+//! - `votes.rs` lets a candidate hear all voters, and `divergence.rs` notices a log that contradicts the leader's.
+//! - `proposals.rs` drops late and repeated proposals. `changes.rs` guards changes of the members.
+//! - `short_reads.rs` answers a follower's read without a round of heartbeats.
+//! - `flow.rs` and `catch_up.rs` feed followers. `pins.rs` keeps the log during a snapshot transfer.
+//! - `pace.rs` reacts to a slow disk, and `out_of_space.rs` to a full one.
+//!
+//! The facts that these rules exchange travel in message fields that raft does not read (`piggyback.rs`), so members of
+//! older releases ignore them.
 
 mod catch_up;
 mod changes;
@@ -65,7 +77,7 @@ pub struct ClusterView {
 /// Why a member cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Departure {
-    /// The leader has trimmed entries that it lacks. It must fetch the state of another member and start again.
+    /// The leader has trimmed entries that it lacks. It must fetch a snapshot from another member and start again.
     #[error("this member is too far behind, and starts again from the state of another")]
     Behind,
     /// It was removed.
@@ -100,10 +112,10 @@ pub(crate) enum NodeInput {
     Change(AskedChange, oneshot::Sender<ChangeOutcome>),
     /// Hands the leadership to this member, or to the best one.
     HandOver(Option<MemberId>),
-    /// Keeps the log for a member that fetches the state.
+    /// Pins the log for a member that fetches a snapshot.
     PinFor(MemberId),
     Transfer(MemberId, TransferEvent),
-    /// Gives the database file up, for this reason.
+    /// Begins a resync, for this reason.
     StartOver(String),
     /// Old entries are in memory now.
     EntriesRead,
@@ -121,9 +133,10 @@ pub(crate) trait Surroundings {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// The view or the committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
-    /// Has `RaftStore::write_ordered` called elsewhere; `NodeInput::Written` follows.
+    /// Asks another thread to call `RaftStore::write_ordered`; `NodeInput::Written` follows.
     fn write_beside(&mut self);
-    /// Has old entries from this index on read elsewhere; `NodeInput::EntriesRead` follows. False leaves it to the node.
+    /// Asks another thread to read old entries from this index on; `NodeInput::EntriesRead` follows. False means that
+    /// the node must read them itself.
     fn read_ahead(&mut self, _first: u64) -> bool {
         false
     }
@@ -137,7 +150,7 @@ pub(crate) struct RaftNode {
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
-    /// The commit at the last look, one election timeout after the other.
+    /// The commit at the last check, which runs once per election timeout.
     resting_commit: u64,
     /// The commits at the last two quarters of an election timeout, the older one first.
     recent_commits: [u64; 2],
@@ -159,7 +172,7 @@ pub(crate) struct RaftNode {
     pre_votes: PreVotes,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
-    /// True while the log has no room. `raw` is ahead of the files then, and must not be used.
+    /// True while the log is out of space. `raw` is ahead of the files then, and must not be used.
     is_silent: bool,
 }
 
@@ -299,7 +312,7 @@ impl RaftNode {
         self.drop_unneeded_entries();
         self.store_commit_at_rest();
         let upto = self.pins.limit(self.raw.raft.raft_log.applied);
-        // A member that answers gets its entries first: without them it would have to fetch the state.
+        // Keep the entries that a live member lacks: without them it would need a snapshot.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
         self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min));
         let started =
@@ -339,7 +352,7 @@ impl RaftNode {
         match message.msg_type {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
             MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => {}
-            // A candidate answers nobody until its vote is synced, which could cost the leader its quorum.
+            // A candidate answers nobody until its vote is fsynced, which could cost the leader its quorum.
             MessageType::MsgTimeoutNow if self.has_write_older_than(1) => {}
             MessageType::MsgPropose => self.take_proposal(message),
             MessageType::MsgReadIndex => self.take_read(message),
@@ -353,7 +366,7 @@ impl RaftNode {
             {
                 return Err(Departure::Behind);
             }
-            // A member that has the place of a snapshot says so as for an append of nothing.
+            // If this member has the entry at which a snapshot ends, it confirms that like an empty append.
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 message.msg_type = MessageType::MsgAppend;
                 self.take_append(message);
@@ -408,7 +421,7 @@ impl RaftNode {
         }
     }
 
-    /// Carries out everything that raft asks for.
+    /// Does everything that raft asks for.
     pub(crate) fn advance(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
         if self.is_silent {
             return Ok(());

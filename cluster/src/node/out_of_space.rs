@@ -1,4 +1,4 @@
-//! A member whose log finds no room: it falls silent, and begins anew from its files when there is room again.
+//! A member whose log is out of space: it falls silent, and restarts raft from its files when there is space again.
 //!
 //! To raft this is a crash and a start, which it allows at any moment. The thread never waits for the volume.
 

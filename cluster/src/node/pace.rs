@@ -1,9 +1,9 @@
 //! Hands the leadership on if the followers' disks are much faster than the leader's.
 //!
 //! Followers commit without the leader's disk, but the leader's own clients wait for it. The leader
-//! times each entry twice: until its own sync, and until a quorum without it has confirmed. On equal disks the first takes
-//! at most twice as long, because an entry may find a write running. One fast follower is not enough: its election
-//! would need the vote of a slow disk, which may come too late again and again.
+//! times each entry twice: until its own fsync, and until a quorum without it has confirmed. On equal disks the first
+//! takes at most twice as long, because an entry may find a write running. One fast follower is not enough: its
+//! election would need the vote of a slow disk, which may come too late again and again.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,8 @@ use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
 /// The leader is slow while an entry waits for its disk longer than a heartbeat, and so many times as long as for the others.
 const SLOWER_FACTOR: usize = 4;
-/// Its slow time halves after so many election timeouts. If it is slow for over half of the time, that reaches this span.
+/// The leader's count of slow ticks halves after this many election timeouts. It hands over when the count reaches this
+/// span, which happens if it is slow for over half of the time.
 const SPAN_ELECTIONS: usize = 5;
 /// A member that leads again so soon after it has handed over stays, until it stalls: the leadership has gone in a circle.
 const CIRCLE_ELECTIONS: usize = 60;
@@ -21,7 +22,7 @@ const CIRCLE_ELECTIONS: usize = 60;
 /// The waits of one leader, in ticks.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// One for each tick that found the log longer, until the leader has synced it.
+    /// One for each tick that found the log longer, until the leader has fsynced it.
     waits: VecDeque<SyncWait>,
     slow_ticks: usize,
     /// The term and the tick of the last hand-over.

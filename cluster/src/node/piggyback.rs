@@ -1,6 +1,7 @@
-//! The facts that travel in fields of raft's messages that raft does not read for their kind.
+//! Facts that are piggybacked on raft's messages, in fields that raft does not read for that kind of message.
 //!
-//! A release that knows no notes sends zeros there, and ignores what it gets. Each function pair is one note.
+//! A release that does not know a fact sends zeros there, and ignores what it gets. Each pair of functions writes and
+//! reads one fact.
 
 use raft::prelude::Message;
 use storage::MemberId;

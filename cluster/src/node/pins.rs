@@ -1,7 +1,8 @@
-//! Keeps the log for members that fetch the state, until they are within the tail again.
+//! Pins the log for members that fetch a snapshot, until the ordinary tail of the log covers them again.
 //!
-//! Any member may send the state, and any voter may lead when the fetcher returns. So the sender names its holds in the
-//! answers to heartbeats, and the leader names all in its heartbeats. A hold that nobody repeats runs out.
+//! Any member may send the snapshot, and any voter may lead when the fetcher returns, so all members must keep the log.
+//! The sender announces its pins in its answers to heartbeats, and the leader announces all pins in its heartbeats. A
+//! pin that nobody repeats expires.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +11,15 @@ use storage::MemberId;
 
 use super::{RaftNode, TICKS_PER_HEARTBEAT, piggyback};
 
-/// The election timeouts that a hold lasts after another member named it, or after the fetcher was last heard.
+/// The election timeouts that a pin lasts after another member announced it, or after the fetcher was last heard.
 const NAMED_ELECTIONS: usize = 3;
-/// Those that a fetcher has to sync the state and start.
+/// The election timeouts that a fetcher has to fsync the snapshot and start.
 const START_ELECTIONS: usize = 120;
-/// Those that it has to catch up, 30 minutes by default. A member that is too slow must not fill the volumes.
+/// The election timeouts that a fetcher has to catch up, 30 minutes by default. A member that is too slow must not fill
+/// the volumes.
 const CATCH_UP_ELECTIONS: usize = 1800;
 
-/// A step in the transfer of the state from this member.
+/// An event in a snapshot transfer from this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransferEvent {
     Begun,
@@ -25,11 +27,11 @@ pub(crate) enum TransferEvent {
     Failed,
 }
 
-/// The holds that one member knows, by fetcher.
+/// The pins that one member knows, by fetcher.
 #[derive(Default)]
 pub(super) struct LogPins {
     by_fetcher: BTreeMap<MemberId, LogPin>,
-    /// Counts the ticks with a leader, so that no hold runs out during an election.
+    /// Counts the ticks with a leader, so that no pin expires during an election.
     now: usize,
 }
 
@@ -58,8 +60,8 @@ impl LogPins {
         self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
 
-    /// Names one hold in a heartbeat or its answer. A follower names only its own, or they would never run out.
-    /// A message has room for one hold, so they take turns by heartbeat.
+    /// Announces one pin in a heartbeat or its answer. A follower announces only its own pins, or they would never
+    /// expire. A message has fields for one pin, so the pins take turns by heartbeat.
     pub(super) fn name_one(&self, message: &mut Message, leads: bool, ticks: usize) {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));
@@ -76,7 +78,7 @@ impl LogPins {
 }
 
 impl RaftNode {
-    /// Holds the log for a transfer of which nothing more will be heard.
+    /// Pins the log for a transfer whose end will not be reported.
     pub(super) fn pin_for(&mut self, id: MemberId) {
         let until = self.pins.now + CATCH_UP_ELECTIONS * self.settings.election_ticks;
         self.pins.raise(id, self.store.committed().0).awaited_until = until;
@@ -101,7 +103,7 @@ impl RaftNode {
         }
     }
 
-    /// A leader moves each hold along with its fetcher, and keeps it while the fetcher is outside the tail.
+    /// A leader advances each pin along with its fetcher, and keeps it while the fetcher is outside the tail.
     pub(super) fn tick_pins(&mut self) {
         let election_ticks = self.settings.election_ticks;
         let mut pins = std::mem::take(&mut self.pins);

@@ -14,7 +14,7 @@ use super::piggyback::{self, LeaderTick};
 
 /// The election timeouts that a small proposal may be on its way.
 const AGE_ELECTIONS_MAX: usize = 3;
-/// What the slowest link is expected to carry in an election timeout: 2 Mbit/s by default.
+/// What the slowest link is expected to transmit in an election timeout: 2 Mbit/s by default.
 const BYTES_PER_ELECTION: usize = 256 << 10;
 /// After so many election timeouts a proposal of any size counts as lost.
 const LOST_ELECTIONS: usize = 8;
@@ -31,7 +31,7 @@ pub(super) struct Proposals {
 struct PassedFrame {
     frame: Bytes,
     term: u64,
-    /// The tick up to which a copy is dropped.
+    /// The tick up to which a duplicate is dropped.
     until: usize,
 }
 
@@ -51,7 +51,7 @@ impl Proposals {
         self.last.retain(|_, passed| ticks < passed.until);
     }
 
-    /// Lets the next copy pass.
+    /// Lets the next duplicate pass.
     pub(super) fn forget(&mut self, proposer: MemberId) {
         self.last.remove(&proposer);
     }

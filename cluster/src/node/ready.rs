@@ -1,6 +1,7 @@
-//! Carries out raft's `Ready`: persist, send, apply.
+//! Executes raft's `Ready`: persist, send, apply.
 //!
-//! Two things go ahead of the disk: a leader's messages, and the release of entries that are committed and synced already.
+//! Two things go ahead of the disk: a leader's messages, and the release of entries that are committed and fsynced
+//! already.
 
 use std::sync::Arc;
 
@@ -18,12 +19,13 @@ use crate::table::MemberTable;
 /// How a `Ready` reaches the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SyncMode {
-    /// It only extends the log, so the log's writer syncs it; see `syncs.rs`.
+    /// It only extends the log, so the log's writer fsyncs it; see `syncs.rs`.
     Beside,
-    /// This thread syncs it.
+    /// This thread fsyncs it.
     Here,
-    /// One of two voters is being removed, and ends as soon as it knows. The survivor must know first and for good: it
-    /// could win no election to find out. So only the survivor leads, and nothing goes ahead of the disk.
+    /// One of two voters is being removed, and ends as soon as it learns that. The survivor must have the removal on
+    /// its disk first, because it could not win an election alone to find out. So only the survivor leads, and nothing
+    /// is sent or released before its fsync.
     Strict { survivor: MemberId },
 }
 
@@ -99,7 +101,7 @@ impl RaftNode {
         unreached
     }
 
-    /// Syncs or queues the `Ready`. Returns the messages that may leave now.
+    /// Fsyncs or queues the `Ready`. Returns the messages that may leave now.
     fn persist(
         &mut self,
         ready: &mut Ready,
@@ -191,7 +193,7 @@ impl RaftNode {
         Ok(None)
     }
 
-    /// Lets the committer have entries that are committed and synced here.
+    /// Lets the committer have entries that are committed and fsynced here.
     fn release(&self, committed: &[Entry], around: &mut impl Surroundings) {
         if let Some(last) = committed.last() {
             self.store.set_committed(last.index);
@@ -222,7 +224,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
+    /// Sends the messages. Returns the members that raft is to probe again: a message was dropped, or the member needs
+    /// a snapshot.
     pub(super) fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
         messages.iter().for_each(|message| self.assert_durable(message));

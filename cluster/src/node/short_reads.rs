@@ -1,8 +1,9 @@
 //! Answers a follower's read at once, if that follower and the leader are a quorum.
 //!
-//! A read needs the word of a quorum, given after the read began, that no later term has begun. Raft collects it with
-//! a round of heartbeats. But the question is such a word too, because it names the asker's term. So with three voters,
-//! a read through a follower takes two messages, not six. No clock is involved.
+//! A linearizable read needs a quorum to confirm, after the read began, that no later term has begun. Raft collects
+//! those confirmations with a round of heartbeats. But the follower's request is such a confirmation too, because it
+//! names the follower's term. So with three voters, a read through a follower takes two messages, not six. No clock is
+//! involved.
 
 use raft::prelude::{Message, MessageType};
 

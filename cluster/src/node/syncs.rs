@@ -1,8 +1,10 @@
-//! Lets raft go on while the log's writer syncs.
+//! Lets raft go on while the log's writer fsyncs.
 //!
-//! Only entries that extend the log in the stored term are synced beside raft. Only their confirmations wait for that,
-//! and raft neither counts nor releases an entry of this member before. For a new term, a vote, a replaced entry or a
-//! table, the node syncs the queue and then the change, and sends nothing that depends on either before.
+//! A thread of its own fsyncs entries that extend the log in the stored term. Only their confirmations wait for that
+//! fsync. Until then, raft does not count them as stored on this member, and the committer does not get them.
+//!
+//! A new term, a vote, a replaced entry or a table of members is different. The node itself fsyncs the queue and then
+//! the change, before it sends any message that depends on either.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,7 @@ const STALL_ELECTIONS: usize = 5;
 /// What waits for the disk.
 #[derive(Default)]
 pub(super) struct Unsynced {
-    /// The number of the newest `Ready` for each end of the log that raft does not know to be synced.
+    /// The number of the newest `Ready` for each end of the log that raft does not know to be fsynced.
     readies: BTreeMap<u64, u64>,
     confirmations: Vec<Message>,
     /// The tick of the last order.
@@ -41,15 +43,15 @@ impl RaftNode {
             && entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal)
     }
 
-    /// Takes the confirmations out of these messages, until their entries are synced. They keep their order: to a
-    /// leader, one that overtakes means lost entries.
+    /// Takes the confirmations out of these messages, and defers them until their entries are fsynced. They keep their
+    /// order, because a leader takes a confirmation that overtakes another as a sign of lost entries.
     pub(super) fn defer_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
         // While a disk hangs, each heartbeat brings the same confirmation again.
         self.unsynced.confirmations.dedup();
     }
 
-    /// Notes a `Ready` whose entries are queued or synced.
+    /// Records a `Ready` whose entries are queued or fsynced.
     pub(super) fn await_sync(&mut self, ready: u64) {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }
@@ -65,7 +67,7 @@ impl RaftNode {
             && self.raw.raft.raft_log.committed > self.store.last_synced()
     }
 
-    /// Keeps the writer busy, and tells raft and the leader what is synced by now.
+    /// Keeps the writer busy, and tells raft and the leader what is fsynced by now.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
         if self.store.was_refused() {
             self.store.sync_queued()?;

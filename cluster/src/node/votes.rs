@@ -1,8 +1,8 @@
 //! Lets a candidate hear every voter that it can reach, and give way to one with a better log.
 //!
-//! Raft elects with the first majority. That loses writes if a disk went back: `a` and `b` acknowledge a write while `c`
-//! lags, `a` is rolled back, and `a` and `c` elect each other before the refusal of `b` arrives. So the answers to a
-//! pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
+//! Raft elects with the first quorum that answers. That loses writes if a disk was rolled back: `a` and `b` acknowledge
+//! a write while `c` lags, `a` is rolled back, and `a` and `c` elect each other before the refusal of `b` arrives. So
+//! the answers to a pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
 //!
 //! Members that have just lost their leader do not wait: they have followed it a moment ago.
 //!

@@ -60,7 +60,7 @@ pub struct StartFacts {
     pub grows: bool,
     /// Why the process has restarted, if it has.
     pub defect: Option<Defect>,
-    /// `--wal-dir` holds the WAL of an etcd.
+    /// `--wal-dir` contains the WAL of an etcd.
     pub has_etcd_wal: bool,
     /// From `CheckFormerStore`: the directory has remains of a store, or the bucket has its backup.
     pub has_former_store: bool,
@@ -83,7 +83,7 @@ pub enum LogState {
     Whole,
     /// A member's, whose database file is missing or older than the log.
     Gap,
-    /// A member's, whose database file differs from the majority's.
+    /// A member's, whose database file differs from the quorum's.
     Outvoted,
 }
 
@@ -113,7 +113,7 @@ pub enum StartStep {
     WarnOfEtcdFolder,
     /// Restore the backup, if there is one.
     Restore,
-    /// Look for remains of a store in the directory, and for its backup in the bucket.
+    /// Search the directory for remains of a store, and the bucket for its backup.
     CheckFormerStore,
     /// Ask the cluster for a new member entry, then set the unusable files aside.
     Replace,
@@ -140,13 +140,13 @@ pub enum StartStep {
 pub enum LogStep {
     /// Refuse a database file that lacks a value file.
     CheckValueFiles,
-    /// Look whether `--force-new-cluster` is spent.
+    /// Check whether an earlier start has spent `--force-new-cluster`.
     CheckForce,
     /// Refuse to force while a quorum answers. Otherwise take an outvoted database file back.
     CheckQuorumIsLost,
     /// Copy the files of an outvoted member to `diverged/`, and delete its database file.
     KeepOutvoted,
-    /// Fetch the state of another member.
+    /// Fetch a snapshot from another member.
     Resync,
     /// Make a cluster of one from a single node.
     Convert,
@@ -171,7 +171,7 @@ pub enum StartRefusal {
     Unreadable(Error),
     /// etcd's folder has a write-ahead log, but no database file.
     EtcdDatabaseMissing,
-    /// The directory is empty, and `--wal-dir` holds the WAL of an etcd.
+    /// The directory is empty, and `--wal-dir` contains the WAL of an etcd.
     BesideEtcdWal,
     /// The directory has both our data and etcd's.
     TwoStores,
@@ -191,7 +191,7 @@ pub enum StartRefusal {
     Banned,
 }
 
-/// The step after `facts.last`. Once the directory is locked, `facts.log` counts in place of `dir`.
+/// The step after `facts.last`. Once the directory is locked, `facts.log` counts instead of `dir`.
 ///
 /// # Panics
 /// If the start has had its last step, or if `OpenLog` has not set `facts.log`.
@@ -339,7 +339,7 @@ impl Start<'_> {
     fn member(&self) -> Result<StartStep, StartRefusal> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
 
-        // A founder with others asks them instead.
+        // An initial member that lists others asks them instead.
         let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
         let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);
         Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenLog })

@@ -11,7 +11,7 @@ impl RaftStore {
     /// The last entry that may go, given the last entry that each other member has confirmed.
     pub(crate) fn limit_for_absent(&self, confirmed: impl Iterator<Item = u64>) -> u64 {
         let index = self.index();
-        // A member that needs a copy already gains nothing. Zero is what a new leader knows of a silent member.
+        // A member that already needs a snapshot gains nothing. Zero is what a new leader knows of a silent member.
         let slowest = confirmed.filter(|last| *last == 0 || *last >= index.point.index).min();
         let newest = index.slots.back().map_or(0, |slot| slot.upto);
         let too_old = index.slots.partition_point(|slot| newest - slot.upto >= index.absence_bytes);

@@ -1,15 +1,15 @@
 //! Writes the log again from memory, after somebody has truncated or overwritten one of its files.
 //!
-//! The files refuse records meanwhile, as on a full volume, so the member confirms nothing. One frame then holds all that
-//! a start needs: the cached entries, the point before them, and the hard state. If the cache does not reach back to the
-//! database file, the member waits for the flush that its keyspace has begun.
+//! The files refuse records meanwhile, as on a full volume, so the member confirms nothing. One frame then contains all
+//! that a start needs: the cached entries, the point before them, and the hard state. If the cache does not reach back
+//! to the database file, the member waits for the flush that its keyspace has begun.
 
 use storage::Error;
 
 use super::{LogIndex, RaftStore, weight};
 use crate::records::{RaftRecord, Reserve};
 
-/// The room in the frame for the point with its table, and for the hard state.
+/// The bytes in the frame for the point with its table, and for the hard state.
 const OTHER_RECORDS_BYTES: u64 = 1 << 20;
 
 impl LogIndex {
@@ -46,7 +46,7 @@ impl RaftStore {
             return Ok(());
         }
         match self.write(frame, self.hard(), Reserve::Used) {
-            // The frame has its room, so the new file was cut too.
+            // The space for the frame was reserved, so the new file was cut too.
             Err(Error::NoSpace) if self.records().log.is_cut() => Ok(()),
             // A log without its first frame must take no other.
             Err(Error::NoSpace) => Err(Error::Io {

@@ -1,6 +1,6 @@
 //! A member's copy of the log: the records on the disk, and an index of the entries in memory.
 //!
-//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes:
+//! The index changes only by `LogIndex::learn`, after an fsync and at a start alike. One thread at a time writes:
 //! the log's writer on an order (`queue.rs`), or else the caller.
 
 mod absence;
@@ -54,7 +54,7 @@ impl std::panic::RefUnwindSafe for RaftStore {}
 #[derive(Debug, Default)]
 struct LogIndex {
     point: LogPoint,
-    /// The frame that has the point.
+    /// The position of the frame that contains the point.
     point_frame: Position,
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
@@ -77,12 +77,12 @@ struct LogIndex {
     absence_bytes: u64,
     /// The entries below this position are to leave the disk.
     erased_below: Position,
-    /// The first frame in a file that has never had those entries. No tail is kept before it.
+    /// The first frame in a file that has never contained those entries. No tail is kept before it.
     first_clean_frame: Position,
     /// A read for raft failed. Raft would ask again for ever.
     failure: Option<Error>,
     is_out_of_space: bool,
-    /// It was outvoted when it was opened, and no state has come since.
+    /// True if the member was outvoted when the store was opened, and no snapshot has arrived since.
     awaits_state: bool,
 }
 
@@ -90,7 +90,7 @@ struct LogIndex {
 struct EntrySlot {
     index: u64,
     term: u64,
-    /// The frame that has the entry.
+    /// The position of the frame that contains the entry.
     frame_position: Position,
     /// Where its content lies in the files. Unknown for an entry from before the start.
     content: Option<FramePlace>,
@@ -116,7 +116,7 @@ impl LogIndex {
     ) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => {
-                // The commit may have risen during the sync.
+                // The commit may have risen during the fsync.
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
@@ -191,8 +191,8 @@ impl LogIndex {
         Some(LogPoint { index, term: self.term(index)?, table: self.table_at(index).clone() })
     }
 
-    /// Queues a point that makes all frames before `frame_position` needless, if their entries are flushed and none lies above
-    /// `upto`.
+    /// Queues a point that makes all frames before `frame_position` needless, if their entries are flushed and none
+    /// lies above `upto`.
     fn forget_before(&mut self, frame_position: Position, upto: u64) {
         let entries = self.slots.partition_point(|slot| slot.frame_position < frame_position) as u64;
         let last = self.point.index + entries;
@@ -238,7 +238,7 @@ impl RaftStore {
         })
     }
 
-    /// Begins the log of a new cluster behind the frames that its members have already.
+    /// Bootstraps a cluster: begins its log behind the frames that its members have already.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
         // Each process of a single node that raised its generation wrote a frame.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
@@ -262,8 +262,9 @@ impl RaftStore {
         log.point_at(flushed.0.max(log.hard.commit).clamp(log.point.index, log.last())).expect("the log has no gap")
     }
 
-    /// True if a snapshot is of use beside a database file at `flushed`. Without a usable file, an old one is too, if the
-    /// log continues it. That log may be the only one that knows of a commit.
+    /// True if a snapshot at `point` is of use: it is not behind this log's commit. Without a usable database file at
+    /// `flushed`, an older snapshot is of use too, if the log continues it. That log may be the only one that knows of
+    /// a commit.
     pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
         let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
         let own = self.last_committed(Position(0));
@@ -271,7 +272,8 @@ impl RaftStore {
         is_newer || (!has_state && self.index().term(point.index) == Some(point.term))
     }
 
-    /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.
+    /// Goes on from a snapshot of another member. Votes stay, and so do later entries that this member may have
+    /// confirmed.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
         let mut hard = self.hard();
         let keeps_rest = self.index().term(point.index) == Some(point.term);
@@ -294,7 +296,7 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Makes this member the only one, and answers the last position. Every entry here counts as committed: its write
+    /// Makes this member the only one, and returns the last position. Every entry here counts as committed: its write
     /// may have been acknowledged.
     pub fn force_alone(&self, id: MemberId) -> Result<Position, Error> {
         self.force_alone_at(id, &[])
@@ -336,7 +338,7 @@ impl RaftStore {
         Position(if index.awaits_state { u64::MAX } else { index.point.index })
     }
 
-    /// The last position that is committed, and synced here.
+    /// The last position that is committed, and fsynced here.
     pub fn committed(&self) -> Position {
         let index = self.index();
         Position(if index.awaits_state { 0 } else { index.hard.commit })
@@ -393,7 +395,7 @@ impl RaftStore {
         self.index().disk_bytes
     }
 
-    /// Syncs the queue, and then entries and the hard state.
+    /// Fsyncs the queue, and then entries and the hard state.
     pub(crate) fn append(&self, entries: Vec<LogEntry>, hard: HardRecord) -> Result<(), Error> {
         self.sync_queued()?;
         self.append_frames(entries, hard)
@@ -439,8 +441,9 @@ impl RaftStore {
         index.forget_before(first_clean_frame, upto);
     }
 
-    /// Has the next orders give up the long segments of a past load, unless they have entries above `upto`. So an idle
-    /// member keeps no file that is mostly empty. It never waits: a log whose writer is busy has time for that.
+    /// Lets the next orders free the long segments that a past load has left, unless they contain entries above `upto`.
+    /// So an idle member keeps no file that is mostly empty. It never waits: if the writer is busy, a later call does
+    /// it.
     pub(crate) fn shorten_at_rest(&self, upto: u64) {
         let Some(records) = self.records.try_lock() else { return };
         let awaits_write = records.log.awaits_shortening();
@@ -470,7 +473,7 @@ impl RaftStore {
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
-        // A point may cost a sync, so it must be worth one.
+        // A point may cost an fsync, so it must be worth one.
         let gone = gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8);
         index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
     }
@@ -529,7 +532,7 @@ impl RaftStore {
         self.index.lock()
     }
 
-    /// Never taken while the index is held: a sync must not delay readers of the cache.
+    /// Never taken while the index is held: an fsync must not delay readers of the cache.
     fn records(&self) -> MutexGuard<'_, RecordLog> {
         self.records.lock()
     }
@@ -581,7 +584,7 @@ impl raft::Storage for RaftStore {
         Ok(self.last_queued())
     }
 
-    /// Only a notice: the follower fetches the state itself.
+    /// Only a notice: the follower fetches the snapshot itself.
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
         let mut snapshot = Snapshot::default();
         let point = &self.index().point;

@@ -1,4 +1,4 @@
-//! The log on a full volume: it gives up the entries that the database file has, and tells when there is room again.
+//! The log on a full volume: it drops the entries that the database file has, and detects when there is space again.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::records::{HardRecord, RaftRecord, Reserve};
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 impl RaftStore {
-    /// True from a write that found no room until there is room for it.
+    /// True from a write that found no space until there is space for it.
     pub(crate) fn is_out_of_space(&self) -> bool {
         self.index().is_out_of_space
     }
 
-    /// Writes, if need be in the place of the tail. `NoSpace` leaves the log out of room.
+    /// Writes, and drops the log's tail if the write needs its space. After `NoSpace`, `is_out_of_space` is true.
     pub(super) fn write_or_shed(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
         let mut written = self.write(frame.clone(), hard, Reserve::Kept);
         if written == Err(Error::NoSpace) {
@@ -29,7 +29,7 @@ impl RaftStore {
         written
     }
 
-    /// Writes, and waits for room as long as it takes. For a member that does not run yet.
+    /// Writes, and waits for space as long as it takes. For a member that does not run yet.
     pub(super) fn write_when_space(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
         let mut warned = false;
         loop {
@@ -63,7 +63,7 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Frees the files whose entries are all flushed. A member that needs them has to fetch the state.
+    /// Frees the files whose entries are all flushed. A member that needs them has to fetch a snapshot.
     pub(super) fn shed(&self) -> Result<(), Error> {
         self.finish_order()?;
         self.rewrite_if_cut()?;

@@ -1,4 +1,4 @@
-//! A member's durable word that its database file is wrong. Its log stays valid, as beside a corrupt file.
+//! The durable record that a member's database file is wrong. Its log stays valid, as beside a corrupt file.
 
 use storage::Error;
 
@@ -6,18 +6,18 @@ use super::RaftStore;
 use crate::records::{RaftRecord, Reserve};
 
 impl RaftStore {
-    /// From the next `open` on, the log goes on only from a fetched state.
+    /// From the next `open` on, the log goes on only from a fetched snapshot.
     pub(crate) fn mark_outvoted(&self) -> Result<(), Error> {
         self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
     }
 
-    /// True if the member has given its database file up, and has fetched no state since. Meanwhile `trimmed` is beyond
-    /// every database file, and `committed` is zero.
+    /// True if the member has begun a resync, and has fetched no snapshot since. Meanwhile `trimmed` is beyond every
+    /// database file, and `committed` is zero.
     pub fn awaits_state(&self) -> bool {
         self.index().awaits_state
     }
 
-    /// Takes data back that was given up, for a member that is the last one left.
+    /// Cancels a resync and trusts the database file again, for a member that is the last one left.
     pub fn reclaim(&self) -> Result<(), Error> {
         if self.awaits_state() {
             self.write_when_space(vec![RaftRecord::Outvoted(false)], self.hard())?;

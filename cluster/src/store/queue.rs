@@ -1,7 +1,7 @@
-//! What the log's writer syncs beside raft: entries that extend the log, and the upkeep of the files.
+//! What the log's writer fsyncs beside raft: entries that extend the log, and the upkeep of the files.
 //!
-//! The node orders one write at a time. The writer carries it out, and touches only the files. The node then learns the
-//! result. So the index changes only under the node's lock, and never between two reads of raft.
+//! The node orders one write at a time. The writer executes the order, and touches only the files. The node then learns
+//! the result. So the index changes only under the node's lock, and never between two reads of raft.
 //!
 //! An order repeats the stored term and vote. Every other write first finishes the order, so neither can go back.
 
@@ -21,15 +21,15 @@ pub(super) struct Queue {
     /// The last entry that is to be forgotten.
     pub(super) point: Option<u64>,
     pub(super) stores_commit: bool,
-    /// Each tick asks for one at most, because a file costs a sync of the directory.
+    /// Each tick asks for one at most, because a file costs an fsync of the directory.
     pub(super) frees_file: bool,
     /// True from an order until its result is learned.
     is_ordered: bool,
-    /// True if the last order found no room.
+    /// True if the last order found no space.
     was_refused: bool,
 }
 
-/// The one write in progress. Its lock is held during the sync.
+/// The one write in progress. Its lock is held during the fsync.
 #[derive(Debug, Default)]
 pub(super) enum Write {
     #[default]
@@ -85,7 +85,7 @@ impl LogIndex {
 }
 
 impl RaftStore {
-    /// Lets raft read entries before they are synced.
+    /// Lets raft read entries before they are fsynced.
     pub(crate) fn queue(&self, entries: impl IntoIterator<Item = LogEntry>) {
         let mut index = self.index();
         for entry in entries {
@@ -94,7 +94,7 @@ impl RaftStore {
         }
     }
 
-    /// Has the next order sync the commit, unless the disk has it.
+    /// Has the next order fsync the commit, unless the disk has it.
     pub(crate) fn store_commit(&self) {
         let mut index = self.index();
         index.queue.stores_commit = index.stored_commit < index.hard.commit;
@@ -112,7 +112,7 @@ impl RaftStore {
         self.index().queue.is_ordered
     }
 
-    /// True if an order found no room. Only `sync_queued` goes on from there.
+    /// True if an order found no space. Only `sync_queued` goes on from there.
     pub(crate) fn was_refused(&self) -> bool {
         self.index().queue.was_refused
     }
@@ -136,7 +136,7 @@ impl RaftStore {
         true
     }
 
-    /// Carries the order out, or waits for the thread that does. Any thread may call it.
+    /// Executes the order, or waits for the thread that does. Any thread may call it.
     pub(crate) fn write_ordered(&self) {
         let mut write = self.write.lock();
         *write = match std::mem::take(&mut *write) {
@@ -196,7 +196,7 @@ impl RaftStore {
         outcome.written.map_or(Ok(()), |written| index.learn_frame(order.frame, written))
     }
 
-    /// Syncs all queued entries on this thread. After an error they are gone, and raft must not go on.
+    /// Fsyncs all queued entries on this thread. After an error they are gone, and raft must not go on.
     pub(crate) fn sync_queued(&self) -> Result<(), Error> {
         self.finish_order()?;
 

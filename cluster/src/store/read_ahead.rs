@@ -18,7 +18,7 @@ use crate::records::{LOCATION, LogEntry, RaftRecord, decode_frame};
 const BATCH_BYTES: u64 = FRAME_BYTES;
 /// The weight that may wait in memory.
 const WAITING_BYTES_MAX: u64 = 2 * CACHED_BYTES;
-/// The places in the log at which a reader can go on without a search: one for each follower that catches up.
+/// The most open readers. Each goes on from its position without a search, for one follower that catches up.
 const CURSORS_MAX: usize = 4;
 
 #[derive(Debug, Default)]

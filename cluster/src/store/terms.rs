@@ -12,7 +12,7 @@ use crate::records::LogPoint;
 /// The newest terms that are remembered.
 const TERMS_MAX: usize = 1024;
 
-/// The newest terms of one history, without a gap.
+/// The newest terms of one log, without a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TermEnds {
     /// By term, the last index that is known to be committed.
@@ -43,7 +43,7 @@ impl TermEnds {
         }
     }
 
-    /// True if this history has gone on without the entry `own`. False also if that is older than the list.
+    /// True if this log has gone on without the entry `own`. False also if that entry is older than the list.
     pub(crate) fn exclude(&self, own: &LogPoint) -> bool {
         let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else { return false };
         let earlier = self.ends.range(..=own.term).next_back();

@@ -1,4 +1,4 @@
-//! Three members whose messages a test delivers, holds back or changes itself.
+//! Three members whose messages a test delivers, delays or changes itself.
 
 use std::collections::BTreeMap;
 
@@ -135,7 +135,7 @@ impl Bench {
         }
     }
 
-    /// Gives an input, and delivers messages until none is left.
+    /// Submits an input, and delivers messages until none is left.
     pub(super) fn submit(&mut self, id: MemberId, input: NodeInput) {
         self.submit_one(id, input);
         while !self.flying.is_empty() {
@@ -149,13 +149,13 @@ impl Bench {
         }
     }
 
-    /// Delivers the messages that were held back, and holds back no more.
+    /// Delivers the delayed messages, and delays no more.
     pub(super) fn release(&mut self) {
         self.delays = |_| false;
         self.deliver_delayed();
     }
 
-    /// Delivers the messages that were held back, but none of their consequences that `delays` matches.
+    /// Delivers the delayed messages, but none of their consequences that `delays` matches.
     pub(super) fn deliver_delayed(&mut self) {
         for message in std::mem::take(&mut self.delayed) {
             self.submit(MemberId(message.to), as_input(message));

@@ -4,7 +4,7 @@ use storage::MemberId;
 
 use super::bench::{A, B, Bench, C, ELECTION_TICKS};
 
-/// Lets `B` and `C` time out before either hears of the other. All their messages cross. Answers the leader.
+/// Lets `B` and `C` time out before either hears of the other. All their messages cross. Returns the leader.
 fn leader_after_crossing_campaigns(mut bench: Bench) -> Option<MemberId> {
     bench.nodes.remove(&A);
     bench.delays = |_| true;

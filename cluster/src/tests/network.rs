@@ -41,10 +41,10 @@ impl SimNetwork {
     }
 }
 
-/// The thread that syncs a member's log.
+/// The thread that fsyncs a member's log.
 #[derive(Default)]
 pub(super) struct SimWriter {
-    /// Orders that it has yet to look at.
+    /// Orders that it has yet to execute.
     pub(super) orders: u64,
     /// True from a write until the node hears of it.
     pub(super) has_report: bool,

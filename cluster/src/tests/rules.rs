@@ -265,7 +265,7 @@ fn a_full_log_frees_space_as_soon_as_its_entries_are_flushed() {
     assert_eq!(bench.open(B).trimmed(), bench.store(B).trimmed());
 }
 
-/// `C` is down and behind, and `sender` has begun to send it the state at the returned position.
+/// `C` is down and behind, and `sender` has begun to send it a snapshot at the returned position.
 fn transfer_from(sender: MemberId) -> (Bench, Position) {
     let mut bench = Bench::new();
     bench.nodes.remove(&C);

@@ -36,7 +36,7 @@ fn truncate(disk: &SimFs) {
 }
 
 impl World {
-    /// Both members meet their row as they start. They serve on, and step out for a copy one after the other.
+    /// Both members read their corrupt row as they start. They serve on, and leave to resync one after the other.
     pub(crate) fn corrupt_rows(&mut self, spared: usize, leader: usize) {
         let hit = others(spared);
         let stored = self.write_random_value(spared);
@@ -68,7 +68,7 @@ impl World {
         hit.into_iter().for_each(|nth| self.machines[nth].has_corrupt_row = false);
     }
 
-    /// Answers the end of a value that is acknowledged, and does not compress.
+    /// Returns the end of a value that is acknowledged, and does not compress.
     fn write_random_value(&mut self, nth: usize) -> Vec<u8> {
         loop {
             let write = self.write_key(nth, "corrupted", RANDOM_BYTES, PutLease::Detach, REQUEST_TIMEOUT).unwrap();
@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    /// Neither member can start, so the third sends its state without a leader.
+    /// Neither member can start, so the third sends its snapshot without a leader.
     pub(crate) fn corrupt_files(&mut self, spared: usize) {
         let hit = others(spared);
         let snapshots = hit.map(|nth| self.machines[nth].snapshots);

@@ -23,7 +23,7 @@ pub(crate) struct Duties {
     has_had_leader: bool,
     /// A read has met a corrupt row.
     pub(crate) has_met_corruption: bool,
-    /// When it was allowed to step out.
+    /// When it was permitted to leave service.
     leave_granted: Option<Duration>,
     leave_permits: LeavePermits,
     rules: HealthRules,
@@ -48,7 +48,7 @@ impl Duties {
 pub(crate) enum Answer {
     Silence,
     Refused(PeerRefusal),
-    /// By the machine at this place.
+    /// By the machine with this index.
     Accepted(usize),
 }
 
@@ -70,7 +70,7 @@ impl World {
         process.peers.route_to(to).map_or(Answer::Silence, |(address, greeting)| self.greet(nth, address, &greeting))
     }
 
-    /// The place of a member that takes questions from the one at `nth`.
+    /// The index of a member that takes questions from the one at `nth`.
     fn peer(&self, nth: usize, id: MemberId) -> Option<usize> {
         if let Answer::Accepted(other) = self.ask(nth, id) { Some(other) } else { None }
     }
@@ -83,7 +83,7 @@ impl World {
         &mut self.machines[nth].process_mut().expect("the member runs").duties
     }
 
-    /// One tick of a running member's tasks. Answers its end, if it steps out.
+    /// One tick of a running member's tasks. Returns its end, if it leaves to resync.
     pub(crate) fn do_duties(&mut self, nth: usize) -> Option<ProcessEnd> {
         self.arrive(nth);
         if self.time.is_at_multiple_of(HEARTBEAT) {
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// A process that has stepped out for a corrupt row does not ask again: the server waits ten minutes.
+    /// A process that has left service for a corrupt row does not ask again: the server waits ten minutes.
     fn ask_for_leave(&mut self, nth: usize) {
         let duties = &self.process(nth).duties;
         let has_stepped_out = self.machines[nth].orders.defect == Some(Defect::CorruptRows);
@@ -205,7 +205,7 @@ impl World {
         process.leads() && self.duties(leader).leave_permits.grant(request, &table, |id| healthy.contains(&id))
     }
 
-    /// A member starts over if both others have another fingerprint. Only an odd member may ever differ.
+    /// A member resyncs if both others have another fingerprint. Only an odd member may ever differ.
     fn compare(&self, nth: usize) {
         let machine = &self.machines[nth];
         let Some(process) = machine.member().filter(|_| ALL.contains(&nth)) else { return };

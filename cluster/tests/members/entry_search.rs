@@ -40,7 +40,7 @@ impl EntrySearch {
 }
 
 impl World {
-    /// One round of questions. Only a server that lists nobody else asks its callers, or founds a cluster alone.
+    /// One round of questions. Only a server that lists nobody else asks its callers, or bootstraps a cluster alone.
     pub(crate) fn search_member_entry(&self, nth: usize, search: &EntrySearch) -> Option<MemberEntry> {
         let flags = &self.machines[nth].flags;
         let now = self.time.now();

@@ -10,7 +10,7 @@ use crate::machine::{Condition, Machine, Phase};
 use crate::threads::at_once;
 use crate::world::{ALL, World, others};
 
-/// A member looks at a full volume again after pauses of real time. This is longer than the longest of them.
+/// A member checks a full volume again after pauses of real time. This is longer than the longest of them.
 const RECHECK_PAUSE: Duration = Duration::from_millis(600);
 
 /// The directions in which a member is cut off.
@@ -79,7 +79,8 @@ impl World {
         ALL.into_iter().for_each(|nth| self.start(nth));
     }
 
-    /// Small faults follow each other and overlap, under a load that causes copies. Nobody has to serve meanwhile.
+    /// Small faults follow each other and overlap, under a load that causes snapshot transfers. Nobody has to serve
+    /// meanwhile.
     pub(crate) fn turmoil(&mut self, rng: &mut Rng) {
         let load = std::mem::replace(&mut self.load, Load { value_bytes: 2 << 10, ..Load::HEAVY });
         for _ in 0..20 {
@@ -134,7 +135,7 @@ impl World {
         self.machines[hit].clock.set_error_ms(0);
     }
 
-    /// Another program takes all room on a member's volume, while clients write more than its buffers hold.
+    /// Another program takes all space on a member's volume, while clients write more than fits its buffers.
     pub(crate) fn full_volume(&mut self, hit: usize, time: Duration) {
         self.log_event(format!("the volume of member {} is full", self.id(hit).0));
         self.machines[hit].condition = Condition::Full;

@@ -42,7 +42,7 @@ pub(crate) struct ServerFlags {
 }
 
 impl ServerFlags {
-    /// The flags of servers that found a cluster together. Their ids count from 1.
+    /// The flags of servers that bootstrap a cluster together. Their ids count from 1.
     pub(crate) fn of_initial_members(
         cluster: u64,
         servers: &[(ServerIdentity, Address)],

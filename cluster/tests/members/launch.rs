@@ -45,18 +45,18 @@ fn options() -> Options {
 pub(crate) struct StartOrders {
     pub(crate) defect: Option<Defect>,
     pub(crate) member_entry: Option<MemberEntry>,
-    /// The places of the members that it asks next, if a copy fails.
+    /// The indexes of the members that it asks next, if a snapshot transfer fails.
     pub(crate) later_sources: Vec<usize>,
 }
 
-/// The copy of the state that a start can use.
+/// The snapshot that a start can use.
 pub(crate) enum Fetched {
     NotAsked,
     Nothing,
     Snapshot(Snapshot),
 }
 
-/// A member that asks the others for their state.
+/// A member that asks the others for a snapshot.
 pub(crate) struct Inquiry {
     pub(crate) own: PeerGreeting,
     pub(crate) table: MemberTable,
@@ -115,7 +115,7 @@ impl OpenRecords {
         NoStart::WantsSnapshot(Box::new(Inquiry { own: self.own.clone(), table }))
     }
 
-    /// True if the copy is of use, and has replaced the database file.
+    /// True if the snapshot is of use, and has replaced the database file.
     fn take(&self, Snapshot { point, terms, chunks }: Snapshot, disk: &SimFs) -> Result<bool, Departure> {
         let OpenRecords { directory, store, own } = self;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
@@ -146,7 +146,7 @@ impl Launch {
             match step {
                 // This world has no etcd.
                 StartStep::FinishMigration => {}
-                // Only a replacement leaves remains here, and its successor has a seat.
+                // Only a replacement leaves remains here, and its successor has a member entry.
                 StartStep::CheckFormerStore => {}
                 StartStep::Replace | StartStep::FindMemberEntry if self.orders.member_entry.is_none() => {
                     return Err(NoStart::WantsMemberEntry);
@@ -192,14 +192,14 @@ impl Launch {
             LogStep::TakeMemberEntry => self.become_member(self.orders.member_entry.clone().unwrap(), records)?,
             LogStep::Join | LogStep::Bootstrap => self.become_member(self.flags.entry.clone(), records)?,
             LogStep::StartLog => store.start_at(directory.flushed()?.unwrap_or_default())?,
-            // No start has left the note of `--force-new-cluster`.
+            // No start has left the marker of `--force-new-cluster`.
             LogStep::RearmForce => {}
             other => panic!("no flag asks for {other:?}"),
         }
         Ok(())
     }
 
-    /// A member that gets no copy goes on with its own state, if it has one: the others may need its vote.
+    /// A member that gets no snapshot goes on with its own state, if it has one: the others may need its vote.
     fn resync(&mut self, records: &OpenRecords) -> Result<(), NoStart> {
         let has_asked_all = !matches!(self.fetched, Fetched::NotAsked) && self.orders.later_sources.is_empty();
         let has_snapshot = self.take_snapshot(records)?;

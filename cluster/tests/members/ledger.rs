@@ -1,4 +1,4 @@
-//! The judge of safety: it knows every write, what its caller was told, and the one order in which members apply.
+//! The safety checker: it knows every write, what its caller was told, and the one order in which members apply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use storage::{Change, ChangeKind, MemberId, Revision};
 
 use crate::clock::seconds;
 
-/// A write may apply for so long after its caller got an error: a little more than the server waits for a majority.
+/// A write may apply for so long after its caller got an error: a little more than the server waits for a quorum.
 const LATE: Duration = seconds(8);
 const MARK: &str = "write#";
 const DIGITS: usize = 8;
@@ -64,7 +64,7 @@ pub(crate) enum Told {
     Refused,
     /// At this time the caller got an error that leaves the outcome open, or gave up.
     Unknown(Duration),
-    /// The answer came from a history that the majority has lost.
+    /// The answer came from a part of the log that the quorum has lost.
     Void,
 }
 
@@ -138,7 +138,7 @@ impl Ledger {
         recent.any(|write| write.told == Told::Unknown(failed) && write.applied.is_none())
     }
 
-    /// Notes the writes in a frame that a member has in its log.
+    /// Records the writes in a frame that a member has in its log.
     pub(crate) fn record_logged(&mut self, frame: &[u8], now: Duration) {
         for id in WriteId::all_in(frame) {
             let write = &mut self.writes[id.0];
@@ -166,7 +166,7 @@ impl Ledger {
         if let Told::Unknown(failed) = write.told
             && now > failed + LATE
         {
-            // Raft may commit an entry whenever its majority returns, but only before all later entries.
+            // Raft may commit an entry whenever its quorum returns, but only before all later entries.
             let is_rafts_own = write.was_logged && self.latest_begun <= failed + LATE;
             let through = write.through.0;
             assert!(is_rafts_own, "{id:?} through member {through} applies {:?} after its error", now - failed);
@@ -174,7 +174,7 @@ impl Ledger {
         self.latest_begun = self.latest_begun.max(write.begun);
     }
 
-    /// The majority has lost everything after a revision. Answers the acknowledged writes among that.
+    /// The quorum has lost everything after a revision. Returns the acknowledged writes among that.
     pub(crate) fn go_back_to(&mut self, revision: Revision) -> Vec<WriteId> {
         self.order.retain(|kept, _| *kept <= revision);
         self.min_revision = self.min_revision.min(revision);

@@ -21,7 +21,7 @@ pub(crate) enum Phase {
     Starting(JoinHandle<Result<Process, NoStart>>),
     Running(Box<Process>),
     Searching(EntrySearch),
-    /// It asks for a copy at this time.
+    /// It asks for a snapshot at this time.
     Behind(Duration, Box<Inquiry>),
     Fetching(Transfer),
     /// It has said what it needs, and waits for an operator.
@@ -36,7 +36,7 @@ pub(crate) enum Condition {
     Full,
     /// The directory is an old copy, another member's, or empty. The member may end.
     Mistaken,
-    /// It has applied writes that the majority has lost. The member may end, and nothing that it says is judged.
+    /// It has applied writes that the quorum has lost. The member may end, and none of its answers is checked.
     Odd,
     /// A sound member of another cluster. It must have only that cluster's keys.
     Foreign,
@@ -64,7 +64,7 @@ pub(crate) struct Machine {
     pub(crate) has_corrupt_row: bool,
     /// The changes of its process are in the ledger up to here.
     pub(crate) observed: Revision,
-    /// The copies of the state that it has received.
+    /// The snapshots that it has received.
     pub(crate) snapshots: usize,
 }
 
@@ -107,12 +107,12 @@ impl Machine {
         self.disk.crash(CrashStyle::KeepAll, 0)
     }
 
-    /// The number of former segments of its log that hold values.
+    /// The number of former segments of its log that contain values.
     pub(crate) fn value_files(&self) -> usize {
         self.disk.files().iter().filter(|file| file.extension().is_some_and(|kind| kind == "val")).count()
     }
 
-    /// Ends the process, and loses what was not synced.
+    /// Ends the process, and loses what was not fsynced.
     pub(crate) fn cut_power(&mut self, seed: u64) {
         self.disk.freeze();
         self.disk = self.disk.crash(CrashStyle::Sectors, seed);

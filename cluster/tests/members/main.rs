@@ -1,7 +1,7 @@
 //! Whole members in a simulated world: real keyspaces, committers and raft threads on simulated disks, links and clocks.
 //!
-//! The decisions of starts and remedies are the server's, from `cluster::start` and `cluster::guards`. The code that asks
-//! for them and carries them out is a stand-in.
+//! The decisions of starts and remedies are the server's, from `cluster::start` and `cluster::guards`. The code that
+//! asks for them and executes them is a stand-in.
 //!
 //! Time moves in ticks, and only while all threads of the members sleep. So a busy machine changes no verdict. A seed
 //! fixes the faults and the calls, but neither the order of threads nor raft's election timeouts: a failure prints a

@@ -6,7 +6,7 @@ use crate::second_cluster::{Difference, Listing, earlier_installation};
 use crate::world::{ALL, SHORT_TAIL, World, others};
 use crate::wrong_disks::NewWrites;
 
-/// Tells a story under load, with and without `--rejoin`. It gets the places of the leader and of a follower.
+/// Tells a story under load, with and without `--rejoin`. It gets the indexes of the leader and of a follower.
 fn check(story: impl Fn(&mut World, usize, usize)) {
     check_with(Replacer::Operator, &story);
     check_with(Replacer::Rejoin, &story);

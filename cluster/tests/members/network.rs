@@ -1,4 +1,4 @@
-//! The links between addresses. As in TCP, a connection keeps the order, and a cut holds messages until it heals.
+//! The links between addresses. As in TCP, a connection keeps the order, and a cut delays messages until it heals.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};

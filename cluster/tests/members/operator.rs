@@ -1,4 +1,4 @@
-//! The operator: founds the cluster, replaces a member that asks for it, and checks that members serve and agree.
+//! The operator: bootstraps the cluster, replaces a member that asks for it, and checks that members serve and agree.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl World {
         world
     }
 
-    /// Waits for a leader that a majority follows.
+    /// Waits for a leader that a quorum follows.
     pub(crate) fn leader(&mut self) -> usize {
         self.run_until("a leader is elected", RECOVERY, |world| world.present_leader())
     }

@@ -58,7 +58,7 @@ fn a_leader_with_a_full_volume_hands_over_and_expires_no_lease() {
     world.check_end();
 }
 
-/// Lets a follower miss the tail, and writes several messages' worth of log while its copy is held up.
+/// Lets a follower miss the tail, and writes several messages' worth of log while its snapshot transfer is delayed.
 fn fall_behind_during_a_transfer(world: &mut World, leader: usize, late: usize) {
     world.stop(late);
     world.load = Load::HEAVY;

@@ -16,9 +16,9 @@ use crate::threads::at_once;
 use crate::world::{ALL, LONG_TAIL, World, others};
 
 const CLUSTER_ID: u64 = 8;
-/// The place of the server at the recycled address.
+/// The index of the server at the recycled address.
 const STRANGER: usize = ALL.len();
-/// The time in which a stranger would take a seat, or a leftover would end a member.
+/// The time in which a stranger would take a member entry, or a leftover would end a member.
 const EXPOSURE: Duration = seconds(3);
 
 /// How a server differs from the member whose address it has.
@@ -52,7 +52,7 @@ pub(crate) enum Listing {
     Nobody,
     /// A server of its own cluster.
     Colleague,
-    /// The members of the judged cluster, whose list was copied.
+    /// The members of the cluster under test, whose list was copied.
     Copied,
 }
 
@@ -60,11 +60,11 @@ impl Listing {
     pub(crate) const ALL: [Listing; 3] = [Listing::Nobody, Listing::Colleague, Listing::Copied];
 }
 
-/// The disks of a cluster with the same flags and ids as the judged one, after so many members were replaced.
-/// No other world may exist meanwhile.
+/// The disks of a cluster with the same flags and ids as the one under test, after so many members were replaced. No
+/// other world may exist meanwhile.
 pub(crate) fn earlier_installation(seed: u64, replaced: usize) -> [SimFs; 3] {
     let mut world = World::new(!seed, LONG_TAIL, Replacer::Operator);
-    // Only the founders' ids follow from the flags.
+    // Only the initial members' ids follow from the flags.
     world.last_id = MemberId(1000);
     for nth in ALL {
         world.machines[nth].condition = Condition::Foreign;
@@ -149,7 +149,7 @@ impl World {
         hit.iter().for_each(|nth| self.expect_healing_or_end(*nth));
     }
 
-    /// Answers the right disk.
+    /// Returns the right disk.
     fn mount_leftover(&mut self, nth: usize, leftover: &SimFs) -> SimFs {
         self.log_event(format!("the machine of member {} starts on a leftover", self.id(nth).0));
         self.stop(nth);

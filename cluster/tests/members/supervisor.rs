@@ -16,7 +16,7 @@ use crate::process::{Process, ProcessEnd};
 use crate::transfers::{Transfer, TransferProgress};
 use crate::world::World;
 
-/// The pause before a member asks for a copy.
+/// The pause before a member asks for a snapshot.
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
 
 impl World {
@@ -24,7 +24,7 @@ impl World {
         self.start_with(nth, Fetched::NotAsked);
     }
 
-    /// Starts a founder that knows the other founders to be empty.
+    /// Starts an initial member that knows the other initial members to be empty.
     pub(crate) fn start_initial_member(&mut self, nth: usize) {
         let machine = &mut self.machines[nth];
         machine.orders.member_entry = Some(machine.flags.entry.clone());

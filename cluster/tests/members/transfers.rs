@@ -1,4 +1,4 @@
-//! A copy of the state on its way from one member to another.
+//! A snapshot on its way from one member to another.
 
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -40,9 +40,9 @@ pub(crate) enum TransferProgress {
 }
 
 pub(crate) struct Transfer {
-    /// The place of the sender.
+    /// The index of the sender's machine.
     pub(crate) source: usize,
-    /// Keeps the log. Dropping it tells the source that the transfer has failed.
+    /// Pins the log. Dropping it tells the source that the transfer has failed.
     pin: Option<StateTransfer>,
     reader: Option<JoinHandle<Option<Snapshot>>>,
     snapshot: Option<Snapshot>,
@@ -59,7 +59,7 @@ impl Transfer {
         Transfer { source, pin, reader, snapshot: None, arrived_bytes: 0, silence: Duration::ZERO }
     }
 
-    /// One tick, in which the link has room for so many bytes.
+    /// One tick, in which the link can transmit so many bytes.
     pub(crate) fn step(&mut self, bytes: usize) -> TransferProgress {
         if let Some(reader) = self.reader.take_if(|reader| reader.is_finished()) {
             self.snapshot = reader.join().unwrap();

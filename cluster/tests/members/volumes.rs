@@ -15,7 +15,7 @@ use crate::process::Process;
 use crate::threads::at_once;
 use crate::world::{ALL, World, others};
 
-/// Nearly all of this is reserve: for the log, a flush and a rewrite.
+/// Nearly all of this is reserve: for the log, a flush and a defragmentation.
 const FREE_BYTES: u64 = 6 << 20;
 const VALUE_BYTES: usize = 32 << 10;
 
@@ -62,7 +62,7 @@ impl World {
         });
     }
 
-    /// A member looks at a short volume after pauses of real time, so the world's time must not run ahead.
+    /// A member checks a short volume after pauses of real time, so the world's time must not run ahead.
     #[track_caller]
     fn run_in_real_time_until(
         &mut self,

@@ -15,7 +15,7 @@ use crate::network::{Address, Delivery, Network};
 use crate::process::Process;
 use crate::threads::{HANG, OtherThreads};
 
-/// The places of the judged cluster's machines. A member that replaces another takes its place.
+/// The indexes of the machines of the cluster under test. A member that replaces another takes its index.
 pub(crate) const ALL: [usize; 3] = [0, 1, 2];
 /// A tail of the log that a member misses after some seconds of absence.
 pub(crate) const SHORT_TAIL: u64 = 128 << 10;
@@ -92,7 +92,7 @@ impl World {
         self.last_id
     }
 
-    /// The place of the server that listens at an address.
+    /// The index of the server that listens at an address.
     fn occupant(&self, address: Address) -> Option<usize> {
         let listens = |machine: &Machine| matches!(machine.phase, Phase::Running(_) | Phase::Searching(_));
         self.machines.iter().position(|machine| machine.flags.address == address && listens(machine))

@@ -19,7 +19,7 @@ struct NarrowQuorum {
     old_disk: SimFs,
 }
 
-/// What a majority writes after it has lost writes, before it meets the member that has them.
+/// What a quorum writes after it has lost writes, before it meets the member that has them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum NewWrites {
     Writes(usize),

@@ -13,7 +13,7 @@ const LOWER_HALF: u64 = 0xffff_ffff;
 /// What a new member is to become.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It begins as a learner, unless it is a founder.
+    /// It begins as a learner, unless it is an initial member.
     Voter,
     Learner,
 }
@@ -51,7 +51,7 @@ impl IdSeed {
         ids.find(|id| !table.removed.contains(id) && table.published(*id).is_none()).expect("a table is finite")
     }
 
-    /// The directory's id in a cluster that is yet to be founded.
+    /// The directory's id in a cluster that is yet to be bootstrapped.
     pub(super) fn initial_member_id(self) -> MemberId {
         self.id(Role::Voter, &MemberTable::default())
     }

@@ -1,4 +1,4 @@
-//! Small text files in the data directory, in which one start leaves a fact for later ones.
+//! Marker files: small text files in the data directory, in which one start leaves a fact for later ones.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -43,11 +43,11 @@ pub struct MemberSettings {
     /// This member's advertised peer URLs, sorted.
     pub peer_urls: Vec<String>,
     pub token: String,
-    /// A directory without data joins the others instead of founding a cluster with them.
+    /// A directory without data joins the others instead of bootstrapping a cluster with them.
     pub joins: bool,
-    /// `--rejoin`: an empty or unfit directory asks the others for a seat.
+    /// `--rejoin`: an empty or unusable directory asks the others for a member entry.
     pub rejoins: bool,
-    /// The seat, once the start has found one.
+    /// The member entry, once the start has found one.
     pub seat: Option<Seat>,
     pub force_new_cluster: bool,
     /// Why no empty cluster may be bootstrapped, once the start has found a reason.
@@ -123,7 +123,7 @@ impl MemberSettings {
         listed.filter(|(_, url)| !self.peer_urls.contains(url))
     }
 
-    /// The id of a founding member, as etcd computes it.
+    /// The id of an initial member, as etcd computes it.
     pub(super) fn initial_member_id(&self, peer_urls: &[String]) -> MemberId {
         initial_member_id(peer_urls, &self.token)
     }
@@ -134,7 +134,7 @@ pub(super) fn initial_member_id(peer_urls: &[String], token: &str) -> MemberId {
     MemberId(short_hash((peer_urls.concat() + token).as_bytes()))
 }
 
-/// The id of a cluster from the ids of its founders in ascending order, as etcd computes it.
+/// The id of a cluster from the ids of its initial members in ascending order, as etcd computes it.
 pub(super) fn cluster_id(initial_members: impl Iterator<Item = MemberId>) -> u64 {
     short_hash(&initial_members.flat_map(|id| id.0.to_be_bytes()).collect::<Vec<_>>())
 }
@@ -143,7 +143,7 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
 }
 
-/// The row of a table that a new directory takes.
+/// The member entry that a new directory takes: one id in one cluster's table of members.
 #[derive(Clone, Debug)]
 pub struct Seat {
     pub cluster: u64,
@@ -152,7 +152,7 @@ pub struct Seat {
 }
 
 impl Seat {
-    /// A table that has never changed is that of the founders, whose log begins empty.
+    /// A table that has never changed is that of the initial members, whose log begins empty.
     pub(crate) fn is_in_new_cluster(&self) -> bool {
         self.table.edition == 0
     }

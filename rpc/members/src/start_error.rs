@@ -14,7 +14,7 @@ pub enum StartError {
     Refused(String),
     /// No cluster takes this server, or knows its directory; or an empty one would begin beside a former store.
     CannotJoin(String),
-    /// An earlier start has left a note that forbids this one.
+    /// An earlier start has left a marker file that forbids this one.
     Banned(StartBan),
     /// The directory cannot be read or written.
     Storage(#[from] storage::Error),
@@ -29,7 +29,7 @@ impl StartError {
         StartError::Refused(why.into())
     }
 
-    /// An error of the database file of a member that has colleagues.
+    /// An error of the database file of a member that has peers.
     pub(super) fn of_database_file(error: storage::Error) -> StartError {
         let Some(defect) = Defect::of_keyspace(&error) else { return error.into() };
 

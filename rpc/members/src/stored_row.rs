@@ -12,7 +12,7 @@ use super::notes::DirectoryNote;
 /// etcd's default, which nobody has chosen.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-/// As in etcd, these URLs count in place of `--initial-advertise-peer-urls`, while the name follows `--name`.
+/// As in etcd, these URLs count instead of `--initial-advertise-peer-urls`, while the name follows `--name`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRow {
     pub name: String,
@@ -31,7 +31,7 @@ impl StoredRow {
         StoredRow { name, peer_urls: row.peer_urls.clone() }
     }
 
-    /// `None` without the file. Errors: `Io`, also if the file is damaged, which harms no data.
+    /// `None` without the file. Errors: `Io`, also if the file is corrupt, which harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
         let corrupt = |error| Error::Io {
             doing: format!("read {}", DirectoryNote(Entry::OwnMember).path(dir).display()),

@@ -1,5 +1,5 @@
-//! Random lives of clusters: loss, delay, copies, partitions, late and failed syncs, power cuts at writes and syncs, full
-//! volumes, changes of members, members that are outvoted.
+//! Random lives of clusters: loss, delay, duplicates, partitions, late and failed fsyncs, power cuts at writes and
+//! fsyncs, full volumes, changes of members, members that are outvoted.
 
 mod reads;
 
@@ -34,7 +34,7 @@ struct SimMember {
     writer: SimWriter,
     /// The chance in percent that its writer takes a step when it is its turn.
     disk_speed: u64,
-    /// True if a write or sync is to fail.
+    /// True if a write or fsync is to fail.
     has_fault: bool,
     /// The table of a comparison that it has lost, until it acts on that.
     outvoted_by: Option<Arc<MemberTable>>,
@@ -46,7 +46,7 @@ struct SimCluster<'a> {
     /// The highest id that was started or asked for.
     last_id: u64,
     unstarted: Vec<MemberId>,
-    /// The disks of members that have given their database file up, and have found no state yet.
+    /// The disks of members that have begun a resync, and have found no snapshot yet.
     stateless: BTreeMap<MemberId, SimFs>,
     network: SimNetwork,
     /// Each with the position that was committed when it began.
@@ -87,7 +87,7 @@ impl SimCluster<'_> {
         }
     }
 
-    /// Offers a store the state of any member, however old. True if it goes on from that.
+    /// Offers a store a snapshot of any member, however old. True if it goes on from that.
     fn fetch(&mut self, id: MemberId, store: &RaftStore, flushed: Option<Position>) -> bool {
         let sender = self.anyone();
         let sender = &self.members[&sender];
@@ -110,7 +110,7 @@ impl SimCluster<'_> {
         }
         let style = [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors][self.random.below(3) as usize];
         let disk = old.disk.crash(style, self.random.next_u64());
-        // A start would wait for room.
+        // A start would wait for space.
         disk.set_capacity(u64::MAX);
         let store = reopen(&disk);
         if store.awaits_state() {
@@ -212,7 +212,7 @@ impl SimCluster<'_> {
         for _ in 0..2 {
             self.run_writers();
             for (from, to, message) in std::mem::take(&mut self.network.flying) {
-                // Kept and delivered is a copy, kept alone a delay, neither a loss.
+                // Kept and delivered is a duplicate, kept alone a delay, neither a loss.
                 let is_cut = self.network.cut.contains(&(from, to));
                 let (kept, delivered) =
                     (self.random.chance(if is_cut { 80 } else { trouble }), !is_cut && !self.random.chance(trouble));

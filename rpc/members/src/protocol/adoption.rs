@@ -13,7 +13,7 @@ pub struct EntryId {
     pub index: u64,
 }
 
-/// What a member has of etcd's history.
+/// How much of etcd's log a member has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdStanding {
     pub last: EntryId,
@@ -30,6 +30,6 @@ pub struct EtcdStanding {
 pub enum AdoptionState {
     /// etcd could still start on its directory.
     Waiting(EtcdStanding),
-    /// Its state began with etcd's history up to this entry.
+    /// Its state began with etcd's log up to this entry.
     TakenOver(EntryId),
 }

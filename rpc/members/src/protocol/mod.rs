@@ -47,7 +47,7 @@ pub enum PeerQuestion {
     /// Raft's messages follow. The answers are signs of life, for a sender with a claim, and a refusal.
     Messages,
     Members,
-    /// The whole state: a point, then pieces. A sender with a claim gets signs of life in each pause.
+    /// A snapshot: its `LogPoint`, then its chunks. A sender with a claim gets signs of life in each pause.
     State,
     Change(MemberId, MemberChange),
     Renew(LeaseId),
@@ -58,31 +58,31 @@ pub enum PeerQuestion {
     Hash(i64),
     /// Takes forgotten versions out of the files. A release without this question ends the request.
     Erase,
-    /// Measures a round trip, and asks how the receiver fares.
+    /// Measures a round trip, and asks for the receiver's `ProbeReport`.
     Probe,
     /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
     Collect(Lane),
     /// The receiver's state at a position.
     Compare(StateQuestion),
-    /// A renewal that the receiver judges itself.
+    /// A renewal whose caller the receiver authorizes itself.
     RenewFor(Caller, LeaseId),
     /// Simple tokens that the sender has issued or seen in use.
     Tokens(Vec<(String, Caller)>),
-    /// The size of the state, before it is fetched.
+    /// The size of a snapshot, before it is fetched.
     StateBytes,
     /// The last position that the receiver has applied.
     Applied,
-    /// What the receiver has of etcd's history, while the members adopt etcd's directories.
+    /// How much of etcd's log the receiver has, while the members migrate etcd's directories.
     Adoption,
-    /// A change of the members for somebody who is none.
+    /// A change of the members, for a sender that is no member.
     Rejoin(RejoinQuestion),
     /// About the backup in a bucket.
     Backup(BackupQuestion),
     /// The requests and watches that the receiver serves. A release without this question ends the request.
     Traffic,
-    /// The receiver's row in the page for browsers.
+    /// The receiver's row in the web UI.
     Condition,
-    /// This member asks the leader whether it may step out for a snapshot transfer.
+    /// This member asks the leader whether it may leave service for a snapshot transfer.
     Leave(MemberId),
     /// Where the terms of the receiver's log ended.
     Terms,
@@ -94,7 +94,7 @@ pub enum PeerQuestion {
     RenewWithRevision(Caller, LeaseId),
 }
 
-/// One of the two connections that carry raft's messages to a member.
+/// One of the two connections that transport raft's messages to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Lane {
     /// Heartbeats, votes, confirmations and reads: small messages that must not wait.
@@ -130,7 +130,7 @@ pub enum PeerAnswer {
     Traffic(Vec<KeyTraffic>),
     Condition(MemberCondition),
     LeaveGranted,
-    /// The connection of a stream of messages, or of a state, still works.
+    /// The connection of a stream of messages, or of a snapshot, still works.
     Listening,
     Terms(TermEnds),
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),

@@ -1,4 +1,5 @@
-//! What servers without a seat, and `resize`, exchange with members. New questions and answers go last in their lists.
+//! What servers without a member entry, and `resize`, exchange with members. New questions and answers go last in their
+//! lists.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub(crate) enum EntryChange {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RejoinAnswer {
-    /// The answer of a server without a seat to the question for the members.
+    /// The answer of a server without a member entry to the question for the members.
     Vacant(Vacancy),
     Changed(ChangedCluster),
     /// The reason, in one line.
@@ -41,11 +42,11 @@ pub enum RejoinAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangedCluster {
     pub(crate) table: MemberTable,
-    /// The size of the state that a new member copies. Only a receiver of 0.3.0 reads it.
+    /// The size of the snapshot that a new member fetches. Only a receiver of 0.3.0 reads it.
     pub(crate) state_bytes: u64,
 }
 
-/// A server without a seat, as it describes itself.
+/// A server without a member entry, as it describes itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Vacancy {
     pub(crate) name: String,
@@ -53,6 +54,6 @@ pub struct Vacancy {
     pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
     /// The number from which its member id follows.
     pub(crate) seed: u64,
-    /// Why it takes no part in founding a cluster.
+    /// Why it takes no part in bootstrapping a cluster.
     pub(crate) objection: Option<String>,
 }

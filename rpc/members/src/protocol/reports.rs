@@ -31,7 +31,7 @@ pub struct MemberCondition {
 pub struct Renewal {
     /// In seconds; 0 if there is no such lease.
     pub ttl: i64,
-    /// It includes every acknowledged write, and the answer holds at it.
+    /// A revision that includes every acknowledged write, and at which `ttl` is true.
     pub revision: Revision,
 }
 
@@ -57,7 +57,7 @@ pub struct StateAnswer {
 pub enum BackupQuestion {
     /// The sender and its report. The answer is the receiver's report.
     Report(MemberId, BackupReport),
-    /// Upload at once, perhaps a full too.
+    /// Upload at once; with `full`, a full snapshot too.
     Now { full: bool },
 }
 

@@ -1,4 +1,4 @@
-//! Sizes the log that a leader keeps for a member that is away, by the room on the volume.
+//! Sizes the log that a leader keeps for a member that is away, by the space on the volume.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ const BYTES_MAX: u64 = 3 << 30;
 const RESERVE_BYTES: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The log lowers `free` as it grows, so it ends at half of the room that it began with. The other half is left for new
-/// data, and the log shrinks as that comes.
+/// The bytes of log to keep. The log lowers `free` as it grows, so it ends at half of the space that was free at first.
+/// The other half is left for new data, and the log gets shorter as that data arrives.
 fn allowance(free: u64, data_bytes: u64) -> u64 {
     // The budget refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
     let for_data = (data_bytes / 4).saturating_mul(9);

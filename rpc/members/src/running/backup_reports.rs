@@ -1,4 +1,4 @@
-//! Lets members tell each other about the backup: its line, their settings, and how far the leader has come.
+//! Lets members tell each other about the backup: its timeline, their settings, and how far the leader has come.
 
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 //! calls of the others are the only sign that its empty keyspace must not be served.
 //!
 //! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
-//! has no name, so it only causes a warning. An etcd sends neither token nor name: it must call the member id that this
-//! server's token and peer URLs give a founder.
+//! has no name, so it only causes a warning. An etcd sends neither token nor name. It must call the id that this server
+//! would have as an initial member, which follows from its token and peer URLs.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -27,7 +27,7 @@ const NEW_FOR: Duration = Duration::from_secs(3600);
 
 static STRAY_CALL: RareLine = RareLine::new();
 
-/// The keyspace that is served at these URLs now. Its methods may sync a file.
+/// The keyspace that is served at these URLs now. Its methods may fsync a file.
 #[derive(Debug)]
 pub(crate) struct ServedKeyspace {
     keyspace: Keyspace,
@@ -50,12 +50,12 @@ impl ServedKeyspace {
         }
     }
 
-    /// Gives way if the keyspace is new and the caller means this very server, and answers the reason.
+    /// Gives way if the keyspace is new and the caller means this very server, and returns the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))
     }
 
-    /// The same for an etcd, which names neither token nor member. The id of a `initial_member` is a hash of token and URLs.
+    /// The same for an etcd, which names neither token nor member. The id `initial_member` is a hash of token and URLs.
     pub(super) fn hear_etcd(&self, caller: &PeerGreeting, initial_member: MemberId) -> Option<String> {
         self.hear(caller, if caller.to == initial_member { Kinship::Own } else { Kinship::Unsure })
     }
@@ -69,7 +69,7 @@ impl ServedKeyspace {
         None
     }
 
-    /// Keeps later starts from serving the directory, and answers the reason.
+    /// Keeps later starts from serving the directory, and returns the reason.
     pub(super) fn give_way(&self, greeting: &PeerGreeting) -> String {
         let write_marker = || {
             let path = Entry::LostLog.path(&self.dir);

@@ -1,4 +1,5 @@
-//! The leader's side: it swaps a lost member for its successor, and adds and removes seats for `resize`.
+//! The leader's side of `--rejoin` and `resize`: it swaps a lost member for its successor, and adds and removes member
+//! entries.
 
 use std::time::Instant;
 
@@ -19,10 +20,10 @@ use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
 /// The election timeouts for which the next voter waits until the last successor is promoted. A successor that is lost
-/// too must not hold the others up for ever.
+/// too must not block the others for ever.
 const SUCCESSOR_ELECTIONS: u32 = 120;
 
-/// The learner that last took the place of a voter here, and when. It is locked during a swap.
+/// The learner that last replaced a voter here, and when. It is locked during a swap.
 static LAST_SUCCESSOR: Mutex<Option<(MemberId, Instant)>> = Mutex::const_new(None);
 
 impl Membership {

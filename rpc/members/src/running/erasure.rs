@@ -19,7 +19,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_state::state::ServerState;
 
 static ERASING: Semaphore = Semaphore::const_new(1);
-/// How long a member may take. Most of it is the rewrite of its database file.
+/// How long a member may take. Most of it is the defragmentation of its database file.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the

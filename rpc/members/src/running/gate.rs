@@ -27,9 +27,10 @@ pub struct MemberGate(pub AccessGate, pub Arc<Membership>, pub Arc<ServerState>)
 /// How recent the users and roles must be that admit a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recency {
-    /// Those of this member. The log or the service judges the call again, or it reads only what this member has applied.
+    /// Those of this member. The log or the service authorizes the call again, or the call reads only what this member
+    /// has applied.
     Local,
-    /// The leader's if it answers soon. The call is of use without a majority too.
+    /// The leader's if it answers soon. The call is of use without a quorum too.
     Preferred,
     /// The leader's.
     Required,
@@ -73,7 +74,7 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
 }
 
 impl MemberGate {
-    /// True if the client would rather look elsewhere than wait for an election.
+    /// True if the client would rather try another member than wait for an election.
     pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
@@ -133,7 +134,7 @@ impl MemberGate {
                     return;
                 }
             } else if timeout(time_limit, caught_up).await.is_err() {
-                // The call is judged by the state here.
+                // The call is authorized by this member's own state.
                 return;
             }
             if let Some(token) = unseen {

@@ -1,4 +1,4 @@
-//! The step from a single node to a cluster, which `MemberAdd` takes within the running process.
+//! Turns a single node into a cluster, which `MemberAdd` does within the running process.
 
 use std::sync::Arc;
 
@@ -38,11 +38,11 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Carries the calls out at the member, and answers them.
-    pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
+    /// Executes the calls at the member, and answers them.
+    pub async fn complete(mut self, member: Node) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
-            // A voter that nobody starts would cost the majority.
+            // A voter that nobody starts would cost the quorum.
             if !reply.is_closed() {
                 drop(reply.send(member.change(id, change, &state.errors).await));
             }

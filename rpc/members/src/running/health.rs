@@ -1,4 +1,4 @@
-//! Gives the members' health to `HealthRules`, and carries out what they decide.
+//! Gives the members' health to `HealthRules`, and executes what they decide.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Brings the check of callers' hosts into force without splitting a cluster that has run without it.
 //!
-//! Up to 0.6.0, a member's certificate could be for any host. So a member's directory without the note begins with a trial,
-//! which ends once every other member has called and passed. A new directory needs no trial.
+//! Up to 0.6.0, a member's certificate could be for any host. So a member's directory without the marker file begins
+//! with a trial, which ends once every other member has called and passed. A new directory needs no trial.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -98,7 +98,7 @@ impl Membership {
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end
     }
 
-    /// Renews a lease as soon as a window is open, and answers its TTL. Only a quorum can tell that a lease is gone, so
+    /// Renews a lease as soon as a window is open, and returns its TTL. Only a quorum can tell that a lease is gone, so
     /// this never resolves for one that is unknown or overdue.
     pub(super) async fn renew_in_grace_window(&self, id: LeaseId) -> i64 {
         let mut changes = self.grace_window.subscribe();

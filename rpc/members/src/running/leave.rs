@@ -1,4 +1,4 @@
-//! A member with a corrupt row steps out for a snapshot transfer only with the leader's permission.
+//! A member with a corrupt row leaves service for a snapshot transfer only with the leader's permission.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion};
 const QUIET_FOR: Duration = Duration::from_secs(30);
 
 impl Membership {
-    /// Resolves when this member may step out, and does not lead.
+    /// Resolves when this member may leave service, and does not lead.
     pub(super) async fn await_leave(&self) {
         let granted = async {
             while !timeout(2 * self.peers.silence_timeout(), self.ask_for_leave()).await.unwrap_or_default() {

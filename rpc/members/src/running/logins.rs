@@ -1,4 +1,4 @@
-//! Simple tokens among members: a login at one member holds at all, also after that member has ended.
+//! Simple tokens among members: a login at one member is valid at all, also after that member has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 const TOKENS_PER_QUESTION: usize = 100;
 
 impl Membership {
-    /// Tells the others of a new simple token. Waits until a majority has it, for an election timeout at most.
+    /// Tells the others of a new simple token. Waits until a quorum has it, for an election timeout at most.
     pub(super) async fn share_token(self: &Arc<Self>, token: &str) {
         let Some(caller) = self.tokens.caller(token).filter(|_| Tokens::is_simple(token)) else { return };
         let question = PeerQuestion::Tokens(vec![(token.to_owned(), caller)]);

@@ -31,7 +31,7 @@ use rpc_auth::Tokens;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
 
-/// A call waits this long for a majority, and two election timeouts more, as in etcd.
+/// A call waits this long for a quorum, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The part of a stop that a leader may wait for its successor. Requests and the flush need the rest.
@@ -91,7 +91,7 @@ impl Membership {
         self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
     }
 
-    /// Resolves when this member cannot go on, and later starts will know that too. May sync a file.
+    /// Resolves when this member cannot go on, and later starts will know that too. May fsync a file.
     pub(super) async fn departed(&self) -> Departure {
         let departure = self.handle.departed().await;
         if let Err(error) = store_departure(&departure, &self.peers.own, self.handle.store(), &RealFs, &self.dir) {
@@ -100,7 +100,7 @@ impl Membership {
         departure
     }
 
-    /// Limits the wait for a majority. A write that times out may still happen.
+    /// Limits the wait for a quorum. A write that times out may still happen.
     pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
         timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
             .await
@@ -114,7 +114,7 @@ impl Membership {
         self.in_time(asked).await.map_err(|error| status::of(&error))
     }
 
-    /// Changes a member through the leader, and answers the new table.
+    /// Changes a member through the leader, and returns the new table.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         self.in_time(self.change_whenever(id, change)).await.map_err(|error| status::of(&error))?
     }
@@ -165,7 +165,7 @@ impl Membership {
         }
     }
 
-    /// Waits for a majority, catches up, and publishes name and client URLs. The error is one line.
+    /// Waits for a quorum, catches up, and publishes name and client URLs. The error is one line.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
@@ -174,7 +174,7 @@ impl Membership {
         let arrival = async {
             self.keyspace.caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
-                // The member departs to fetch the state, and must not serve meanwhile.
+                // The member departs to fetch a snapshot, and must not serve meanwhile.
                 return None;
             }
             if self.handle.store().table().published(self.id()) == Some(&own) {

@@ -97,7 +97,7 @@ impl Node {
         }
     }
 
-    /// Waits for work that may need a majority. A write that times out may still happen.
+    /// Waits for work that may need a quorum. A write that times out may still happen.
     pub async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         match self {
             // Its keyspace times the write out, without a timer for each.
@@ -121,8 +121,8 @@ impl Node {
         }
     }
 
-    /// Renews a lease. Answers its TTL; `None` if there is no such lease.
-    pub async fn renew(&self, id: LeaseId, errors: &RequestErrors) -> Result<Option<i64>, Status> {
+    /// Renews a lease. Returns its TTL; `None` if there is no such lease.
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| errors.report(&error)),
             Node::Member(member) => Box::pin(member.seconds(PeerQuestion::Renew(id))).await,
@@ -137,13 +137,8 @@ impl Node {
         }
     }
 
-    /// Changes a member, and answers the new table.
-    pub async fn change(
-        &self,
-        id: MemberId,
-        change: MemberChange,
-        errors: &RequestErrors,
-    ) -> Result<MemberTable, Status> {
+    /// Changes a member, and returns the new table.
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         match self {
             Node::Single(single) => single.change(id, change, errors).await,
             Node::Member(member) => member.change(id, change).await,
@@ -170,7 +165,8 @@ impl Node {
         }
     }
 
-    /// Resolves with the error that ends a stream, so that its client looks elsewhere; `None` if that cannot happen.
+    /// Resolves with the error that ends a stream, so that its client tries another member; `None` if that cannot
+    /// happen.
     pub fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
         // That is the longest time that etcd waits, and it outlasts one failed election.
@@ -219,14 +215,15 @@ impl Node {
         matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
     }
 
-    /// Makes a new token hold at every member.
+    /// Makes a new token valid at every member.
     pub async fn share_token(&self, token: &str) {
         if let Node::Member(member) = self {
             member.share_token(token).await;
         }
     }
 
-    /// Renews a lease, and answers its TTL or 0. `authorized_here` does that with `barrier` and `renew`; a member avoids it.
+    /// Renews a lease, and returns its TTL or 0. `authorized_here` does that on this server, with `barrier` and
+    /// `renew`. A member avoids it, because a barrier may wait for the disk.
     pub async fn renew_as(
         &self,
         caller: impl FnOnce() -> Option<Caller>,
@@ -242,7 +239,7 @@ impl Node {
         authorized_here.await
     }
 
-    /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.
+    /// Resolves when a member has caught up with a quorum, so that no client sees it go back in time.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
         let Node::Member(member) = self else { return Ok(()) };
         tokio::select! {

@@ -66,7 +66,8 @@ impl Membership {
         }
     }
 
-    /// This cluster as the member at some URLs sees it, unless that member has abandoned this one's history or vice versa.
+    /// This cluster as the member at some URLs reports it. `None` unless that member's table can have come from this
+    /// member's.
     async fn cluster_report_at(&self, urls: &[String]) -> Option<ClusterReport> {
         let outsider = Outsider { token: None, ..Outsider::new(&self.peers.settings) };
         let Ok(Occupant::Member(report)) = outsider.ask_who_is_at(urls).await else { return None };

@@ -1,4 +1,4 @@
-//! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
+//! The peer URLs of a single node, at which it hears whether a cluster expects one of its members there.
 //!
 //! A new directory waits for such a call for 1.5 election timeouts and two heartbeats. During that wait, a default
 //! token or name counts as a match, because a member may be restarted without its first flags.
@@ -38,7 +38,7 @@ pub(crate) struct PeerPort {
 #[derive(Debug)]
 struct PortState {
     identity: ServerIdentity,
-    /// The id that these flags give a founder.
+    /// The id that these flags give an initial member.
     initial_member: MemberId,
     is_forced: bool,
     /// Unset while a new directory waits for calls.
@@ -82,7 +82,7 @@ impl PeerPort {
         called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
     }
 
-    /// Answers for this node from now on. `table` has its row. Errors: those of reading the notes.
+    /// Answers for this node from now on. `table` has its row. Errors: those of reading the marker files.
     pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
         let removed = DirectoryNote(Entry::RemovedMembers).read_ids(dir)?;
         let status = keyspace.status();
@@ -114,7 +114,7 @@ impl PeerPort {
 
 impl PeerHandler for PortState {
     async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
-        // A note may have to be synced.
+        // A marker file may have to be fsynced.
         let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
         packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
     }
@@ -144,7 +144,7 @@ impl PortState {
             let refusal = node.own.refusal_of(greeting, &node.table, None);
             return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
         }
-        // Founders ask for the members before their cluster exists. The refusal ends their start.
+        // Initial members ask for the members before their cluster exists. The refusal ends their start.
         if !matches!(question, PeerQuestion::Members) {
             self.hear(greeting);
         }

@@ -26,19 +26,19 @@ use crate::protocol::{
 };
 use crate::transport::listener::PeerHandler;
 
-/// States that are being sent. Each pins pages of the database file.
+/// Snapshots that are being sent. Each pins pages of the database file.
 static SENDING: Semaphore = Semaphore::const_new(2);
 static HASHING: Semaphore = Semaphore::const_new(1);
-/// A request that takes no piece of a state is ended after this time.
+/// A request that takes no chunk of a snapshot is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
 
 impl PeerHandler for Membership {
     async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
         let PeerRequest { greeting, question, login, extensions, rest: packets } = request;
-        // A server of 0.4.0 that looks for a seat asks for the terms.
+        // A server of 0.4.0 that looks for a member entry asks for the terms.
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
-        // Founders ask for the members before their cluster exists.
+        // Initial members ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
         }
@@ -97,7 +97,7 @@ impl Membership {
         table.members.len() <= 1 && table.removed.is_empty()
     }
 
-    /// A cluster of one that is new may stand in the place of another cluster's member.
+    /// A new cluster of one may be running at the address of another cluster's member.
     async fn hear_other_cluster(&self, greeting: PeerGreeting) {
         if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);

@@ -20,10 +20,11 @@ use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
 static CHECKS: Semaphore = Semaphore::const_new(4);
 
 impl Membership {
-    /// Asks until a member renews, and answers the TTL; 0 if there is no such lease.
+    /// Asks until a member renews, and returns the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So `authorized_here`
-    /// joins in after a refusal of the likely leader. It catches up, and checks the caller's rights itself.
+    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So
+    /// `authorized_here` joins in after a refusal of the likely leader. It catches up, and checks the caller's rights
+    /// itself.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,

@@ -1,4 +1,4 @@
-//! Asks every member how it fares, for the page. It needs no leader.
+//! Asks every member for its condition, for the web UI. It needs no leader.
 
 use std::time::Duration;
 

@@ -74,13 +74,8 @@ impl SingleNode {
         if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.barrier() }
     }
 
-    /// Answers the table after the change.
-    pub(crate) async fn change(
-        &self,
-        id: MemberId,
-        change: MemberChange,
-        errors: &RequestErrors,
-    ) -> Result<MemberTable, Status> {
+    /// Returns the table after the change.
+    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         let is_own = |url: &String| self.row.lock().peer_urls.contains(url);
         Err(match change {
             MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => status::peer_urls_taken(),
@@ -133,7 +128,7 @@ impl SingleNode {
         }
     }
 
-    /// Resolves, with one line, when a cluster turns out to expect a member in this node's place.
+    /// Resolves, with one line, when a cluster turns out to expect one of its members at this node's peer URLs.
     pub(super) async fn displaced(&self) -> String {
         match &self.port {
             Ok(port) => port.displaced().await,

@@ -1,7 +1,8 @@
 //! Compares this member's state with the others': at the start, every few seconds, and when a frame raises doubt.
 //!
-//! One round covers the log, the revisions, all leases, users and roles, the changes since the last round, and a sample
-//! of the stored keys. The samples of successive rounds walk through all keys. So a round costs the same in any store.
+//! One round covers the *fingerprint*, a short summary of the state after one frame: the log's digest, the revisions,
+//! all leases, users and roles. It also covers the changes since the last round, and a sample of the stored keys. The
+//! samples of successive rounds walk through all keys. So a round costs the same in any store.
 //!
 //! The sample has 256 keys, or about 256 KiB.
 //!
@@ -82,7 +83,7 @@ impl Membership {
         }
     }
 
-    /// One round. It ends as soon as a majority agrees with this member.
+    /// One round. It ends as soon as a quorum agrees with this member.
     pub(super) async fn compare_state(&self, progress: &mut Progress) -> Verdict {
         let table = self.view().table;
         if table.members.len() == 1 {
@@ -110,7 +111,7 @@ impl Membership {
             answers.extend(answer);
         }
         let verdict = decide(&answers).now(&table, self.handle.store());
-        // The next round looks at an undecided difference again.
+        // The next round checks an undecided difference again.
         if verdict != Verdict::Undecided {
             *progress = Progress { position: Some(position), next_key };
         }
@@ -120,8 +121,8 @@ impl Membership {
         verdict
     }
 
-    /// Acts on the verdict about `subject`. A member that is outvoted fetches the state of another, and replays its own
-    /// log on that. If it is then outvoted again, that log is wrong.
+    /// Acts on the verdict about `subject`. A member that is outvoted fetches a snapshot from another, and replays its
+    /// own log on that. If it is then outvoted again, that log is wrong.
     pub(super) async fn act_on_verdict(&self, verdict: Verdict, subject: &str) {
         if verdict != Verdict::Unknown {
             self.peers.metrics.peers.set_differs(verdict != Verdict::Sound);

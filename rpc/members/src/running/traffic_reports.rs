@@ -25,7 +25,7 @@ pub struct TrafficReport {
     pub id: MemberId,
     /// Empty if the member has never started.
     pub name: String,
-    /// All of it: the member that asks judges a user's rights, since the others may not know the latest ones.
+    /// Unfiltered: the member that asks checks a user's rights, since the others may not know the latest ones.
     pub traffic: Result<Vec<KeyTraffic>, NoReport>,
 }
 

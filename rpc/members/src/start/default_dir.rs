@@ -12,7 +12,7 @@ use tracing::warn;
 const TEXT: &[u8] = b"The data lies in the directory whose name ends with .etcd.\n\
                       This file keeps Sternpost 0.3.0 from starting an empty store here.\n";
 
-/// Puts the guard file in place of the unused default directory, durably.
+/// Replaces the unused default directory by the guard file, durably.
 pub(super) fn guard_default_dir(fs: &dyn FileSystem, path: &Path) {
     if let Err(error) = create(fs, path) {
         warn!(

@@ -57,7 +57,8 @@ pub(crate) fn lock(
     let directory = MemberDirectory::lock(dir, options.clone(), environment)?;
     progress.enter(StartStage::Replaying);
 
-    // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
+    // Fail at a port in use before anything is bootstrapped or a certificate is created. Then close the port again:
+    // other members would wait at a port that is not served yet.
     drop(bind(settings)?);
     if !settings.has_mutual_tls() {
         warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
@@ -69,7 +70,7 @@ pub(crate) fn lock(
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
-    // The first comparison after the copy clears it.
+    // The first comparison after the resync clears it.
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {

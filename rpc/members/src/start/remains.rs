@@ -21,7 +21,7 @@ use crate::running::membership::Membership;
 use rpc_state::metrics::Metrics;
 
 const KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How often a running member looks whether an operator has removed the diverged files.
+/// How often a running member checks whether an operator has removed the diverged files.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 static KEPT_LONGER: RareLine = RareLine::new();

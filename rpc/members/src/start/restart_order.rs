@@ -48,7 +48,7 @@ impl RestartOrder {
         serde_json::json!(self).to_string()
     }
 
-    /// None at first, then doubling: a disk that corrupts each copy must not keep the cluster busy.
+    /// None at first, then doubling: a disk that corrupts each snapshot must not keep the cluster busy.
     pub(super) fn pause(&self, election: Duration) -> Duration {
         let longest = if self.defect.needs_new_id() { REPLACEMENT_PAUSE_MAX } else { SNAPSHOT_PAUSE_MAX };
         match self.restarts {

@@ -1,6 +1,6 @@
 //! Makes a restored directory a member's, so that each member can restore the same snapshot by itself.
 //!
-//! The id of the cluster follows from its founders and from the restored state. Members that restored different
+//! The id of the cluster follows from its initial members and from the restored state. Members that restored different
 //! snapshots thus belong to different clusters, and refuse each other. So does a member that was not restored.
 
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use crate::settings::{Seat, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
 
 impl Seat {
-    /// The member `name` among the founders, whose peer URLs are sorted. `advertised` is compared with its URLs there.
-    /// Its `cluster` is the id of a cluster that the same founders begin empty. The error is one line.
+    /// The member `name` among the initial members, whose peer URLs are sorted. `advertised` is compared with its URLs
+    /// there. Its `cluster` is the id of a cluster that the same initial members begin empty. The error is one line.
     pub fn among(
         initial_members: &BTreeMap<String, Vec<String>>,
         name: &str,
@@ -39,7 +39,7 @@ impl Seat {
         Ok(Seat { cluster: cluster_id(table.voters()), id: initial_member_id(listed, token), table })
     }
 
-    /// Makes `dir` this member's, and answers the ids of cluster and member. An import or a restore must have filled
+    /// Makes `dir` this member's, and returns the ids of cluster and member. An import or a restore must have filled
     /// the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`, `NoSpace`.
     pub fn take(&self, dir: &Path, options: Options, environment: &Environment) -> Result<(u64, MemberId), Error> {
         let (mut directory, state) = MemberDirectory::lock_filled(dir, options, environment)?;

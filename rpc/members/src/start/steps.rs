@@ -61,7 +61,7 @@ pub trait EtcdSource {
     /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
     fn unused_default_dir(&self) -> Option<&Path>;
 
-    /// True if `--wal-dir` holds a file of etcd's WAL.
+    /// True if `--wal-dir` contains a file of etcd's WAL.
     fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool;
 
     /// Migrates etcd's data in place. Needs a runtime.
@@ -274,7 +274,7 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// This is no refusal, because a server in etcd's place has the flag at its first start too.
+    /// This is no refusal, because a server that replaces an etcd has the flag at its first start too.
     fn warn_of_nothing_to_adopt(&self) {
         if self.adoption.is_wanted() {
             warn!(

@@ -1,4 +1,4 @@
-//! The time of day as most members have it, so that one wrong clock does not move the time of history.
+//! The time of day as most members have it, so that one wrong clock does not move the timestamps of kept history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +10,15 @@ use storage::{Clock, MemberId};
 
 /// A clock whose time of day is the median of this machine's and the other members'.
 ///
-/// Of two middle values it takes the earlier one: the time of history goes back only if the later one is behind it too,
-/// so a late clock does no harm.
-/// A member that has a leader has been greeted, so it knows a second clock before it writes its first frame.
+/// Of two middle values it takes the earlier one. The time of kept history goes back only if the later one is behind it
+/// too, so a late clock does no harm. A member that has a leader has been greeted, so it knows a second clock before it
+/// writes its first frame.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
     readings: Mutex<BTreeMap<MemberId, ClockReading>>,
-    /// True until a second clock is known, or none is to be expected. The time is 0 meanwhile, so no history ages.
+    /// True until a second clock is known, or none is to be expected. The time is 0 meanwhile, so no kept history
+    /// expires.
     is_unconfirmed: AtomicBool,
 }
 
@@ -31,7 +32,7 @@ struct ClockReading {
     is_prompt: bool,
 }
 
-/// An older reading cannot set the time of history back.
+/// An older reading cannot set the time of kept history back.
 const FRESH: Duration = Duration::from_secs(3);
 
 impl ClusterClock {
@@ -44,7 +45,7 @@ impl ClusterClock {
         self.is_unconfirmed.store(true, Ordering::Relaxed);
     }
 
-    /// Notes what the clock of another member's machine showed a moment ago.
+    /// Records what the clock of another member's machine showed a moment ago.
     pub(crate) fn learn(&self, member: MemberId, wall_ms: u64) {
         self.readings.lock().insert(member, ClockReading { wall_ms, at: self.own.monotonic(), is_prompt: true });
         self.is_unconfirmed.store(false, Ordering::Relaxed);

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 /// How many times wake-ups may extend a turn. The runtime does the rest.
 const ROUNDS_MAX: usize = 4;
 
-/// The place of the task. Dropping it ends the task.
+/// One task, which any thread may poll. Dropping it ends the task.
 pub(super) struct EagerTask {
     running: Mutex<Option<BoxFuture<'static, ()>>>,
     turn: Arc<Turn>,

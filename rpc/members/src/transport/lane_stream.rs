@@ -1,4 +1,4 @@
-//! The endless request that carries one lane of Raft's messages. It uses `h2` directly, without tonic and hyper.
+//! The endless request that transports one lane of Raft's messages. It uses `h2` directly, without tonic and hyper.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};

@@ -47,7 +47,7 @@ pub(crate) enum Occupant {
 }
 
 impl ClusterReport {
-    /// One sight per cluster: its newest table, and a leader if any member knows one.
+    /// One report per cluster: its newest table, and a leader if any member knows one.
     pub(crate) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterReport> {
         let mut clusters = Vec::<ClusterReport>::new();
         for occupant in occupants {

@@ -1,4 +1,4 @@
-//! Fetches the state of another member, for a new member and for one that the log has left behind.
+//! Fetches a snapshot from another member, for a new member and for one that the log has left behind.
 
 use std::time::{Duration, Instant};
 
@@ -20,11 +20,11 @@ use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
 
-/// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
+/// How long a member without a usable state asks for a snapshot before it gives up, and how long each chunk may take.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause between two fetches.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How often the log shows the progress of a copy.
+/// How often the log shows the progress of a snapshot transfer.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The pause after so many failures in a row: half an election timeout, doubled for each.
@@ -33,7 +33,7 @@ fn pause_after(failures: u32, election: Duration) -> Duration {
 }
 
 impl Bootstrap<'_> {
-    /// Fetches the state for a directory that is a member's already.
+    /// Fetches a snapshot for a directory that is a member's already.
     pub(super) fn catch_up(&self, order: &RestartOrder) -> Result<(), StartError> {
         if order.defect != Defect::Behind {
             warn!("{}; this member fetches a snapshot, and keeps its files until that has arrived", order.reason);
@@ -167,7 +167,8 @@ impl Bootstrap<'_> {
         Ok(received)
     }
 
-    /// Why the state of a member would not fit. A copy that fails at its end costs the sender and the link for nothing.
+    /// Why a member's snapshot would not fit. A transfer that fails at its end loads the sender and the link for
+    /// nothing.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
         // An earlier release does not know the question.
@@ -210,7 +211,7 @@ impl Bootstrap<'_> {
         });
 
         let received = match to.install(point, chunks) {
-            // A copy needs a little more room than the state has bytes.
+            // The installed file needs a little more space than the snapshot has bytes.
             Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };

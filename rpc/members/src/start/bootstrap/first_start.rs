@@ -1,4 +1,4 @@
-//! The first start of a directory as a member's: it founds a cluster, joins one, or was a single node's.
+//! The first start of a directory as a member's: it bootstraps a cluster, joins one, or was a single node's.
 
 use std::time::Duration;
 
@@ -89,7 +89,9 @@ impl Bootstrap<'_> {
                 )));
             }
         }
-        // A late founder may find the backup of its own cluster. Remains are older, so it completes no quorum beside them.
+        // An initial member that starts late may find the backup of its own cluster, which is harmless if that cluster
+        // runs. Remains in its directory are older than that cluster. Beside them it starts only if the others have a
+        // leader without it.
         let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
         if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
             return Err(StartError::CannotJoin(why.clone()));
@@ -113,7 +115,7 @@ impl Bootstrap<'_> {
         })
     }
 
-    /// Takes the seat that `--rejoin` has found.
+    /// Takes the member entry that `--rejoin` has found.
     pub(super) fn take_member_entry(&mut self) -> Result<(), StartError> {
         let seat = self.settings.seat.clone().expect("an earlier step has found it");
         self.records.own.cluster = seat.cluster;

@@ -1,4 +1,4 @@
-//! `--force-new-cluster`: it removes the other members once, and only if their majority is lost.
+//! `--force-new-cluster`: it removes the other members once, and only if their quorum is lost.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
     Ok(is_spent)
 }
 
-/// Refuses if other members answer that are a majority together with this one.
+/// Refuses if other members answer that are a quorum together with this one.
 ///
 /// The refusal spends the flag. Else a supervisor would repeat the start until the others are away for a moment.
 pub(crate) fn refuse_if_quorum_answers(
@@ -85,7 +85,7 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    /// Takes the effect from the flag until a start lacks it. Silence cannot tell a lost majority from one that boots.
+    /// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
     pub(super) fn spend_force(&self) -> Result<(), StartError> {
         Ok(DirectoryNote(Entry::Forced).write(self.dir, SPENT)?)
     }

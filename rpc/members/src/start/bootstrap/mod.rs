@@ -40,7 +40,7 @@ pub struct OpenRecords {
 
 impl OpenRecords {
     pub fn open(directory: MemberDirectory) -> Result<OpenRecords, StartError> {
-        // `open_records` reads the database file too, whose damage needs other advice.
+        // `open_records` reads the database file too, whose corruption needs other advice.
         directory.flushed()?;
         let log = directory.open_records().map_err(error_of_log)?;
         OpenRecords::on(directory, log, None)

@@ -1,4 +1,4 @@
-//! What a server without a seat does, given the answers of the others.
+//! What a server without a member entry does, given the answers of the others.
 
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
@@ -18,7 +18,7 @@ pub(super) struct Neighbour {
 
 #[derive(Debug)]
 pub(super) enum Choice {
-    /// Found the cluster of this table.
+    /// Bootstrap the cluster of this table.
     Bootstrap(Seat),
     /// The row was made for this directory.
     Take(Seat),
@@ -30,7 +30,7 @@ pub(super) enum Choice {
     Wait(String),
 }
 
-/// A server without a seat.
+/// A server without a member entry.
 pub(super) struct Applicant<'a> {
     pub(super) own: &'a Vacancy,
     pub(super) peer_urls: &'a [String],
@@ -69,7 +69,7 @@ impl Applicant<'_> {
         let seed = IdSeed(self.own.seed);
         let new = seed.id(role, table);
         let is_added_by_hand = !is_marked(old) && table.published(old).is_none();
-        // The second voter of a cluster costs the majority until it runs, so no leader can swap it.
+        // The second voter of a cluster costs the quorum until it runs, so no leader can swap it.
         let is_second_voter = role == Role::Voter && table.voters().count() == 2 && table.edition > 0;
         let is_awaited = self.joins && is_added_by_hand && is_second_voter;
         match cluster.leader {
@@ -90,7 +90,7 @@ impl Applicant<'_> {
         }
     }
 
-    /// This server's seat in a new cluster, or why it founds none now.
+    /// This server's member entry in a new cluster, or why it bootstraps none now.
     fn initial_members(&self, neighbours: &[Neighbour]) -> Result<Seat, String> {
         let id = IdSeed(self.own.seed).initial_member_id();
         let mut initial_members = vec![(id, self.peer_urls.to_vec())];

@@ -1,15 +1,15 @@
-//! `--rejoin`: members with the same flags found a cluster once, and replace themselves when a directory is lost.
+//! `--rejoin`: members with the same flags bootstrap a cluster once, and replace themselves when a directory is lost.
 //!
-//! The table of members alone says who belongs to the cluster. A server without usable data looks for a *seat*, a row of
-//! that table with its peer URLs. These rules keep that safe:
+//! The table of members alone says who belongs to the cluster. A server without usable data searches for a *member
+//! entry*, a row of that table with its peer URLs. These rules keep that safe:
 //!
 //! - A directory's member id follows from a random number in that directory. So a new directory has a new id, and never
 //!   votes in the name of a member whose votes it lacks.
-//! - Only the first listed member founds a cluster, and only from the ids of directories that all say they are empty.
-//!   A directory takes one seat. So two clusters never both have a majority.
-//! - The leader swaps a lost member for a learner in one change of the table, which needs a majority of the old voters.
-//! - A seat goes only to a server with the cluster's token and the member's name.
-//! - Old files are moved aside only when the table has a seat for their successor.
+//! - Only the first listed member bootstraps a cluster, and only from the ids of directories that all say they are
+//!   empty. A directory takes one member entry. So two clusters never both have a quorum.
+//! - The leader swaps a lost member for a learner in one change of the table, which needs a quorum of the old voters.
+//! - A member entry goes only to a server with the cluster's token and the member's name.
+//! - Old files are moved aside only when the table has an entry for their successor.
 
 mod choice;
 mod resize;

@@ -31,7 +31,7 @@ pub struct Resize {
     pub allows_absence: bool,
 }
 
-/// What one look at the cluster has led to.
+/// The outcome of one attempt to bring the cluster closer to the list.
 enum ResizeOutcome {
     Changed(String),
     Done(String),
@@ -40,7 +40,7 @@ enum ResizeOutcome {
 }
 
 impl Resize {
-    /// Tells `report` each change. Answers the last line; the error is one line too.
+    /// Tells `report` each change. Returns the last line; the error is one line too.
     pub async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
         if self.allows_absence && self.is_absent().await {
             return Ok("no host of the list exists, so there is no cluster to resize".to_owned());
@@ -180,7 +180,7 @@ impl Resize {
         missing.cloned().map(EntryChange::Reserve).chain(surplus.into_iter().map(EntryChange::Remove)).collect()
     }
 
-    /// True if the listed members have a majority among themselves.
+    /// True if the listed members are a quorum by themselves.
     fn can_stand_alone(&self, cluster: &ClusterReport, occupants: &[Result<Occupant, String>]) -> bool {
         let votes = self.members.values().zip(occupants).filter(|(urls, occupant)| {
             matches!(occupant, Ok(Occupant::Member(report)) if report.id == cluster.id)

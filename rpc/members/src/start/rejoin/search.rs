@@ -1,4 +1,4 @@
-//! The start of a server with an empty or unfit directory: it asks the others until it has a seat.
+//! The start of a server with an empty or unusable directory: it asks the others until it has a member entry.
 
 use std::time::{Duration, Instant};
 
@@ -24,13 +24,13 @@ use crate::start_error::StartError;
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_state::metrics::Role;
 
-/// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
-/// matters if the fault has passed and the cluster needs this member.
+/// An unusable directory ends the process after so long without a leader. The next start tries the directory again,
+/// which matters if the fault has passed and the cluster needs this member.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often the log repeats why the server waits.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Finds a seat for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
+/// Finds a member entry for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
 pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirState) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
     let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
@@ -40,7 +40,7 @@ pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirS
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
-    // The note keeps the files from expiring. A full volume may have refused it before the restart.
+    // The marker file keeps the files from expiring. A full volume may have refused it before the restart.
     if order.reason.starts_with(StartBan::DIVERGED) && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
@@ -55,12 +55,12 @@ pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirS
     Ok(seat)
 }
 
-/// Finds a seat for an empty directory. Blocks; needs a runtime.
+/// Finds a member entry for an empty directory. Blocks; needs a runtime.
 pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
 
-    // The directory keeps this random id until it is a member's, so a restart loses no seat.
+    // The directory keeps this random id until it is a member's, so a restart loses no member entry.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
     let (seat, bootstraps) = search(opening, settings, seed, None)?;
@@ -88,10 +88,11 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
     )))
 }
 
-/// A seat, and true if it founds a cluster of empty members.
+/// A member entry, and true if it bootstraps a cluster of empty members.
 type SearchOutcome = (Seat, bool);
 
-/// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
+/// Serves the peer URLs until there is a member entry. `unfit` is the reason why the directory cannot go on, if it has
+/// data.
 fn search(
     opening: &Opening,
     settings: &MemberSettings,

@@ -1,4 +1,4 @@
-//! The peer URLs of a server without a seat: it describes itself there, and hears whether a cluster expects it.
+//! The peer URLs of a server without a member entry: it describes itself there, and hears whether a cluster expects it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -72,7 +72,7 @@ impl PeerHandler for VacantHandler {
         } else {
             let kinship = self.identity.kinship(&greeting);
             let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
-            // Founders without the flag ask for the members before their cluster exists.
+            // Initial members without the flag ask for the members before their cluster exists.
             if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
                 self.record_caller(greeting.peer_urls);
             }

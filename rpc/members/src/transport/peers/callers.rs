@@ -11,7 +11,7 @@ use crate::protocol::{PeerGreeting, PeerRefusal};
 const CALLERS_MAX: usize = 4;
 
 impl Peers {
-    /// Notes a call that its greeting allows. Refuses it if another process answers at the member's peer URLs.
+    /// Records a call that its greeting allows. Refuses it if another process answers at the member's peer URLs.
     pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         let mut known = self.known();
         let known = known.entry(caller.from).or_default();

@@ -22,9 +22,9 @@ use crate::transport::lane_stream::{self, LaneTarget};
 
 /// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
 pub(super) const WAITING_MAX: usize = 4096;
-/// Messages that are sent as one piece.
+/// Messages that are sent as one chunk.
 const TOGETHER_MAX: usize = 16;
-/// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
+/// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its fsync.
 const EAGER_BYTES_MAX: usize = 16 << 10;
 
 /// The lanes to a member, and the task that runs them.
@@ -140,7 +140,7 @@ impl Peers {
     }
 }
 
-/// The next messages of a lane, as one piece.
+/// The next messages of a lane, as one chunk.
 async fn next_packets(mut waiting: mpsc::Receiver<PeerMessage>) -> Option<(Vec<u8>, mpsc::Receiver<PeerMessage>)> {
     let mut bytes = cluster::packet(&waiting.recv().await?);
     for message in std::iter::from_fn(|| waiting.try_recv().ok()).take(TOGETHER_MAX - 1) {

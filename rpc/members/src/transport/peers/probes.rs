@@ -1,4 +1,4 @@
-//! Asks each member twice per election timeout how it fares: its health, its clock, and whether it can call this one.
+//! Probes each member twice per election timeout: for its health, its clock, and whether it can call this one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -151,7 +151,7 @@ impl Peers {
         }
     }
 
-    /// Probes once, and notes the answer or the failure. A release without probes gives no report.
+    /// Probes once, and records the answer or the failure. A release without probes gives no report.
     pub(crate) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
         let turn = self.url_turn(id);
         let begun = Instant::now();

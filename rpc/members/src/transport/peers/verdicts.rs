@@ -30,15 +30,15 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// False until a further member has been overruled for all of `silence_timeout`. The answers to one round of probes differ
-    /// in age, so an ordinary removal looks the same for a moment.
+    /// False until a further member has been overruled for all of `silence_timeout`. The answers to one round of probes
+    /// differ in age, so an ordinary removal looks the same for a moment.
     fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
         let is_contested = !overruled.is_subset(&self.overruled);
         self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
         self.contested_since.is_none_or(|since| now - since > silence_timeout)
     }
 
-    /// Syncs a file if the overruled members change.
+    /// Fsyncs a file if the overruled members change.
     pub(super) fn heed(&mut self, peers: &Peers) {
         let Some(handle) = peers.handle.get() else { return };
         let table = peers.store.table();
