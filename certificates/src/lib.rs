@@ -1,6 +1,11 @@
 //! Decides whether a chain of X.509 certificates is trusted, and accepts none that Go's `crypto/x509` refuses.
 //!
-//! x509-cert parses, and webpki builds paths and checks signatures. `chain.rs` lists the checks that webpki leaves to its caller.
+//! Every connection's chain is verified here, and so are revocation lists. The crate reads no file, no socket and no
+//! clock: its caller passes the bytes and the time.
+//!
+//! x509-cert parses, and webpki builds paths and checks signatures. webpki refuses some certificates that Go accepts,
+//! and lacks some of Go's rules. So `chain.rs` gives webpki simplified copies, and checks the remaining rules on the
+//! originals. Start reading at [`TrustedCertificates::verify`].
 
 mod algorithm;
 mod certificate;

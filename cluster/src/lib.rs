@@ -1,9 +1,43 @@
-//! A log that several members share. raft-rs agrees on the order; this crate surrounds it.
+//! The Raft log that the members of a cluster share. raft-rs agrees on the order; this crate surrounds it.
 //!
-//! A position of the log is an index of raft, and each entry is one frame. Raft's records are the only log of a member:
-//! a value is written there and to the database file, as on a single node. The crate has no socket and no clock. Its
-//! user carries [`PeerMessage`]s, calls [`ClusterHandle::tick`], and fetches a state when the member is
-//! [behind](Departure::Behind).
+//! The crate stores Raft's records and the table of members, and decides how a member starts and recovers. It opens no
+//! socket and reads no system clock. Its user transports [`PeerMessage`]s, and fetches a snapshot when the member is
+//! [behind](Departure::Behind). The user also calls [`ClusterHandle::tick`], or gives the Raft thread a clock by which
+//! it times its own ticks (`ticker.rs`). In the server, that user is the crate `rpc-members`.
+//!
+//! # A write
+//!
+//! Raft's log replaces a single node's WAL, so a value is logged once. A position of the log is an index of Raft, and
+//! each entry is one frame. The committer of `storage` has one side for each kind of log: `engine/commit/local_log.rs`
+//! and `engine/commit/shared_log.rs`.
+//!
+//! - Each member proposes its own frames, and its committer applies the frames of all members in Raft's order.
+//! - `apply` skips a frame that arrives twice or out of order. It evaluates a frame's conditions again if another frame
+//!   came in between.
+//! - On a slow disk, a member has up to eight frames in flight (`engine/commit/planner/window.rs` in `storage`).
+//! - A thread of its own fsyncs new frames while Raft goes on (`node/syncs.rs`, `store/queue.rs`). For a term, a vote,
+//!   a replaced entry or a table of members, Raft waits for the fsync.
+//! - A member's value files are segments of Raft's log. [`storage::MemberDirectory`] pins them before Raft can trim
+//!   them.
+//! - All members must apply a record alike. To change how `apply` treats an existing kind of record, raise
+//!   [`LOG_VERSION`].
+//!
+//! # A read
+//!
+//! A linearizable read first waits until the member has applied the leader's commit index (`reads.rs`).
+//! `node/short_reads.rs` decides when the leader can name that index without a round of heartbeats.
+//!
+//! # Modules
+//!
+//! - `handle.rs`: the Raft thread, and the [`ClusterHandle`] through which everybody reaches it.
+//! - `node/`: one member's Raft, with one file for each rule around it.
+//! - `store/` and `records.rs`: the log on the disk, and its index in memory.
+//! - `shared_log.rs`: the committed entries as the log of a keyspace.
+//! - `table.rs`: the table of members.
+//! - `start/`: chooses each step of a start, without I/O.
+//! - `guards/`: the checks that keep an automatic remedy from doing harm.
+//!
+//! The first page of `rpc-members` lists the faults of one member, each with its remedy.
 
 mod encoding;
 #[doc(hidden)]

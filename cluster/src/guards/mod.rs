@@ -1,6 +1,19 @@
 //! The checks before each automatic step that admits, stops, replaces or overwrites a member.
 //!
 //! The server and the simulation both decide here. Only [`defect`] and [`last_copy`] touch files.
+//!
+//! A remedy must pass three checks:
+//!
+//! - [`identity`]: the other side is the member that was meant, and not a stranger at its address.
+//! - [`defect`] and [`last_copy`]: files that may be the last copy of a write are kept.
+//! - [`quorum`]: the other members can do without this one.
+//!
+//! The other modules choose an action:
+//!
+//! - [`verdict`]: which member is wrong when states differ.
+//! - [`health`]: when a member stalls, raises NOSPACE or transfers the leadership.
+//! - [`reluctant`]: which members avoid the leadership.
+//! - [`renewal`]: whom a member asks to renew a lease.
 
 pub mod defect;
 pub mod health;

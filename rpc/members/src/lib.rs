@@ -1,4 +1,42 @@
-//! A server alone or as one member of several: its start, its connections to the others, and the calls that need the leader.
+//! A server alone or as one member of several: its start, its connections to the others, and the calls that need the
+//! leader.
+//!
+//! The crate `cluster` runs Raft and makes the decisions, without sockets. This crate gathers the facts for those
+//! decisions, and acts on them.
+//!
+//! | folder | contains |
+//! |---|---|
+//! | [`start`] | the steps of a start; `--rejoin` |
+//! | `running` | a single node or a member that serves: its calls, its answers to peers, its background tasks |
+//! | [`transport`] | dialling, the peer listener, the links for Raft's messages |
+//! | [`protocol`] | the questions and answers between members |
+//!
+//! # Faults and remedies
+//!
+//! These remedies keep one member's fault from harming the cluster. `docs/design/replication.md` describes their
+//! behaviour. Before a remedy admits, stops or overwrites a member, `cluster::guards` checks identity, kept copies and
+//! quorum.
+//!
+//! - **A write outlives its caller.** The member drops the command, or proposes a *fence* if the command is in flight.
+//!   `apply` skips every copy of the frame behind the fence (`engine/commit/planner/window.rs` in `storage`).
+//! - **States differ.** The members compare *fingerprints*, short summaries of their states after one frame, and
+//!   samples of their keys. The outvoted member resyncs (`running/state_comparison.rs`, `cluster::guards::verdict`).
+//! - **A disk was rolled back.** A candidate waits for the answers of all voters, for up to half an election timeout. A
+//!   member whose log is lost or contradicted never votes again (`node/votes.rs` and `node/divergence.rs` in
+//!   `cluster`).
+//! - **The leader's disk is slow.** The leader transfers the leadership if a quorum of followers is much faster
+//!   (`node/pace.rs` in `cluster`).
+//! - **A clock is wrong.** Members use the median of their clocks (`transport/cluster_clock.rs`).
+//! - **An empty directory has a member's address.** The new server gives way to the cluster that calls it
+//!   (`running/displacement.rs`).
+//! - **A database file is corrupt.** The member restarts, and fetches a snapshot under the same id
+//!   (`start/restart_order.rs`). If it can still serve, it first waits for the leader, which permits one member at a
+//!   time to leave (`running/leave.rs`).
+//! - **A directory or its WAL is lost.** With `--rejoin`, the leader swaps the member for a learner with a new id
+//!   (`start/rejoin/`).
+//! - **A member cannot log, or lags behind a quorum.** It stalls, which ends its watches. While another member serves,
+//!   it also transfers the leadership, and refuses calls that need the log. `cluster::guards::health` decides, and
+//!   `running/health.rs` acts.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -120,6 +120,7 @@ impl MemberGate {
             _ if unseen.is_none() && is_admitted => return None,
             _ => None,
         };
+        let state = Arc::clone(&self.2);
         let time_limit = 2 * member.peers.settings.election;
         Some(Box::pin(async move {
             // First, so that no other call finds the token before its user is here.

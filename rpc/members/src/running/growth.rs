@@ -39,7 +39,7 @@ pub struct Growth {
 
 impl Growth {
     /// Executes the calls at the member, and answers them.
-    pub async fn complete(mut self, member: Node) {
+    pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
             // A voter that nobody starts would cost the quorum.

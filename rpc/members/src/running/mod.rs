@@ -1,4 +1,13 @@
 //! A server that runs, as a single node or as a member: its calls, its answers to peers, and its background tasks.
+//!
+//! The services see only `Node` (`node.rs`), which is a single node (`single.rs`) or a member (`membership.rs`).
+//! `peer_server.rs` answers other members, and `tasks.rs` starts a member's background tasks.
+//!
+//! - `MemberAdd` on a single node reopens the keyspace as a member's, in the same process (`growth.rs`).
+//! - A lease renewal searches for the leader by itself (`renewals.rs`, `cluster::guards::renewal`). For a living lease
+//!   it waits for no disk.
+//! - A leader that is cut off still renews leases for a short grace period, which its successor adds to every lease
+//!   (`lease_grace.rs`). With `--enable-lease-checkpoint` there is no such period.
 
 mod absence_log;
 pub(super) mod backup_reports;

@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Renews a lease. Returns its TTL; `None` if there is no such lease.
-    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+    pub async fn renew(&self, id: LeaseId, errors: &RequestErrors) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| errors.report(&error)),
             Node::Member(member) => Box::pin(member.seconds(PeerQuestion::Renew(id))).await,
@@ -138,7 +138,12 @@ impl Node {
     }
 
     /// Changes a member, and returns the new table.
-    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub async fn change(
+        &self,
+        id: MemberId,
+        change: MemberChange,
+        errors: &RequestErrors,
+    ) -> Result<MemberTable, Status> {
         match self {
             Node::Single(single) => single.change(id, change, errors).await,
             Node::Member(member) => member.change(id, change).await,

@@ -75,7 +75,12 @@ impl SingleNode {
     }
 
     /// Returns the table after the change.
-    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub(crate) async fn change(
+        &self,
+        id: MemberId,
+        change: MemberChange,
+        errors: &RequestErrors,
+    ) -> Result<MemberTable, Status> {
         let is_own = |url: &String| self.row.lock().peer_urls.contains(url);
         Err(match change {
             MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => status::peer_urls_taken(),

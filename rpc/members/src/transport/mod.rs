@@ -1,5 +1,7 @@
 //! Connections between members: dialling, the links for Raft's messages, and probes.
 //!
+//! - The thread that makes a small Raft message also writes it to the socket, with `h2` (`lane_stream.rs`,
+//!   `eager_task.rs`). The task that reads a message hands it to Raft.
 //! - A connection is dropped if it reaches another member, or if a probe fails on it.
 //! - A connection on which nothing arrives for six election timeouts, and 6 s at least, is opened anew. A snapshot
 //!   transfer then starts over. A transfer from a member of 0.3.0 or earlier waits 60 s.

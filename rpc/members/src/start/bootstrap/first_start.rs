@@ -20,7 +20,7 @@ use crate::start::progress::StartStage;
 use crate::start_error::StartError;
 use crate::transport::dial_error::DialError;
 use crate::transport::peer_probe::PeerProbe;
-use rpc_net::edge::peer_urls::{self, LOOKUP_TIMEOUT};
+use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
 
 /// Refuses to convert a single node with the flags of several members.
 pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
@@ -186,7 +186,7 @@ impl Bootstrap<'_> {
         let resolved = || {
             table.members.iter().find(|(_, row)| {
                 // The name of another member may well not resolve.
-                let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_TIMEOUT } else { Duration::ZERO };
+                let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_PATIENCE } else { Duration::ZERO };
                 peer_urls::are_same(&row.peer_urls, own, time_limit) == Ok(true)
             })
         };
@@ -199,7 +199,7 @@ fn listed_urls(settings: &MemberSettings) -> Result<&[String], StartError> {
     let own = settings.own_entries();
     let rule = format!("--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}");
     let Some(listed) = settings.initial_cluster.get(&settings.name) else { return Err(StartError::Refused(rule)) };
-    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_TIMEOUT) {
+    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_PATIENCE) {
         Ok(true) => Ok(listed),
         Ok(false) => Err(StartError::Refused(rule)),
         Err(why) => Err(StartError::Refused(format!("{rule}; {why}"))),
