@@ -13,9 +13,9 @@ use serde_json::Value;
 use tonic::Status;
 
 use super::findings::detached;
+use super::key_action::UndoStep;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 const SERVICES: &str = "services/specs";

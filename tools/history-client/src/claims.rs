@@ -6,9 +6,9 @@ use bytes::Bytes;
 use rpc_wire::status;
 
 use super::findings::detached;
+use super::key_action::UndoStep;
 use super::relations::{CLAIMS, ObjectFacts};
 use super::selection::with_prefix;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
 
 /// The claims in the namespaces of the workloads and custom resources among some steps.

@@ -22,8 +22,8 @@ use serde_json::Value;
 
 use super::client::READS_AT_ONCE;
 use super::findings::detached;
+use super::key_action::UndoStep;
 use super::relations::{ObjectFacts, has_status};
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::key_place::{Ephemeral, KeyPlace};
+use super::key_parts::{Ephemeral, KeyPlace};
 use super::relations::{ObjectFacts, UndoAction};
 use super::undo_command::{TARGET_BYTES_MAX, plain_start};
 use super::{ApiClient, KeySelection, PastError, pb};

@@ -11,9 +11,9 @@ use rpc_state::registry::resource_name;
 use rpc_wire::status;
 use tonic::Status;
 
+use super::key_action::UndoStep;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
 
 /// The key of a value; `None` for plaintext.

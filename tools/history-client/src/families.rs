@@ -17,8 +17,8 @@
 use std::collections::HashMap;
 
 use super::KubeRegistry;
+use super::key_action::{UndoStage, UndoStep};
 use super::relations::holds_data;
-use super::steps::{UndoStage, UndoStep};
 
 /// The objects that start pods. One that arrives before its claim or Secret would get an empty one.
 const WORKLOADS: [&str; 8] =

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
 use rpc_state::registry::NAMESPACES;
 
+use super::key_action::UndoStep;
 use super::relations::ObjectFacts;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoKind, UndoScope, pb};
 
 /// Prepares the values of deleted and terminating objects, which are in key order.

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use objects::ReadableValue;
 use rpc_wire::status;
 
+use super::key_action::UndoStep;
 use super::left_out::LeftOutReason;
 use super::relations::text;
 use super::selection::with_prefix;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 /// The key of a record up to its number, and that number. Keys are readable also if Secrets are encrypted.

@@ -9,9 +9,9 @@ use rpc_state::registry::resource_name;
 use serde_json::{Value, json};
 
 use super::definitions::convert_to_served;
+use super::key_action::UndoStep;
 use super::managers::MANAGERS;
 use super::relations::{ObjectFacts, text};
-use super::steps::UndoStep;
 use super::update::{GENERATION, TEMPLATE_GENERATION};
 use super::{KubeRegistry, quoted};
 

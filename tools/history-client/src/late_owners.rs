@@ -14,9 +14,9 @@ use objects::{escaped_line, with_owners_of, without_owners};
 use rpc_state::registry::DEFINITIONS;
 
 use super::client::READS_AT_ONCE;
+use super::key_action::UndoStep;
 use super::managers::signed;
 use super::relations::ObjectFacts;
-use super::steps::UndoStep;
 use super::writing::guarded_put;
 use super::{ApiClient, KeySelection, PastError, SuggestedRetry, UndoPlan};
 

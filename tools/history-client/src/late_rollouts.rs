@@ -14,9 +14,9 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::status;
 
+use super::key_action::{UndoStage, UndoStep};
 use super::left_out::LeftOutReason;
 use super::selection::containing;
-use super::steps::{UndoStage, UndoStep};
 use super::{ApiClient, KubeRegistry, PastError, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use objects::{EncryptionKey, escaped_line};
 
 use super::addresses::UniqueAddress;
-use super::key_place::{Ephemeral, KeyPlace};
+use super::key_parts::{Ephemeral, KeyPlace};
 use super::validation::ApiRefusal;
 use super::{KeySelection, UndoPlan};
 

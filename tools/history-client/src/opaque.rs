@@ -7,10 +7,10 @@ use objects::ReadableValue;
 use rpc_state::registry::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
+use super::key_action::UndoStep;
 use super::left_out::LeftOutReason;
 use super::managers::undo_time;
 use super::relations::{ObjectFacts, OwnerLink, last_change};
-use super::steps::UndoStep;
 use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
 
 /// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use rpc_wire::pb::etcdserverpb::TxnResponse;
 
 use super::client::READS_AT_ONCE;
-use super::steps::{UndoPlan, UndoStep};
+use super::key_action::{UndoPlan, UndoStep};
 use super::writing::guarded_put;
 use super::{ApiClient, KeySelection, KubeRegistry, PastError};
 

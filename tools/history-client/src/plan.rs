@@ -9,10 +9,10 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use super::bookkeeping::is_bookkeeping;
 use super::families::{self, StepGroup};
 use super::findings::{self, KeyFinding};
+use super::key_action::{UndoPlan, UndoStage, UndoStep};
 use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, UndoAction};
 use super::scope::{UndoKind, UndoScope};
-use super::steps::{UndoPlan, UndoStage, UndoStep};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{

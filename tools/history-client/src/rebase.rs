@@ -5,9 +5,9 @@
 use objects::escaped_line;
 use rpc_wire::pb::mvccpb::KeyValue;
 
+use super::key_action::UndoStep;
 use super::merge::reverse_edit;
 use super::relations::ObjectFacts;
-use super::steps::UndoStep;
 use super::update::ObjectUpdate;
 use super::{ApiClient, ChangeStory, PastError, UndoPlan, managers, pb};
 

@@ -11,12 +11,12 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::bookkeeping::are_controllers;
-use super::key_place::Ephemeral;
+use super::key_action::UndoStep;
+use super::key_parts::Ephemeral;
 use super::left_out::LeftOutReason;
 use super::managers::{MANAGERS, UNDO_MANAGER};
 use super::opaque::{OpaqueOwners, identify_owners};
 use super::selection::containing;
-use super::steps::UndoStep;
 use super::{ApiClient, PastError, UndoPlan, UndoScope};
 
 /// What an undo does to a key.

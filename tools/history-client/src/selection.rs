@@ -5,7 +5,7 @@ use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
-use super::key_place::Ephemeral;
+use super::key_parts::Ephemeral;
 use super::{ApiClient, PastError, one_key, pb, when};
 
 /// A set of keys. The server gets `keys`, and `has` sorts its answer out.

@@ -3,8 +3,8 @@
 use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 
+use super::key_action::UndoStep;
 use super::selection::with_prefix;
-use super::steps::UndoStep;
 use super::{Deletions, KeySelection, RevisionSet};
 
 /// No command names a longer key.

@@ -12,8 +12,8 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use tokio::time::{Instant, sleep};
 
 use super::bookkeeping::{is_aggregated, is_bookkeeping, is_taint, manual_taints};
+use super::key_action::UndoStep;
 use super::relations::{ObjectFacts, has_status};
-use super::steps::UndoStep;
 use super::{ApiClient, KeySelection, KubeRegistry, PastError, SuggestedRetry, UndoPlan, own_revisions, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use rpc_wire::pb::etcdserverpb as etcd;
 use rpc_wire::status;
 
 use super::families::FamilyRank;
-use super::steps::{UndoPlan, UndoStage, UndoStep};
+use super::key_action::{UndoPlan, UndoStage, UndoStep};
 use super::{ApiClient, PastError};
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.

@@ -11,8 +11,8 @@ use tools_history_client::{ApiClient, KeySelection, PastError, pb};
 
 use super::bulk_restore::{ChangesUndo, NamespaceRestore};
 use super::json_forms::KeyId;
+use super::user::{KeyScope, PageVisitor};
 use super::values::VersionStyle;
-use super::visitor::{KeyScope, PageVisitor};
 use super::work::PageTurn;
 use super::{PageServer, activity, changes, feed, key_restore, listings, overview, values};
 

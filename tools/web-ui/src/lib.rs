@@ -16,8 +16,8 @@ mod registry;
 mod restore_outcome;
 mod secret_text;
 mod trends;
+mod user;
 mod values;
-mod visitor;
 mod work;
 
 use std::convert::Infallible;

@@ -11,7 +11,7 @@ use tools_history_client::{ApiClient, PastError, pb};
 
 use super::PageServer;
 use super::json_forms::moment;
-use super::visitor::PageVisitor;
+use super::user::PageVisitor;
 
 pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {
     let members = server.node.roll_call().await;

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tools_history_client::{pb, when};
 
 use super::feed;
-use super::picture::{self, Room};
+use super::render::{self, Room};
 use super::terminal::{Terminal, typed_keys};
 use super::view::{self, GROUPINGS};
 use crate::client::Client;
@@ -102,7 +102,7 @@ fn draw(terminal: &Terminal, shown: &Shown) {
         Ok(time) => format!("\x1b[2m{:.width$}\x1b[m", format!("{time}  {KEYS_HELP}")),
         Err(why) => format!("\x1b[1;31m{:.width$}\x1b[m", format!("out of date, trying again: {why}")),
     };
-    terminal.draw(&picture::lines(&shown.table, &shown.request, room), &footer);
+    terminal.draw(&render::lines(&shown.table, &shown.request, room), &footer);
 }
 
 /// False if the key means nothing.

@@ -2,7 +2,7 @@
 
 mod feed;
 mod live;
-mod picture;
+mod render;
 mod terminal;
 mod view;
 
@@ -20,7 +20,7 @@ use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};
 use crate::console::print;
 use crate::error::{CommandError, note};
-use picture::Room;
+use render::Room;
 use view::{GROUPINGS, ORDERS};
 
 /// The pause between two questions while `--once` waits for sizes.
@@ -99,7 +99,7 @@ pub(crate) fn run(args: &TopArgs) -> Result<(), CommandError> {
         let text = if is_json {
             escaped_json(&top_json(table), false)
         } else {
-            picture::lines(table, &request, Room::UNLIMITED).join("\n")
+            render::lines(table, &request, Room::UNLIMITED).join("\n")
         };
         print(text)
     };

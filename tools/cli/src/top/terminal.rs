@@ -8,7 +8,7 @@ use std::io::{IsTerminal, Read, Write, stdin, stdout};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 
-use super::picture::Room;
+use super::render::Room;
 
 /// The second screen, no cursor, and no wrapping of long lines; and the way back.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
