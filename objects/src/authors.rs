@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use crate::changes::PathStep;
+use crate::changes::PathSegment;
 
 /// Kubernetes selects the items of a list by one set of a few short fields. Selectors beyond these limits name nobody.
 const SELECTOR_BYTES_MAX: usize = 4096;
@@ -73,15 +73,15 @@ impl<'a> InnerClaims<'a> {
         let json = selector.strip_prefix("k:").filter(|json| json.len() <= SELECTOR_BYTES_MAX)?;
         let fields = serde_json::from_str::<Map<_, _>>(json).ok().filter(|fields| fields.values().all(is_scalar))?;
         let (names, values): (Vec<_>, Vec<_>) = fields.into_iter().unzip();
-        let has_room = self.items.len() < SELECTOR_SHAPES_MAX || self.items.contains_key(&names);
-        has_room.then(|| self.items.entry(names).or_default().entry(values).or_default())
+        let has_capacity = self.items.len() < SELECTOR_SHAPES_MAX || self.items.contains_key(&names);
+        has_capacity.then(|| self.items.entry(names).or_default().entry(values).or_default())
     }
 
     /// Removes the claims on one part. Of two items that a selector means, the first gets them.
-    pub(crate) fn take(&mut self, step: &PathStep<'_>) -> PathClaims<'a> {
-        let claims = match step {
-            PathStep::Field(name) => self.fields.remove(*name).unwrap_or_default(),
-            PathStep::Item(_, item) => {
+    pub(crate) fn take(&mut self, segment: &PathSegment<'_>) -> PathClaims<'a> {
+        let claims = match segment {
+            PathSegment::Field(name) => self.fields.remove(*name).unwrap_or_default(),
+            PathSegment::Item(_, item) => {
                 let value = |name: &String| item.get(name).filter(|value| is_scalar(value)).cloned();
                 let selected = self.items.iter_mut().filter_map(|(names, by_values)| {
                     by_values.remove(&names.iter().map(value).collect::<Option<Vec<_>>>()?)

@@ -12,7 +12,7 @@ use crate::text::{escaped_json, escaped_line, escaped_text};
 use crate::value::ReadableValue;
 
 /// These only repeat other changes, and are shown only if there are none.
-const ECHOES: [&str; 2] =
+const DERIVED_FIELDS: [&str; 2] =
     ["metadata.generation", "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration"];
 /// The bytes in memory of a changed field, without its path and its values.
 const FIELD_BYTES: usize = 256;
@@ -38,7 +38,7 @@ pub struct ValueChanges {
 }
 
 /// A step into a value: a field, or an item of a list with its label.
-pub(crate) enum PathStep<'a> {
+pub(crate) enum PathSegment<'a> {
     Field(&'a str),
     Item(String, &'a Value),
 }
@@ -58,8 +58,8 @@ impl ValueChanges {
             }
         }
         let Some(new) = new.object() else { return changes };
-        if changes.fields.iter().any(|field| !ECHOES.contains(&field.path.as_str())) {
-            changes.fields.retain(|field| !ECHOES.contains(&field.path.as_str()));
+        if changes.fields.iter().any(|field| !DERIVED_FIELDS.contains(&field.path.as_str())) {
+            changes.fields.retain(|field| !DERIVED_FIELDS.contains(&field.path.as_str()));
         }
         if changes.authors.is_empty() {
             changes.authors.extend(authors::only_active(old.and_then(ReadableValue::object), new));
@@ -78,7 +78,7 @@ impl ValueChanges {
 
 /// A walk through two values.
 struct Comparison<'a> {
-    path: Vec<PathStep<'a>>,
+    path: Vec<PathSegment<'a>>,
     skips_managers: bool,
     allowance: Allowance,
     fields: Vec<FieldChange>,
@@ -111,28 +111,29 @@ impl<'a> Comparison<'a> {
     }
 
     fn compare(&mut self, old: Option<&'a Value>, new: Option<&'a Value>, claims: &PathClaims<'_>) {
-        let is_managers = matches!(self.path[..], [PathStep::Field("metadata"), PathStep::Field("managedFields")]);
+        let is_managers =
+            matches!(self.path[..], [PathSegment::Field("metadata"), PathSegment::Field("managedFields")]);
         if is_managers && self.skips_managers || old == new {
             return;
         }
         let inner = inner_pairs(old, new);
         if inner.is_empty() {
             self.owners.extend(claims.owner().filter(|_| new.is_some() && !self.path.is_empty()));
-            return self.note(old, new);
+            return self.record(old, new);
         }
         let mut claims = claims.inner();
-        for (step, old, new) in inner {
-            let claims = claims.take(&step);
-            self.path.push(step);
+        for (segment, old, new) in inner {
+            let claims = claims.take(&segment);
+            self.path.push(segment);
             self.compare(old, new, &claims);
             self.path.pop();
         }
     }
 
-    fn note(&mut self, old: Option<&Value>, new: Option<&Value>) {
-        let parts = self.path.iter().enumerate().flat_map(|(depth, step)| match step {
-            PathStep::Field(name) => [if depth == 0 { "" } else { "." }, *name, ""],
-            PathStep::Item(label, _) => ["[", label.as_str(), "]"],
+    fn record(&mut self, old: Option<&Value>, new: Option<&Value>) {
+        let parts = self.path.iter().enumerate().flat_map(|(depth, segment)| match segment {
+            PathSegment::Field(name) => [if depth == 0 { "" } else { "." }, *name, ""],
+            PathSegment::Item(label, _) => ["[", label.as_str(), "]"],
         });
         let allowance = &mut self.allowance;
         if self.more > 0 || allowance.spend(FIELD_BYTES + parts.clone().map(str::len).sum::<usize>()).is_none() {
@@ -153,12 +154,12 @@ fn summary(value: &Value) -> Value {
 fn inner_pairs<'a>(
     old: Option<&'a Value>,
     new: Option<&'a Value>,
-) -> Vec<(PathStep<'a>, Option<&'a Value>, Option<&'a Value>)> {
+) -> Vec<(PathSegment<'a>, Option<&'a Value>, Option<&'a Value>)> {
     let both = || old.into_iter().chain(new);
     if both().all(Value::is_object) {
         let names: BTreeSet<&String> = both().filter_map(Value::as_object).flat_map(|fields| fields.keys()).collect();
         let get = |value: Option<&'a Value>, name| value?.get(name);
-        return names.into_iter().map(|name| (PathStep::Field(name), get(old, name), get(new, name))).collect();
+        return names.into_iter().map(|name| (PathSegment::Field(name), get(old, name), get(new, name))).collect();
     }
     if !both().all(|value| value.as_array().is_some_and(|items| items.iter().all(Value::is_object))) {
         return Vec::new();
@@ -167,27 +168,27 @@ fn inner_pairs<'a>(
     let labels = ["name", "type"].into_iter().find_map(|field| labels(old, new, field));
     let numbers = || (0..old.len().max(new.len())).map(|nth| (nth.to_string(), [old.get(nth), new.get(nth)])).collect();
     let pairs = labels.unwrap_or_else(numbers).into_iter();
-    pairs.filter_map(|(label, [old, new])| Some((PathStep::Item(label, new.or(old)?), old, new))).collect()
+    pairs.filter_map(|(label, [old, new])| Some((PathSegment::Item(label, new.or(old)?), old, new))).collect()
 }
 
 type LabelledPair<'a> = (String, [Option<&'a Value>; 2]);
 
 /// Pairs items by a field. `None` unless all have their own text there, and keep their order: order can matter.
 fn labels<'a>(old: &'a [Value], new: &'a [Value], field: &str) -> Option<Vec<LabelledPair<'a>>> {
-    let mut places = BTreeMap::<&str, [Option<usize>; 2]>::new();
+    let mut indexes = BTreeMap::<&str, [Option<usize>; 2]>::new();
     for (side, items) in [old, new].into_iter().enumerate() {
         for (nth, item) in items.iter().enumerate() {
-            if places.entry(stored_string(item.get(field)?)?).or_default().get_mut(side)?.replace(nth).is_some() {
+            if indexes.entry(stored_string(item.get(field)?)?).or_default().get_mut(side)?.replace(nth).is_some() {
                 return None;
             }
         }
     }
-    let moves: BTreeMap<usize, usize> = places.values().filter_map(|[old, new]| old.zip(*new)).collect();
+    let moves: BTreeMap<usize, usize> = indexes.values().filter_map(|[old, new]| old.zip(*new)).collect();
     let pair = |[was, is]: [Option<usize>; 2]| [was.and_then(|nth| old.get(nth)), is.and_then(|nth| new.get(nth))];
     moves
         .values()
         .is_sorted()
-        .then(|| places.into_iter().map(|(label, places)| (label.to_owned(), pair(places))).collect())
+        .then(|| indexes.into_iter().map(|(label, indexes)| (label.to_owned(), pair(indexes))).collect())
 }
 
 impl FieldChange {

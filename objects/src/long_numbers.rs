@@ -22,18 +22,18 @@ static MARK: LazyLock<String> = LazyLock::new(|| format!("number-{:016x}:", Rand
 pub(crate) fn marked<'a>(json: &'a [u8], allowance: &mut Allowance) -> Option<Cow<'a, [u8]>> {
     let mut out = Vec::new();
     let mut copied = 0;
-    for place in numbers(json) {
-        let number = json.get(place.clone())?;
+    for span in numbers(json) {
+        let number = json.get(span.clone())?;
         if !str::from_utf8(number).is_ok_and(would_be_rounded) {
             continue;
         }
 
         // Once in the text, and once in the tree.
         allowance.spend(2 * (MARK.len() + number.len()))?;
-        for part in [json.get(copied..place.start)?, b"\"", MARK.as_bytes(), number, b"\""] {
+        for part in [json.get(copied..span.start)?, b"\"", MARK.as_bytes(), number, b"\""] {
             out.extend_from_slice(part);
         }
-        copied = place.end;
+        copied = span.end;
     }
     if out.is_empty() {
         return Some(Cow::Borrowed(json));

@@ -131,7 +131,7 @@ fn with_plain_switches(command: &Command, words: &[String]) -> Vec<String> {
     for word in words {
         let (name, value) = word.split_once('=').unwrap_or_default();
         let switch = spellings.iter().find(|known| known.iter().any(|spelling| spelling == name));
-        match switch.zip(truth(value)) {
+        match switch.zip(parse_bool(value)) {
             Some((known, is_on)) => {
                 plain.retain(|earlier| !known.contains(earlier));
                 if is_on {
@@ -144,7 +144,7 @@ fn with_plain_switches(command: &Command, words: &[String]) -> Vec<String> {
     plain
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use objects::escaped_line;
 use tonic::Status;
-use tools_history_client::PastError;
+use tools_history_client::ClientError;
 
 /// The exit code of a command line that is not understood.
 const USAGE: u8 = 2;
@@ -31,7 +31,7 @@ pub(crate) enum CommandError {
     Usage(String),
     /// A call failed. `Client::explain` adds the endpoint and the next step.
     #[error("{0}")]
-    Call(PastError),
+    Call(ClientError),
     #[error(transparent)]
     Storage(#[from] storage::Error),
     #[error("{0}; the write may or may not have been applied")]
@@ -107,8 +107,8 @@ impl From<&str> for CommandError {
     }
 }
 
-impl From<PastError> for CommandError {
-    fn from(error: PastError) -> CommandError {
+impl From<ClientError> for CommandError {
+    fn from(error: ClientError) -> CommandError {
         CommandError::Call(error)
     }
 }

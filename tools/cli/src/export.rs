@@ -30,8 +30,8 @@ pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir }: &ExportCommand) -
     let begun = Instant::now();
     let (mut stream, member_log) = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
     let info = snapshot_file::write(file, move |append| {
-        while let Some(piece) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
-            append(&piece)?;
+        while let Some(chunk) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
+            append(&chunk)?;
         }
         Ok(())
     })?;

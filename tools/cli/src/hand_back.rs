@@ -15,7 +15,7 @@ use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
-use tools_migrate::{EtcdFounding, WAL_FOLDER, mount_point_obstacle};
+use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 
 use super::{export, verify};
 use crate::error::CommandError;
@@ -77,7 +77,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
 
     // root may run the command for an etcd that is another user.
     if rustix::process::geteuid().is_root() {
-        owned_by_etcd(dir, &source).and_then(|owned| give_to(&new_folder, &owned)).map_err(failure)?;
+        owned_by_etcd(dir, &source).and_then(|owned| chown_tree(&new_folder, &owned)).map_err(failure)?;
     }
     hand_back.install().map_err(failure)?;
 
@@ -89,12 +89,12 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
 
 /// The flag is required if the adopted etcd had it: etcd would apply its old log to the new database file.
 fn wal_dir<'a>(args: &'a HandBackArgs, source: &Path) -> Result<Option<&'a PathBuf>, CommandError> {
-    let noted = DirectoryNote(Entry::EtcdWalDir).read(source)?;
-    match (args.wal_dir.as_ref(), noted) {
+    let recorded = DirectoryNote(Entry::EtcdWalDir).read(source)?;
+    match (args.wal_dir.as_ref(), recorded) {
         (Some(given), _) if !given.is_dir() => Err(format!("--wal-dir: {} is no folder", given.display()).into()),
-        (None, Some(noted)) => Err(format!(
+        (None, Some(recorded)) => Err(format!(
             "etcd had its log in {}; give that folder as --wal-dir, and start etcd with the same flag",
-            noted.trim_end()
+            recorded.trim_end()
         )
         .into()),
         (given, _) => Ok(given),
@@ -116,7 +116,7 @@ fn replace_log(wal_dir: &Path, new_log: &Path) -> io::Result<()> {
         let copy = wal_dir.join(entry.file_name());
         fs::copy(entry.path(), &copy)?;
         if rustix::process::geteuid().is_root() {
-            give_to(&copy, &fs::metadata(wal_dir)?)?;
+            chown_tree(&copy, &fs::metadata(wal_dir)?)?;
         }
         File::open(&copy)?.sync_all()?;
     }
@@ -143,7 +143,7 @@ fn single_row(args: &HandBackArgs, source: &Path) -> Result<MemberRow, CommandEr
 /// The data and the members of a directory that no server has open.
 struct OwnData {
     state: SnapshotStream,
-    founding: EtcdFounding,
+    bootstrap: EtcdBootstrap,
     /// Only a member has one.
     log: Option<StoppedLog>,
 }
@@ -155,7 +155,7 @@ impl OwnData {
             let state = SnapshotStream::of_directory(dir, &environment)?;
             let (cluster, member) = state.ids();
             let table = MemberTable { members: [(member, single_row)].into(), ..MemberTable::default() };
-            return Ok(OwnData { state, founding: EtcdFounding { cluster, member, table }, log: None });
+            return Ok(OwnData { state, bootstrap: EtcdBootstrap { cluster, member, table }, log: None });
         };
         let (cluster, member) = stopped.ids();
         let table = RaftStore::open(stopped.records()?)?.newest_table();
@@ -164,27 +164,27 @@ impl OwnData {
             return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
         }
         let log = Some(StoppedLog::apply_to(&mut stopped)?);
-        Ok(OwnData { state: stopped.snapshot(), founding: EtcdFounding { cluster, member, table }, log })
+        Ok(OwnData { state: stopped.snapshot(), bootstrap: EtcdBootstrap { cluster, member, table }, log })
     }
 
-    /// Writes etcd's folder into the workshop, and answers the figures for the summary.
-    fn write(self, workshop: &Path, snapshot: Option<&PathBuf>) -> Result<String, Error> {
-        let OwnData { state: own_state, founding, log } = self;
+    /// Writes etcd's folder into the staging_dir, and answers the figures for the summary.
+    fn write(self, staging_dir: &Path, snapshot: Option<&PathBuf>) -> Result<String, Error> {
+        let OwnData { state: own_state, bootstrap, log } = self;
         let state = match snapshot {
-            Some(file) => state_of_snapshot(file, &workshop.join("snapshot"), own_state.revision().0)?,
+            Some(file) => state_of_snapshot(file, &staging_dir.join("snapshot"), own_state.revision().0)?,
             None => own_state,
         };
-        check_room(workshop, state.remaining_bytes())?;
+        check_space(staging_dir, state.remaining_bytes())?;
 
-        let (info, cluster) = founding.write(&Entry::EtcdMember.path(workshop), state)?;
+        let (info, cluster) = bootstrap.write(&Entry::EtcdMember.path(staging_dir), state)?;
         export::name_quota_for(&info);
-        let members = founding.table.members.len();
+        let members = bootstrap.table.members.len();
         if members > 1 && snapshot.is_none() {
             eprintln!(
                 "sternpost: before etcd starts, make sure that all {members} members have printed the same cluster="
             );
         }
-        if let Some(own) = founding.table.members.get(&founding.member).filter(|_| log.is_none()) {
+        if let Some(own) = bootstrap.table.members.get(&bootstrap.member).filter(|_| log.is_none()) {
             let urls = own.peer_urls.join(",");
             eprintln!("sternpost: etcd will list this node at {urls}; --initial-advertise-peer-urls sets that");
         }
@@ -193,10 +193,10 @@ impl OwnData {
     }
 }
 
-/// Refuses to begin a database file that would not fit into `place`, which need not exist.
-fn check_room(place: &Path, file_bytes: u64) -> Result<(), Error> {
+/// Refuses to begin a database file that would not fit into `target`, which need not exist.
+fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
     let needed = file_bytes + SPARE_BYTES;
-    match place.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
+    match target.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
         Some(volume) if volume.free < needed => Err(Error::Io {
             doing: "writing etcd's folder".to_owned(),
             reason: format!(
@@ -218,7 +218,7 @@ fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<S
     if revision < own_revision {
         eprintln!("sternpost: warning: the snapshot has revision {revision}, and this directory has {own_revision}");
     }
-    check_room(scratch, file.info().size_bytes)?;
+    check_space(scratch, file.info().size_bytes)?;
     file.restore(scratch, 0, &Options::for_directory(&RealFs, scratch), &environment)?;
     SnapshotStream::of_directory(scratch, &environment)
 }
@@ -234,7 +234,7 @@ fn owned_by_etcd(dir: &Path, source: &Path) -> io::Result<fs::Metadata> {
 }
 
 /// Gives a tree to the owner of another file.
-fn give_to(path: &Path, owned: &fs::Metadata) -> io::Result<()> {
+fn chown_tree(path: &Path, owned: &fs::Metadata) -> io::Result<()> {
     lchown(path, Some(owned.uid()), Some(owned.gid()))?;
-    if path.is_dir() { fs::read_dir(path)?.try_for_each(|entry| give_to(&entry?.path(), owned)) } else { Ok(()) }
+    if path.is_dir() { fs::read_dir(path)?.try_for_each(|entry| chown_tree(&entry?.path(), owned)) } else { Ok(()) }
 }

@@ -205,7 +205,7 @@ async fn renew_through_outage(
         let sent = Instant::now();
         match client::within(answer_timeout, renew(client, id)).await {
             Ok(renewal) => {
-                client.note_answer(renewal.header.as_ref())?;
+                client.record_answer(renewal.header.as_ref())?;
                 return Ok((sent, renewal));
             }
             Err(refusal) => client.recover(refusal).await?,

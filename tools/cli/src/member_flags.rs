@@ -34,8 +34,8 @@ pub(super) struct MemberFlags {
 impl MemberFlags {
     /// The member that the flags describe; `None` for a single node.
     pub(super) fn seat(&self) -> Result<Option<Seat>, CommandError> {
-        let founders = founders(self.initial_cluster.as_deref().unwrap_or_default())?;
-        if founders.is_empty() {
+        let initial_members = initial_members(self.initial_cluster.as_deref().unwrap_or_default())?;
+        if initial_members.is_empty() {
             return Ok(None);
         }
 
@@ -43,8 +43,8 @@ impl MemberFlags {
         let mut advertised: Vec<String> = items(listed).map(str::to_owned).collect();
         advertised.sort();
         let advertised = (!advertised.is_empty()).then_some(advertised.as_slice());
-        let member = Seat::among(&founders, &self.name, advertised, &self.initial_cluster_token)?;
-        Ok((founders.len() > 1).then_some(member))
+        let member = Seat::among(&initial_members, &self.name, advertised, &self.initial_cluster_token)?;
+        Ok((initial_members.len() > 1).then_some(member))
     }
 }
 
@@ -57,8 +57,8 @@ pub(super) fn finish(member: &Seat, dir: &Path) -> Result<String, CommandError> 
 }
 
 /// The sorted peer URLs of each name.
-fn founders(list: &str) -> Result<BTreeMap<String, Vec<String>>, CommandError> {
-    let mut founders: BTreeMap<String, Vec<String>> = BTreeMap::new();
+fn initial_members(list: &str) -> Result<BTreeMap<String, Vec<String>>, CommandError> {
+    let mut initial_members: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for pair in items(list) {
         let (name, url) = pair.split_once('=').ok_or_else(|| format!("--initial-cluster: {pair:?} is not NAME=URL"))?;
@@ -68,10 +68,10 @@ fn founders(list: &str) -> Result<BTreeMap<String, Vec<String>>, CommandError> {
                 format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380").into()
             );
         }
-        founders.entry(name.trim().to_owned()).or_default().push(url.to_owned());
+        initial_members.entry(name.trim().to_owned()).or_default().push(url.to_owned());
     }
-    founders.values_mut().for_each(|urls| urls.sort());
-    Ok(founders)
+    initial_members.values_mut().for_each(|urls| urls.sort());
+    Ok(initial_members)
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {

@@ -20,10 +20,10 @@ impl ProgressLine {
     }
 
     pub(super) fn show(&mut self, done: usize, all: Option<usize>) {
-        let (step, end) = if self.is_terminal { (TERMINAL_ITEMS, '\r') } else { (FILE_ITEMS, '\n') };
+        let (interval, end) = if self.is_terminal { (TERMINAL_ITEMS, '\r') } else { (FILE_ITEMS, '\n') };
         // A file gets a hundred lines at most.
-        let step = if self.is_terminal { step } else { step.max(all.unwrap_or_default() / 100) };
-        if done >= self.shown + step {
+        let interval = if self.is_terminal { interval } else { interval.max(all.unwrap_or_default() / 100) };
+        if done >= self.shown + interval {
             self.shown = done;
             let of = all.map(|all| format!(" of {all}")).unwrap_or_default();
             // A closed stderr must not stop the command.

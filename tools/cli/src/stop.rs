@@ -43,11 +43,11 @@ impl Stop {
 
     /// Prints the reason and gives the exit code.
     pub fn report(self) -> ExitCode {
-        self.report_to(|complaint| eprintln!("{complaint}"))
+        self.report_to(|message| eprintln!("{message}"))
     }
 
-    /// Like `report`, but passes error messages to `complain`.
-    pub fn report_to(self, complain: impl FnOnce(&str)) -> ExitCode {
+    /// Like `report`, but passes error messages to `print_error`.
+    pub fn report_to(self, print_error: impl FnOnce(&str)) -> ExitCode {
         match self {
             Stop::Print(text) if text.is_empty() => ExitCode::SUCCESS,
             Stop::Print(text) => {
@@ -56,11 +56,11 @@ impl Stop {
                 ExitCode::SUCCESS
             }
             Stop::Usage(text) => {
-                complain(text.trim_end());
+                print_error(text.trim_end());
                 ExitCode::from(2)
             }
             Stop::Refused(text) => {
-                complain(text.trim_end());
+                print_error(text.trim_end());
                 ExitCode::FAILURE
             }
         }

@@ -54,8 +54,8 @@ fn verify(dir: &Path) -> Result<String, CommandError> {
     if report.damage.is_empty() {
         return Ok(format!("sound {line}"));
     }
-    let damage: Vec<String> = report.damage.iter().map(ToString::to_string).collect();
-    Err(format!("{}; {} ({line})", damage.join("; "), next_step(dir)).into())
+    let corruption: Vec<String> = report.damage.iter().map(ToString::to_string).collect();
+    Err(format!("{}; {} ({line})", corruption.join("; "), next_step(dir)).into())
 }
 
 /// The text of an error, and for damage also what to do about it.

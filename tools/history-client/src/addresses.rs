@@ -13,10 +13,10 @@ use serde_json::Value;
 use tonic::Status;
 
 use super::findings::detached;
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
-use super::{ApiClient, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, ClientError, UndoPlan, UndoScope};
 
 const SERVICES: &str = "services/specs";
 const NODES: &str = "minions";
@@ -55,7 +55,7 @@ fn addresses(stored: Option<&Bytes>) -> Vec<UniqueAddress> {
 }
 
 /// A Service or Node that the plan writes.
-struct PlannedHolder {
+struct PlannedAddressUser {
     key: Bytes,
     /// The addresses that it has now, and those after the step.
     present: Vec<UniqueAddress>,
@@ -64,7 +64,7 @@ struct PlannedHolder {
 
 /// The Services or Nodes with which a plan has compared its own.
 #[derive(Debug)]
-pub(super) struct CheckedHolders {
+pub(super) struct CheckedAddressUsers {
     prefix: Bytes,
     revision: i64,
 }
@@ -74,7 +74,7 @@ pub(super) async fn withhold_clashes(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     withhold_in(SERVICES, client, scope, plan).await?;
     withhold_in(NODES, client, scope, plan).await
 }
@@ -84,15 +84,16 @@ async fn withhold_in(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let (what, kind) =
         if folder == NODES { ("pod ranges", "Nodes") } else { ("cluster IPs and node ports", "Services") };
     let registry = &scope.selection.registry;
-    let mut steps: Vec<&UndoStep> = plan.steps.iter().filter(|step| registry.folder(&step.key) == folder).collect();
+    let mut actions: Vec<&KeyAction> =
+        plan.actions.iter().filter(|action| registry.folder(&action.key) == folder).collect();
     // Of two restored Services, the one that had the address last gets it.
-    steps.sort_by_key(|step| Reverse(step.as_of));
-    let services: Vec<PlannedHolder> = steps.iter().copied().map(PlannedHolder::of).collect();
-    if steps.iter().any(|step| step.facts.is_sealed) {
+    actions.sort_by_key(|action| Reverse(action.as_of));
+    let services: Vec<PlannedAddressUser> = actions.iter().copied().map(PlannedAddressUser::of).collect();
+    if actions.iter().any(|action| action.facts.is_opaque) {
         plan.notes.push(format!(
             "the {what} of {kind} that cannot be read are not checked: look for duplicates with kubectl"
         ));
@@ -101,7 +102,7 @@ async fn withhold_in(
         return Ok(());
     }
 
-    let holders = match other_holders(folder, client, scope, &services).await {
+    let address_users = match other_address_users(folder, client, scope, &services).await {
         Err(refusal) if status::denies_permission(&refusal) => {
             plan.notes.push(format!("{what} are not checked: that needs the right to read all {kind}"));
             return Ok(());
@@ -109,21 +110,22 @@ async fn withhold_in(
         found => found?,
     };
 
-    let reason = |(address, holder): &(UniqueAddress, Bytes)| {
+    let reason = |(address, address_user): &(UniqueAddress, Bytes)| {
         let name =
-            registry.parse(holder).map(|service| [service.namespace.unwrap_or_default(), service.name].join("/"));
+            registry.parse(address_user).map(|service| [service.namespace.unwrap_or_default(), service.name].join("/"));
         LeftOutReason::AddressTaken(address.clone(), escaped_line(name.unwrap_or_default().trim_start_matches('/')))
     };
-    let clashes = clashes(&services, &holders);
+    let clashes = clashes(&services, &address_users);
     if !scope.force {
-        plan.leave_out(|step| clashes.get(&step.key).map(reason));
-        plan.checked_holders.push(CheckedHolders { prefix: registry.key(folder, ""), revision: scope.now });
+        plan.leave_out(|action| clashes.get(&action.key).map(reason));
+        plan.checked_address_users.push(CheckedAddressUsers { prefix: registry.key(folder, ""), revision: scope.now });
         return Ok(());
     }
 
     for service in &services {
-        if let Some((address, holder)) = clashes.get(&service.key) {
-            plan.warnings.push((service.key.clone(), format!("it shares its {address} with {}", escaped_line(holder))));
+        if let Some((address, address_user)) = clashes.get(&service.key) {
+            plan.warnings
+                .push((service.key.clone(), format!("it shares its {address} with {}", escaped_line(address_user))));
         }
     }
     Ok(())
@@ -131,23 +133,27 @@ async fn withhold_in(
 
 impl UndoPlan {
     /// Fails if a Service that was written since the plan holds an address that one of the `next` steps gains.
-    pub(super) async fn check_addresses_again(&self, client: &ApiClient, next: &[UndoStep]) -> Result<(), PastError> {
-        for checked in &self.checked_holders {
-            self.check_holders_again(client, checked, next).await?;
+    pub(super) async fn check_addresses_again(
+        &self,
+        client: &ApiClient,
+        next: &[KeyAction],
+    ) -> Result<(), ClientError> {
+        for checked in &self.checked_address_users {
+            self.check_address_users_again(client, checked, next).await?;
         }
         Ok(())
     }
 
-    async fn check_holders_again(
+    async fn check_address_users_again(
         &self,
         client: &ApiClient,
-        checked: &CheckedHolders,
-        next: &[UndoStep],
-    ) -> Result<(), PastError> {
+        checked: &CheckedAddressUsers,
+        next: &[KeyAction],
+    ) -> Result<(), ClientError> {
         let mut wanted = HashMap::new();
-        for step in next.iter().filter(|step| step.key.starts_with(&checked.prefix)) {
-            let service = PlannedHolder::of(step);
-            wanted.extend(service.gained().map(|address| (address.clone(), step.key.clone())));
+        for action in next.iter().filter(|action| action.key.starts_with(&checked.prefix)) {
+            let service = PlannedAddressUser::of(action);
+            wanted.extend(service.gained().map(|address| (address.clone(), action.key.clone())));
         }
         if wanted.is_empty() {
             return Ok(());
@@ -161,16 +167,18 @@ impl UndoPlan {
             }
         }
         // The plan's own Services have their guards.
-        for step in &self.steps {
-            newer.remove(&step.key);
+        for action in &self.actions {
+            newer.remove(&action.key);
         }
 
-        for holder in newer {
-            let value = client.get(holder.clone(), 0).await?.map(|version| version.value);
+        for address_user in newer {
+            let value = client.get(address_user.clone(), 0).await?.map(|version| version.value);
             for address in addresses(value.as_ref()) {
                 if let Some(key) = wanted.get(&address) {
-                    let [key, holder] = [escaped_line(key), escaped_line(&holder)];
-                    return Err(format!("{holder} has taken the {address} of {key} since the plan was made").into());
+                    let [key, address_user] = [escaped_line(key), escaped_line(&address_user)];
+                    return Err(
+                        format!("{address_user} has taken the {address} of {key} since the plan was made").into()
+                    );
                 }
             }
         }
@@ -178,12 +186,12 @@ impl UndoPlan {
     }
 }
 
-impl PlannedHolder {
-    fn of(step: &UndoStep) -> PlannedHolder {
-        PlannedHolder {
-            key: step.key.clone(),
-            present: addresses(step.replaced.as_ref()),
-            planned: addresses(step.value.as_ref()),
+impl PlannedAddressUser {
+    fn of(action: &KeyAction) -> PlannedAddressUser {
+        PlannedAddressUser {
+            key: action.key.clone(),
+            present: addresses(action.replaced.as_ref()),
+            planned: addresses(action.value.as_ref()),
         }
     }
 
@@ -193,40 +201,41 @@ impl PlannedHolder {
 }
 
 /// The living Services outside the plan that hold one of its addresses.
-async fn other_holders(
+async fn other_address_users(
     folder: &str,
     client: &ApiClient,
     scope: &UndoScope,
-    services: &[PlannedHolder],
+    services: &[PlannedAddressUser],
 ) -> Result<HashMap<UniqueAddress, Bytes>, Status> {
     let planned: HashSet<&Bytes> = services.iter().map(|service| &service.key).collect();
-    let wanted: HashSet<&UniqueAddress> = services.iter().flat_map(PlannedHolder::gained).collect();
+    let wanted: HashSet<&UniqueAddress> = services.iter().flat_map(PlannedAddressUser::gained).collect();
 
-    let mut holders = HashMap::new();
+    let mut address_users = HashMap::new();
     let mut living = client.range(with_prefix(scope.selection.registry.key(folder, "")), scope.now).await?;
     while let Some(change) = living.next().await? {
         for address in addresses(change.after.as_ref().map(|version| &version.value)) {
             if wanted.contains(&address) && !planned.contains(&change.key) {
-                holders.insert(address, detached(&change.key));
+                address_users.insert(address, detached(&change.key));
             }
         }
     }
-    Ok(holders)
+    Ok(address_users)
 }
 
 /// The Services that cannot be written, each with an address and the key of its holder. A withheld Service keeps the
 /// addresses that the plan would have freed, so the search repeats until it finds no further one.
 fn clashes(
-    services: &[PlannedHolder],
+    services: &[PlannedAddressUser],
     others: &HashMap<UniqueAddress, Bytes>,
 ) -> HashMap<Bytes, (UniqueAddress, Bytes)> {
     let mut clashes = HashMap::new();
     loop {
-        let mut holders = others.clone();
+        let mut address_users = others.clone();
         for service in services {
             let stays =
                 |address: &&UniqueAddress| clashes.contains_key(&service.key) || service.planned.contains(address);
-            holders.extend(service.present.iter().filter(stays).map(|address| (address.clone(), service.key.clone())));
+            address_users
+                .extend(service.present.iter().filter(stays).map(|address| (address.clone(), service.key.clone())));
         }
 
         let known = clashes.len();
@@ -234,9 +243,9 @@ fn clashes(
             if clashes.contains_key(&service.key) {
                 continue;
             }
-            match service.gained().find_map(|address| Some((address.clone(), holders.get(address)?.clone()))) {
+            match service.gained().find_map(|address| Some((address.clone(), address_users.get(address)?.clone()))) {
                 Some(clash) => drop(clashes.insert(service.key.clone(), clash)),
-                None => holders.extend(service.gained().map(|address| (address.clone(), service.key.clone()))),
+                None => address_users.extend(service.gained().map(|address| (address.clone(), service.key.clone()))),
             }
         }
         if clashes.len() == known {

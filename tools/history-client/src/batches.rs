@@ -55,7 +55,7 @@ impl BatchEntry {
             verb if is_marked || verb == "deleted" => WriteKind::Deletion,
             "created" => WriteKind::Creation,
             _ if helm::is_unfinished(key, written) => WriteKind::Progress,
-            _ if ObjectFacts::of(written).is_sealed => WriteKind::OpaqueEdit,
+            _ if ObjectFacts::of(written).is_opaque => WriteKind::OpaqueEdit,
             _ => WriteKind::Edit,
         };
 
@@ -106,9 +106,9 @@ impl ChangeBatches {
     pub fn add(&mut self, entry: BatchEntry) {
         let revision = entry.moment.revision;
         let previous = self.0.last().map_or(0, |batch| batch.last.revision);
-        let place = if revision == previous { self.0.len().checked_sub(1) } else { self.place_of(&entry) };
+        let index = if revision == previous { self.0.len().checked_sub(1) } else { self.index_of(&entry) };
 
-        let mut batch = match place {
+        let mut batch = match index {
             Some(nth) => {
                 let mut batch = self.0.remove(nth);
                 batch.revisions.push(previous, revision);
@@ -134,7 +134,7 @@ impl ChangeBatches {
         self.0.push(batch);
     }
 
-    fn place_of(&self, entry: &BatchEntry) -> Option<usize> {
+    fn index_of(&self, entry: &BatchEntry) -> Option<usize> {
         let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
         let is_running = |batch: &ChangeBatch| batch.pending.is_some() && batch.tool == entry.tool;
         if helm::release_of(&entry.key).is_none()

@@ -6,16 +6,16 @@ use bytes::Bytes;
 use rpc_wire::status;
 
 use super::findings::detached;
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::relations::{CLAIMS, ObjectFacts};
 use super::selection::with_prefix;
-use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
 
 /// The claims in the namespaces of the workloads and custom resources among some steps.
-fn nearby<'a>(scope: &UndoScope, steps: impl Iterator<Item = &'a UndoStep>) -> Vec<pb::Keys> {
+fn nearby<'a>(scope: &UndoScope, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<pb::Keys> {
     let registry = &scope.selection.registry;
-    let namespaces: BTreeSet<&str> = steps
-        .filter_map(|step| registry.parse(&step.key))
+    let namespaces: BTreeSet<&str> = actions
+        .filter_map(|action| registry.parse(&action.key))
         .filter(|object| {
             ["statefulsets", "deployments", "pods"].contains(&object.folder) || object.definition().is_some()
         })
@@ -25,12 +25,16 @@ fn nearby<'a>(scope: &UndoScope, steps: impl Iterator<Item = &'a UndoStep>) -> V
 }
 
 /// Warns of the claims that were deleted since the undone change, as a StatefulSet may do when it scales down.
-pub(super) async fn name_missing(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
-    let mut named: HashSet<Bytes> = plan.steps.iter().map(|step| step.key.clone()).collect();
+pub(super) async fn name_missing(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), ClientError> {
+    let mut named: HashSet<Bytes> = plan.actions.iter().map(|action| action.key.clone()).collect();
     named.extend(plan.warnings.iter().map(|(key, _)| key.clone()));
     named.extend(plan.left_out.iter().map(|(key, _)| key.clone()));
 
-    for keys in nearby(scope, plan.steps.iter().filter(|step| step.value.is_some())) {
+    for keys in nearby(scope, plan.actions.iter().filter(|action| action.value.is_some())) {
         let mut claims = match client.differences_past_corruption(&keys, scope.to, scope.now).await {
             Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => continue,
             claims => claims?,

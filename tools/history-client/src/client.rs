@@ -34,40 +34,42 @@ const PAGE_VERSIONS_MAX: u64 = 256;
 
 /// Why a request has no answer. It prints as one escaped line.
 #[derive(Debug)]
-pub enum PastError {
+pub enum ClientError {
     Refused(Status),
     Other(String),
 }
 
-impl From<Status> for PastError {
-    fn from(status: Status) -> PastError {
-        PastError::Refused(status)
+impl From<Status> for ClientError {
+    fn from(status: Status) -> ClientError {
+        ClientError::Refused(status)
     }
 }
 
-impl From<String> for PastError {
-    fn from(line: String) -> PastError {
-        PastError::Other(line)
+impl From<String> for ClientError {
+    fn from(line: String) -> ClientError {
+        ClientError::Other(line)
     }
 }
 
-impl fmt::Display for PastError {
+impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
-            PastError::Refused(refusal) => match status::floor_in(refusal) {
-                Some(floor) if floor.time_ms == 0 => format!("history begins at revision {}", floor.revision),
-                Some(floor) => format!("history begins at revision {}, {}", floor.revision, when::full(floor.time_ms)),
+            ClientError::Refused(refusal) => match status::floor_in(refusal) {
+                Some(oldest) if oldest.time_ms == 0 => format!("history begins at revision {}", oldest.revision),
+                Some(oldest) => {
+                    format!("history begins at revision {}, {}", oldest.revision, when::full(oldest.time_ms))
+                }
                 None => objects::escaped_line(refusal.message()),
             },
-            PastError::Other(line) => objects::escaped_line(line),
+            ClientError::Other(line) => objects::escaped_line(line),
         })
     }
 }
 
-impl PastError {
+impl ClientError {
     /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
     pub fn remedy(&self) -> Option<&'static str> {
-        let PastError::Refused(refusal) = self else { return None };
+        let ClientError::Refused(refusal) = self else { return None };
         status::is_no_space(refusal).then_some(
             "the store is full (NOSPACE), so free space first: delete from the largest prefix in `sternpost top` and run \
              `sternpost compact`, or raise --quota-backend-bytes; then repeat the undo",
@@ -319,21 +321,21 @@ impl BackwardWalk<'_> {
 
 /// The changes of a streamed answer, one by one.
 pub struct ChangeReader {
-    pieces: Streaming<pb::Changes>,
-    piece: std::vec::IntoIter<pb::Change>,
+    chunks: Streaming<pb::Changes>,
+    chunk: std::vec::IntoIter<pb::Change>,
 }
 
 impl ChangeReader {
-    fn new(pieces: Streaming<pb::Changes>) -> ChangeReader {
-        ChangeReader { pieces, piece: Vec::new().into_iter() }
+    fn new(chunks: Streaming<pb::Changes>) -> ChangeReader {
+        ChangeReader { chunks, chunk: Vec::new().into_iter() }
     }
 
     pub async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
-        while self.piece.len() == 0 {
-            let Some(piece) = self.pieces.message().await? else { break };
-            self.piece = piece.changes.into_iter();
+        while self.chunk.len() == 0 {
+            let Some(chunk) = self.chunks.message().await? else { break };
+            self.chunk = chunk.changes.into_iter();
         }
-        Ok(self.piece.next())
+        Ok(self.chunk.next())
     }
 
     async fn all(mut self) -> Result<Vec<pb::Change>, Status> {

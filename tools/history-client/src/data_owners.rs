@@ -11,7 +11,7 @@ use super::findings::detached;
 use super::left_out::LeftOutReason;
 use super::relations::{CLAIMS, ObjectFacts, OwnerLink, VOLUMES};
 use super::selection::containing;
-use super::{ApiClient, KubeRegistry, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope};
 
 /// Other people's data may hang on these.
 pub(super) const PROTECTED: [&str; 4] = [NAMESPACES, DEFINITIONS, VOLUMES, CLAIMS];
@@ -24,9 +24,10 @@ struct DataOwners {
     unreadable: HashSet<Option<String>>,
 }
 
-pub(super) async fn withhold(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn withhold(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     let registry = &scope.selection.registry;
-    let deleted = plan.steps.iter().filter(|step| step.deletes()).filter_map(|step| registry.parse(&step.key));
+    let deleted =
+        plan.actions.iter().filter(|action| action.deletes()).filter_map(|action| registry.parse(&action.key));
     let namespaces: BTreeSet<Option<String>> = deleted.map(|object| object.namespace.map(str::to_owned)).collect();
 
     // An owner in a namespace has dependents only there.
@@ -42,7 +43,9 @@ pub(super) async fn withhold(client: &ApiClient, scope: &UndoScope, plan: &mut U
         found => found?,
     };
 
-    plan.leave_out(|step| (step.deletes() && owners.may_have(registry, &step.key)).then_some(LeftOutReason::HoldsData));
+    plan.leave_out(|action| {
+        (action.deletes() && owners.may_have(registry, &action.key)).then_some(LeftOutReason::ContainsData)
+    });
     Ok(())
 }
 
@@ -72,19 +75,20 @@ impl DataOwners {
             for ((key, link), facts) in std::mem::take(&mut waiting).into_iter().zip(all_facts) {
                 let has_kind = |kind: &str| registry.parse(&key).is_some_and(|it| it.has_type(&kind.to_lowercase()));
                 let is_meant =
-                    link.is_none_or(|link| link.uid == facts.uid || (facts.is_sealed && has_kind(&link.kind)));
+                    link.is_none_or(|link| link.uid == facts.uid || (facts.is_opaque && has_kind(&link.kind)));
                 if !is_meant || !owners.keys.insert(key.clone()) {
                     continue;
                 }
 
-                let home = namespace_of(&key);
+                let namespace = namespace_of(&key);
                 for link in facts.owner_links() {
                     let named = by_name.get(&link.name).into_iter().flatten();
-                    let in_reach = named.filter(|owner| namespace_of(owner).is_none() || namespace_of(owner) == home);
+                    let in_reach =
+                        named.filter(|owner| namespace_of(owner).is_none() || namespace_of(owner) == namespace);
                     waiting.extend(in_reach.map(|owner| (owner.clone(), Some(link.clone()))));
                 }
-                if facts.is_sealed {
-                    owners.unreadable.insert(home);
+                if facts.is_opaque {
+                    owners.unreadable.insert(namespace);
                 }
             }
         }
@@ -95,7 +99,8 @@ impl DataOwners {
     fn may_have(&self, registry: &KubeRegistry, key: &Bytes) -> bool {
         let Some(object) = registry.parse(key) else { return false };
         let is_usual = ["statefulsets", "pods"].contains(&object.folder) || object.definition().is_some();
-        let is_beside = |home: &Option<String>| object.namespace.is_none() || object.namespace == home.as_deref();
+        let is_beside =
+            |namespace: &Option<String>| object.namespace.is_none() || object.namespace == namespace.as_deref();
 
         self.keys.contains(key) || (is_usual && self.unreadable.iter().any(is_beside))
     }

@@ -22,9 +22,9 @@ use serde_json::Value;
 
 use super::client::READS_AT_ONCE;
 use super::findings::detached;
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::relations::{ObjectFacts, has_status};
-use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
@@ -68,37 +68,37 @@ struct DeletionStart {
 struct PlannedDeletions(HashMap<Bytes, Vec<pb::Moment>>);
 
 /// Gives each object that comes back its version from before the deletion.
-pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
-    let deletions = PlannedDeletions::of(scope, &plan.steps);
-    let revived = plan.steps.iter_mut().filter(|step| step.revives.is_some());
-    let (mut containers, mut contents): (Vec<_>, Vec<_>) = revived.partition(|step| is_container(scope, &step.key));
+pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
+    let deletions = PlannedDeletions::of(scope, &plan.actions);
+    let revived = plan.actions.iter_mut().filter(|action| action.revives.is_some());
+    let (mut containers, mut contents): (Vec<_>, Vec<_>) = revived.partition(|action| is_container(scope, &action.key));
 
     // The deletion of an object in a namespace or of a definition cannot have begun before theirs.
     let mut began = HashMap::new();
-    for steps in [&mut containers, &mut contents] {
-        for some in steps.chunks_mut(READS_AT_ONCE) {
+    for actions in [&mut containers, &mut contents] {
+        for some in actions.chunks_mut(READS_AT_ONCE) {
             let searches: Vec<_> = some
                 .iter()
-                .map(|step| {
-                    find(client, scope, step, deletions.near(scope, &step.key), teardown_of(scope, step, &began))
+                .map(|action| {
+                    find(client, scope, action, deletions.near(scope, &action.key), teardown_of(scope, action, &began))
                 })
                 .collect();
             let found = try_join_all(searches).await?;
 
-            for (step, start) in some.iter_mut().zip(found) {
+            for (action, start) in some.iter_mut().zip(found) {
                 let start = match start {
                     Finding::Sound => continue,
                     Finding::Doubtful(text) => {
-                        plan.warnings.push((step.key.clone(), text));
+                        plan.warnings.push((action.key.clone(), text));
                         continue;
                     }
                     Finding::Earlier(start) => start,
                 };
-                if let Some(first) = start.skipped.last().filter(|_| is_container(scope, &step.key)) {
-                    began.insert(step.key.clone(), first.moment.revision);
+                if let Some(first) = start.skipped.last().filter(|_| is_container(scope, &action.key)) {
+                    began.insert(action.key.clone(), first.moment.revision);
                 }
-                plan.warnings.extend(start.warning(step).map(|text| (step.key.clone(), text)));
-                start.apply(scope, step);
+                plan.warnings.extend(start.warning(action).map(|text| (action.key.clone(), text)));
+                start.apply(scope, action);
             }
         }
     }
@@ -110,17 +110,17 @@ fn is_container(scope: &UndoScope, key: &[u8]) -> bool {
 }
 
 /// The revision at which the deletion of the object's namespace or definition began.
-fn teardown_of(scope: &UndoScope, step: &UndoStep, began: &HashMap<Bytes, i64>) -> Option<i64> {
-    let containers = scope.selection.containers_of(&step.key);
-    containers.iter().filter_map(|key| began.get(key).copied()).filter(|start| *start <= step.as_of).min()
+fn teardown_of(scope: &UndoScope, action: &KeyAction, began: &HashMap<Bytes, i64>) -> Option<i64> {
+    let containers = scope.selection.containers_of(&action.key);
+    containers.iter().filter_map(|key| began.get(key).copied()).filter(|start| *start <= action.as_of).min()
 }
 
 impl PlannedDeletions {
-    fn of(scope: &UndoScope, steps: &[UndoStep]) -> PlannedDeletions {
+    fn of(scope: &UndoScope, actions: &[KeyAction]) -> PlannedDeletions {
         let mut groups = HashMap::<Bytes, Vec<pb::Moment>>::new();
-        for step in steps {
-            for group in PlannedDeletions::groups(scope, &step.key) {
-                groups.entry(group).or_default().extend(step.deleted);
+        for action in actions {
+            for group in PlannedDeletions::groups(scope, &action.key) {
+                groups.entry(group).or_default().extend(action.deleted);
             }
         }
 
@@ -145,37 +145,38 @@ impl PlannedDeletions {
 async fn find(
     client: &ApiClient,
     scope: &UndoScope,
-    step: &UndoStep,
+    action: &KeyAction,
     deletions: &[pb::Moment],
     teardown: Option<i64>,
-) -> Result<Finding, PastError> {
+) -> Result<Finding, ClientError> {
     let kept_upto = scope.to.max(teardown.unwrap_or(0));
-    let is_recent = step.deleted.is_some() && step.mod_revision > kept_upto && Some(step.mod_revision) != step.revives;
-    if !(step.facts.is_terminating || (is_recent && step.facts.is_of_apiserver())) {
+    let is_recent =
+        action.deleted.is_some() && action.mod_revision > kept_upto && Some(action.mod_revision) != action.revives;
+    if !(action.facts.is_terminating || (is_recent && action.facts.is_of_apiserver())) {
         return Ok(Finding::Sound);
     }
 
-    let mut versions = last_versions(client, scope, step, kept_upto).await?;
-    let folder = scope.selection.registry.folder(&step.key);
+    let mut versions = last_versions(client, scope, action, kept_upto).await?;
+    let folder = scope.selection.registry.folder(&action.key);
     let count = match teardown {
         // However long a finalizer has held it.
-        Some(_) if step.facts.is_sealed => versions.len().saturating_sub(1),
+        Some(_) if action.facts.is_opaque => versions.len().saturating_sub(1),
         _ => writes_of_deletion(&versions, deletions, has_status(folder)),
     };
     let Some(sound) = versions.get(count).filter(|_| count > 0) else {
-        return Ok(doubt_about(step, &versions).map_or(Finding::Sound, Finding::Doubtful));
+        return Ok(doubt_about(action, &versions).map_or(Finding::Sound, Finding::Doubtful));
     };
 
-    let version = client.back_from(step.key.clone(), sound.moment.revision).next().await?;
+    let version = client.back_from(action.key.clone(), sound.moment.revision).next().await?;
     versions.truncate(count);
     let earlier = |version| Finding::Earlier(DeletionStart { version, skipped: versions });
     Ok(version.and_then(|change| change.after).map_or(Finding::Sound, earlier))
 }
 
 /// An opaque write between a rest and the deletion may be an edit, or the start of a slow deletion.
-fn doubt_about(step: &UndoStep, versions: &[PastVersion]) -> Option<String> {
+fn doubt_about(action: &KeyAction, versions: &[PastVersion]) -> Option<String> {
     let [last, replaced, ..] = versions else { return None };
-    let seconds = step.deleted?.time_ms.saturating_sub(last.moment.time_ms) / 1000;
+    let seconds = action.deleted?.time_ms.saturating_sub(last.moment.time_ms) / 1000;
 
     (last.is_opaque && last.moment.time_ms.saturating_sub(replaced.moment.time_ms) > PAUSE_MS).then(|| {
         format!(
@@ -190,18 +191,19 @@ fn doubt_about(step: &UndoStep, versions: &[PastVersion]) -> Option<String> {
 async fn last_versions(
     client: &ApiClient,
     scope: &UndoScope,
-    step: &UndoStep,
+    action: &KeyAction,
     kept_upto: i64,
-) -> Result<Vec<PastVersion>, PastError> {
-    let folder = scope.selection.registry.folder(&step.key);
-    let span_ms = if is_container(scope, &step.key) { u64::MAX } else { SPAN_MS };
+) -> Result<Vec<PastVersion>, ClientError> {
+    let folder = scope.selection.registry.folder(&action.key);
+    let span_ms = if is_container(scope, &action.key) { u64::MAX } else { SPAN_MS };
     let earliest_ms =
-        step.deleted.filter(|_| !step.facts.is_terminating).map(|end| end.time_ms.saturating_sub(span_ms));
+        action.deleted.filter(|_| !action.facts.is_terminating).map(|end| end.time_ms.saturating_sub(span_ms));
 
     let mut versions = Vec::new();
-    let mut walk = client.back_from(step.key.clone(), step.as_of);
+    let mut walk = client.back_from(action.key.clone(), action.as_of);
     while let Some(change) = walk.next().await? {
-        let is_usable = |version: &KeyValue| Some(version.create_revision) == step.revives && !change.after_is_corrupt;
+        let is_usable =
+            |version: &KeyValue| Some(version.create_revision) == action.revives && !change.after_is_corrupt;
         let Some(stored) = change.after.as_ref().filter(|version| is_usable(version)) else { break };
         let version = PastVersion::of(folder, stored, change.moment.unwrap_or_default());
 
@@ -225,7 +227,7 @@ impl PastVersion {
             moment,
             is_creation: stored.mod_revision == stored.create_revision,
             is_terminating: facts.is_terminating,
-            is_opaque: facts.is_sealed,
+            is_opaque: facts.is_opaque,
             labels: value.object().and_then(|object| object.pointer("/metadata/labels")).cloned().unwrap_or_default(),
             generation: facts.generation,
         }
@@ -276,24 +278,24 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
 
 impl DeletionStart {
     /// `None` if a timestamp proves that the writes belong to the deletion.
-    fn warning(&self, step: &UndoStep) -> Option<String> {
+    fn warning(&self, action: &KeyAction) -> Option<String> {
         let first = self.skipped.last().filter(|first| !first.is_terminating)?;
-        let seconds = step.deleted?.time_ms.saturating_sub(first.moment.time_ms).div_ceil(1000).max(1);
+        let seconds = action.deleted?.time_ms.saturating_sub(first.moment.time_ms).div_ceil(1000).max(1);
         Some(format!(
             "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
              if they were edits, undo this key with --to {} --changed --force",
-            self.version.mod_revision, step.mod_revision
+            self.version.mod_revision, action.mod_revision
         ))
     }
 
-    fn apply(self, scope: &UndoScope, step: &mut UndoStep) {
+    fn apply(self, scope: &UndoScope, action: &mut KeyAction) {
         let highest = self.skipped.iter().map(|version| version.generation).max().unwrap_or(0);
-        step.highest_generation = step.highest_generation.max(highest);
-        step.skipped_writes = self.skipped.len();
-        step.held_at = self.skipped.last().map_or(step.held_at, |first| first.moment.revision - 1);
-        step.facts = ObjectFacts::in_folder(scope.selection.registry.folder(&step.key), &self.version.value);
-        step.mod_revision = self.version.mod_revision;
-        step.value = Some(detached(&self.version.value));
+        action.highest_generation = action.highest_generation.max(highest);
+        action.skipped_writes = self.skipped.len();
+        action.valid_at = self.skipped.last().map_or(action.valid_at, |first| first.moment.revision - 1);
+        action.facts = ObjectFacts::in_folder(scope.selection.registry.folder(&action.key), &self.version.value);
+        action.mod_revision = self.version.mod_revision;
+        action.value = Some(detached(&self.version.value));
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::key_parts::{Ephemeral, KeyPlace};
-use super::relations::{ObjectFacts, UndoAction};
+use super::key_parts::{Ephemeral, KeyParts};
+use super::relations::{ActionKind, ObjectFacts};
 use super::undo_command::{TARGET_BYTES_MAX, plain_start};
-use super::{ApiClient, KeySelection, PastError, pb};
+use super::{ApiClient, ClientError, KeySelection, pb};
 
 const GROUPS_MAX: usize = 1000;
 /// The names that a group keeps, and the characters of each text.
@@ -38,8 +38,8 @@ pub struct MissedKeys {
 impl MissedKeys {
     fn add(&mut self, selection: &KeySelection, key: &[u8]) {
         let namespace = selection.registry.parse(key).and_then(|object| object.home());
-        let has_room = |name: &&str| self.namespaces.len() < GROUPS_MAX || self.namespaces.contains_key(*name);
-        match namespace.filter(|name| plain_start(name.as_bytes()) == *name).filter(has_room) {
+        let has_capacity = |name: &&str| self.namespaces.len() < GROUPS_MAX || self.namespaces.contains_key(*name);
+        match namespace.filter(|name| plain_start(name.as_bytes()) == *name).filter(has_capacity) {
             Some(name) => *self.namespaces.entry(name.to_owned()).or_default() += 1,
             None => self.elsewhere += 1,
         }
@@ -93,7 +93,7 @@ impl Deletions {
         selection: &KeySelection,
         from: i64,
         upto: i64,
-    ) -> Result<Deletions, PastError> {
+    ) -> Result<Deletions, ClientError> {
         if from > upto {
             return Ok(Deletions::default());
         }
@@ -118,16 +118,16 @@ impl DeletionTally<'_> {
             None => {}
         }
         let mut ungrouped = DeletedGroup::default();
-        let KeyPlace { namespace, kind, name } = KeyPlace::of(&self.selection.registry, &deletion.key);
-        let place = (namespace.map(cut), cut(kind));
-        let group = if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&place) {
-            self.groups.entry(place).or_default()
+        let KeyParts { namespace, kind, name } = KeyParts::of(&self.selection.registry, &deletion.key);
+        let group_key = (namespace.map(cut), cut(kind));
+        let group = if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&group_key) {
+            self.groups.entry(group_key).or_default()
         } else {
             self.sums.ungrouped += 1;
             &mut ungrouped
         };
         let moment = deletion.moment.unwrap_or_default();
-        group.note(cut(name), moment);
+        group.record(cut(name), moment);
         if deletion.is_made_again {
             return group.made_again += 1;
         }
@@ -135,7 +135,7 @@ impl DeletionTally<'_> {
             return group.lost += 1;
         };
         let facts = ObjectFacts::of(&last.value);
-        if facts.why_left_out(folder, UndoAction::Revive).is_some() {
+        if facts.why_left_out(folder, ActionKind::Revive).is_some() {
             group.controlled += 1;
         } else if last.lease != 0 {
             group.leased += 1;
@@ -160,7 +160,7 @@ impl DeletionTally<'_> {
 }
 
 impl DeletedGroup {
-    fn note(&mut self, name: String, moment: pb::Moment) {
+    fn record(&mut self, name: String, moment: pb::Moment) {
         self.count += 1;
         self.last = moment;
         if self.names.contains(&name) {

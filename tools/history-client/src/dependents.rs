@@ -8,16 +8,16 @@ use rpc_wire::status;
 use super::findings::{self, KeyFinding};
 use super::left_out::LeftOutReason;
 use super::opaque;
-use super::relations::{ObjectFacts, OwnerLink, UndoAction, holds_data};
+use super::relations::{ActionKind, ObjectFacts, OwnerLink, contains_data};
 use super::scope::Dependents;
 use super::selection::containing;
-use super::{ApiClient, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, pb};
+use super::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
 const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
 
 /// Adds steps or warnings.
-pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     if scope.kind != UndoKind::Changes {
         return add_unselected(client, scope, plan, Vec::new()).await;
     }
@@ -25,10 +25,16 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
     // Chosen changes include no deletion by a controller, so the selection covers no dependent.
     let alone = |key: &Bytes| KeySelection::key(scope.selection.registry.clone(), key.clone());
     let revived: Vec<_> =
-        plan.steps.iter().filter(|step| step.revives.is_some()).map(|step| alone(&step.key)).collect();
+        plan.actions.iter().filter(|action| action.revives.is_some()).map(|action| alone(&action.key)).collect();
     let Some(selection) = revived.first().cloned() else { return Ok(()) };
     let containers = revived.into_iter().map(KeySelection::with_contents).filter(|keys| !keys.is_one_key()).collect();
-    let to = plan.steps.iter().filter(|step| step.revives.is_some()).map(|step| step.as_of).min().unwrap_or(scope.to);
+    let to = plan
+        .actions
+        .iter()
+        .filter(|action| action.revives.is_some())
+        .map(|action| action.as_of)
+        .min()
+        .unwrap_or(scope.to);
     add_unselected(client, &UndoScope { selection, to, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers)
         .await
 }
@@ -39,10 +45,10 @@ async fn add_unselected(
     scope: &UndoScope,
     plan: &mut UndoPlan,
     mut containers: Vec<KeySelection>,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let registry = &scope.selection.registry;
-    let revived = plan.steps.iter().filter(|step| step.revives.is_some() && step.facts.is_of_apiserver());
-    let namespaces: HashSet<_> = revived.filter_map(|step| Some(registry.parse(&step.key)?.namespace)).collect();
+    let revived = plan.actions.iter().filter(|action| action.revives.is_some() && action.facts.is_of_apiserver());
+    let namespaces: HashSet<_> = revived.filter_map(|action| Some(registry.parse(&action.key)?.namespace)).collect();
     if namespaces.is_empty() || scope.dependents == Dependents::Unchecked || scope.selection.has_all_dependents() {
         return Ok(());
     }
@@ -54,7 +60,7 @@ async fn add_unselected(
     let nearby = KeySelection { keys: containing(registry, &common), registry: registry.clone(), container: None };
     let LostObjects { mut by_owner, links, opaque: mut unreadable } =
         match lost_objects(client, scope, &nearby, plan).await {
-            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => {
+            Err(ClientError::Refused(refusal)) if status::denies_permission(&refusal) => {
                 let warning = "its dependents are not checked: that needs the right to read all objects";
                 plan.warnings.push((scope.selection.keys.key.clone(), warning.to_owned()));
                 return Ok(());
@@ -62,9 +68,9 @@ async fn add_unselected(
             found => found?,
         };
 
-    opaque::identify_owners(registry, &mut plan.steps, &links);
-    let revived = plan.steps.iter().filter(|step| step.revives.is_some() && !step.uid.is_empty());
-    let mut owners: Vec<String> = revived.map(|step| step.uid.clone()).collect();
+    opaque::identify_owners(registry, &mut plan.actions, &links);
+    let revived = plan.actions.iter().filter(|action| action.revives.is_some() && !action.uid.is_empty());
+    let mut owners: Vec<String> = revived.map(|action| action.uid.clone()).collect();
     let doubtful =
         opaque::possible_dependents(client, scope, &nearby, plan, unreadable.keys().cloned().collect()).await?;
 
@@ -83,7 +89,7 @@ async fn add_unselected(
                     containers.extend(is_container.then_some(contents));
                     plan.add(scope, change);
                 }
-                _ if !is_container && !holds_data(folder) => {}
+                _ if !is_container && !contains_data(folder) => {}
                 (true, _) => {
                     let why = ObjectFacts::of(&change.before.unwrap_or_default().value).replacement(folder);
                     plan.left_out.push((change.key, why));
@@ -97,8 +103,9 @@ async fn add_unselected(
     let spared = (plan.spared_changed, plan.spared_new);
     for contents in containers {
         // What was deleted before a chosen deletion began is no part of it.
-        let chosen = plan.steps.iter().find(|step| step.reverses.is_some() && Some(&step.key) == contents.named_key());
-        let to = chosen.map_or(scope.to, |step| step.as_of);
+        let chosen =
+            plan.actions.iter().find(|action| action.reverses.is_some() && Some(&action.key) == contents.named_key());
+        let to = chosen.map_or(scope.to, |action| action.as_of);
         let missing_only = UndoScope { changed: false, delete_new: false, to, ..scope.clone() };
         findings::each(client, &missing_only, &contents, |finding| {
             if !scope.selection.covers(finding.key()) && seen.insert(finding.key().clone()) {
@@ -115,7 +122,7 @@ async fn add_unselected(
         match scope.dependents {
             Dependents::Restore if scope.force => plan.add(scope, change),
             Dependents::Restore => plan.left_out.push((key, LeftOutReason::MayBeDependent)),
-            _ if holds_data(registry.folder(&key)) => plan.warnings.push((key, MAYBE_WITHOUT_IT.to_owned())),
+            _ if contains_data(registry.folder(&key)) => plan.warnings.push((key, MAYBE_WITHOUT_IT.to_owned())),
             _ => {}
         }
     }
@@ -148,12 +155,12 @@ async fn lost_objects(
     scope: &UndoScope,
     nearby: &KeySelection,
     plan: &mut UndoPlan,
-) -> Result<LostObjects, PastError> {
+) -> Result<LostObjects, ClientError> {
     let mut lost = LostObjects::default();
     findings::each(client, scope, nearby, |finding| match finding {
         _ if scope.selection.covers(finding.key()) => {}
         KeyFinding::Change(change) => lost.add_if_lost(scope, *change),
-        KeyFinding::Lost(key, why) if holds_data(nearby.registry.folder(&key)) => {
+        KeyFinding::Lost(key, why) if contains_data(nearby.registry.folder(&key)) => {
             plan.warnings.push((key, format!("it may be a dependent, but {why}")));
         }
         _ => {}
@@ -167,10 +174,10 @@ impl LostObjects {
         let Some(before) = &change.before else { return };
         let folder = scope.selection.registry.folder(&change.key);
         let old = ObjectFacts::in_folder(folder, &before.value);
-        if old.why_left_out(folder, UndoAction::Revive).is_some() {
+        if old.why_left_out(folder, ActionKind::Revive).is_some() {
             return;
         }
-        if old.is_sealed && change.after.is_none() {
+        if old.is_opaque && change.after.is_none() {
             self.opaque.insert(change.key.clone(), change);
             return;
         }

@@ -9,7 +9,7 @@ use super::relations::ObjectFacts;
 use super::selection::with_prefix;
 use super::{ApiClient, KubeRegistry, one_key, pb};
 
-const LANDMARK: &str = "/namespaces/kube-system";
+const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
 /// The segments of a prefix that are tried, and the prefixes that a search returns.
 const DEPTH_MAX: usize = 8;
 const FOUND_MAX: usize = 10;
@@ -23,7 +23,8 @@ impl ApiClient {
         }
 
         let mut found = Vec::new();
-        let mut keys = match self.known(pb::Keys { contains: LANDMARK.into(), ..with_prefix("/".into()) }).await {
+        let mut keys = match self.known(pb::Keys { contains: SYSTEM_NAMESPACE.into(), ..with_prefix("/".into()) }).await
+        {
             Err(refusal) if status::denies_permission(&refusal) => return Ok(found),
             keys => keys?,
         };
@@ -31,7 +32,10 @@ impl ApiClient {
             && let Some(change) = keys.next().await?
         {
             found.extend(
-                str::from_utf8(&change.key).ok().and_then(|key| key.strip_suffix(LANDMARK)).map(KubeRegistry::new),
+                str::from_utf8(&change.key)
+                    .ok()
+                    .and_then(|key| key.strip_suffix(SYSTEM_NAMESPACE))
+                    .map(KubeRegistry::new),
             );
         }
         Ok(found)
@@ -48,7 +52,7 @@ impl ApiClient {
         let key = String::from_utf8_lossy(&key);
         for (end, _) in key.match_indices('/').take(DEPTH_MAX) {
             let (prefix, _) = key.split_at(end);
-            if self.first_known(one_key(format!("{prefix}{LANDMARK}"))).await?.is_some() {
+            if self.first_known(one_key(format!("{prefix}{SYSTEM_NAMESPACE}"))).await?.is_some() {
                 return Ok(Some(KubeRegistry::new(prefix)));
             }
         }

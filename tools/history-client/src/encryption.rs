@@ -11,10 +11,10 @@ use rpc_state::registry::resource_name;
 use rpc_wire::status;
 use tonic::Status;
 
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::selection::with_prefix;
-use super::{ApiClient, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
 
 /// The key of a value; `None` for plaintext.
 type Encryption = Option<EncryptionKey>;
@@ -34,19 +34,19 @@ pub(super) async fn leave_stale_out(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let registry = &scope.selection.registry;
-    let encryption_of = |step: &UndoStep| {
-        let is_object = step.facts.is_of_apiserver() && !registry.folder(&step.key).is_empty();
-        step.value.as_deref().filter(|_| is_object).map(EncryptionKey::of)
+    let encryption_of = |action: &KeyAction| {
+        let is_object = action.facts.is_of_apiserver() && !registry.folder(&action.key).is_empty();
+        action.value.as_deref().filter(|_| is_object).map(EncryptionKey::of)
     };
 
     let mut resources = BTreeMap::<String, ResourceKeys>::new();
-    for step in &plan.steps {
-        if let Some(encryption) = encryption_of(step) {
-            let keys = resources.entry(registry.folder(&step.key).to_owned()).or_default();
+    for action in &plan.actions {
+        if let Some(encryption) = encryption_of(action) {
+            let keys = resources.entry(registry.folder(&action.key).to_owned()).or_default();
             keys.planned.insert(encryption.clone());
-            keys.note_write(step.mod_revision, encryption);
+            keys.record_write(action.mod_revision, encryption);
         }
     }
 
@@ -61,12 +61,12 @@ pub(super) async fn leave_stale_out(
         }
     }
 
-    plan.leave_out(|step| resources.get(registry.folder(&step.key))?.objection(&encryption_of(step)?));
+    plan.leave_out(|action| resources.get(registry.folder(&action.key))?.objection(&encryption_of(action)?));
     Ok(())
 }
 
 impl ResourceKeys {
-    fn note_write(&mut self, revision: i64, encryption: Encryption) {
+    fn record_write(&mut self, revision: i64, encryption: Encryption) {
         if revision > self.newest.0 {
             self.newest = (revision, encryption);
         }
@@ -84,7 +84,7 @@ impl ResourceKeys {
 
         let encryption = EncryptionKey::of(&client.get(key, now).await?.unwrap_or_default().value);
         self.living.insert(encryption.clone());
-        self.note_write(revision, encryption);
+        self.record_write(revision, encryption);
         if self.planned.iter().all(|planned| planned.is_none() || self.living.contains(planned)) {
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl ResourceKeys {
         if let Some((revision, key)) = last
             && let Some(version) = client.get(key, revision - 1).await?
         {
-            self.note_write(version.mod_revision, EncryptionKey::of(&version.value));
+            self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
         }
         Ok(())
     }

@@ -17,8 +17,8 @@
 use std::collections::HashMap;
 
 use super::KubeRegistry;
-use super::key_action::{UndoStage, UndoStep};
-use super::relations::holds_data;
+use super::key_action::{KeyAction, UndoStage};
+use super::relations::contains_data;
 
 /// The objects that start pods. One that arrives before its claim or Secret would get an empty one.
 const WORKLOADS: [&str; 8] =
@@ -62,7 +62,7 @@ impl BranchRank {
 
 /// Objects that share a transaction if they fit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StepGroup<R> {
+pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
     /// The creation of the first object, if it is opaque: an owner is older than its dependents.
     created: i64,
@@ -79,72 +79,72 @@ struct Contents {
 
 /// Sorts steps that follow their owners already. Each joins the stage and family of its last owner: a controller that saw
 /// the owner alone would make the object anew.
-pub(super) fn sort(registry: &KubeRegistry, steps: &mut [UndoStep]) {
-    advance_owners(steps);
+pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
+    advance_owners(actions);
 
-    let contents = contents(registry, steps);
-    let mut places = HashMap::<String, (UndoStage, StepGroup<FamilyRank>, StepGroup<BranchRank>)>::new();
-    for (nth, (step, contents)) in steps.iter_mut().zip(contents).enumerate() {
-        let branch_rank = match (contents.has_data, WORKLOADS.contains(&registry.folder(&step.key))) {
+    let contents = contents(registry, actions);
+    let mut sort_keys = HashMap::<String, (UndoStage, ActionGroup<FamilyRank>, ActionGroup<BranchRank>)>::new();
+    for (nth, (action, contents)) in actions.iter_mut().zip(contents).enumerate() {
+        let branch_rank = match (contents.has_data, WORKLOADS.contains(&registry.folder(&action.key))) {
             (true, false) => BranchRank::Data,
             (true, true) => BranchRank::DataAndWorkload,
             (false, _) => BranchRank::NoData,
         };
-        let created = step.revives.filter(|_| step.facts.is_sealed).unwrap_or(0);
-        step.family = StepGroup { rank: family_rank(registry, step, contents), created, nth };
-        step.branch = StepGroup { rank: branch_rank, created: 0, nth };
-        let last_owner = step.facts.owner_uids().filter_map(|owner| places.get(owner)).max();
-        if let Some((stage, family, branch)) = last_owner.filter(|(stage, ..)| *stage >= step.stage) {
-            step.stage = stage.clone();
-            step.family = *family;
+        let created = action.revives.filter(|_| action.facts.is_opaque).unwrap_or(0);
+        action.family = ActionGroup { rank: family_rank(registry, action, contents), created, nth };
+        action.branch = ActionGroup { rank: branch_rank, created: 0, nth };
+        let last_owner = action.facts.owner_uids().filter_map(|owner| sort_keys.get(owner)).max();
+        if let Some((stage, family, branch)) = last_owner.filter(|(stage, ..)| *stage >= action.stage) {
+            action.stage = stage.clone();
+            action.family = *family;
             if contents.has_data && branch.rank != BranchRank::Data {
-                step.branch = *branch;
+                action.branch = *branch;
             }
         }
-        places.insert(step.uid.clone(), (step.stage.clone(), step.family, step.branch));
+        sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
     }
-    steps.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
+    actions.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
 }
 
-fn family_rank(registry: &KubeRegistry, first: &UndoStep, contents: Contents) -> FamilyRank {
+fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -> FamilyRank {
     let folder = registry.folder(&first.key);
     let is_custom = registry.parse(&first.key).is_some_and(|object| object.definition().is_some());
     match contents {
         _ if folder == "serviceaccounts" => FamilyRank::Account,
         _ if first.facts.is_account_token => FamilyRank::Token,
-        _ if first.facts.is_sealed && holds_data(folder) => FamilyRank::OpaqueData,
+        _ if first.facts.is_opaque && contains_data(folder) => FamilyRank::OpaqueData,
         Contents { has_data: true, has_workload: true } => FamilyRank::DataAndWorkload,
         Contents { has_data: true, .. } if is_custom => FamilyRank::OperatedData,
         Contents { has_data: true, .. } => FamilyRank::Data,
         _ if contents.has_workload || is_custom => FamilyRank::Active,
-        _ if first.facts.is_sealed => FamilyRank::Opaque,
+        _ if first.facts.is_opaque => FamilyRank::Opaque,
         _ => FamilyRank::Passive,
     }
 }
 
 /// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.
-fn advance_owners(steps: &mut [UndoStep]) {
+fn advance_owners(actions: &mut [KeyAction]) {
     let mut needed_by = HashMap::<String, UndoStage>::new();
-    for step in steps.iter_mut().rev().filter(|step| step.value.is_some()) {
-        if let Some(stage) = needed_by.get(&step.uid).filter(|stage| **stage < step.stage) {
-            step.stage = stage.clone();
+    for action in actions.iter_mut().rev().filter(|action| action.value.is_some()) {
+        if let Some(stage) = needed_by.get(&action.uid).filter(|stage| **stage < action.stage) {
+            action.stage = stage.clone();
         }
-        for owner in step.facts.owner_uids().filter(|_| step.stage < UndoStage::Content) {
+        for owner in action.facts.owner_uids().filter(|_| action.stage < UndoStage::Content) {
             let stage = needed_by.entry(owner.to_owned()).or_insert(UndoStage::Content);
-            *stage = step.stage.clone().min(stage.clone());
+            *stage = action.stage.clone().min(stage.clone());
         }
     }
 }
 
-fn contents(registry: &KubeRegistry, steps: &[UndoStep]) -> Vec<Contents> {
+fn contents(registry: &KubeRegistry, actions: &[KeyAction]) -> Vec<Contents> {
     let mut of_dependents = HashMap::<&str, Contents>::new();
     let mut all = Vec::new();
-    for step in steps.iter().rev() {
-        let folder = registry.folder(&step.key);
-        let mut own = of_dependents.get(step.uid.as_str()).copied().unwrap_or_default();
-        own.has_data |= holds_data(folder);
+    for action in actions.iter().rev() {
+        let folder = registry.folder(&action.key);
+        let mut own = of_dependents.get(action.uid.as_str()).copied().unwrap_or_default();
+        own.has_data |= contains_data(folder);
         own.has_workload |= WORKLOADS.contains(&folder);
-        for owner in step.facts.owner_uids() {
+        for owner in action.facts.owner_uids() {
             let of_owner = of_dependents.entry(owner).or_default();
             of_owner.has_data |= own.has_data;
             of_owner.has_workload |= own.has_workload;

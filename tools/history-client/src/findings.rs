@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 
 use super::left_out::{LeftOutReason, LossReason};
-use super::relations::{ObjectFacts, UndoAction};
-use super::{ApiClient, KeySelection, PastError, UndoKind, UndoScope, last_values, pb, reversal};
+use super::relations::{ActionKind, ObjectFacts};
+use super::{ApiClient, ClientError, KeySelection, UndoKind, UndoScope, last_values, pb, reversal};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
@@ -36,7 +36,7 @@ pub(super) async fn each(
     scope: &UndoScope,
     selection: &KeySelection,
     mut visit: impl FnMut(KeyFinding),
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     match scope.kind {
         UndoKind::Changes => reversal::each(client, scope, &mut visit).await,
         UndoKind::Deletions => last_values::each(client, scope, selection, &mut visit).await,
@@ -49,7 +49,7 @@ async fn each_difference(
     scope: &UndoScope,
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let mut seen = HashSet::new();
     let mut differences = client.differences_past_corruption(&selection.keys, scope.to, scope.now).await?;
     while let Some(change) = differences.next().await? {
@@ -79,7 +79,7 @@ async fn hidden_keys(
     scope: &UndoScope,
     selection: &KeySelection,
     seen: &HashSet<Bytes>,
-) -> Result<BTreeMap<Bytes, KeyFinding>, PastError> {
+) -> Result<BTreeMap<Bytes, KeyFinding>, ClientError> {
     let is_hidden = |key: &Bytes| selection.has(key) && !seen.contains(key) && !selection.is_ephemeral(key);
     let mut hidden = BTreeMap::new();
 
@@ -94,7 +94,7 @@ async fn hidden_keys(
             None => KeyFinding::Lost(key.clone(), LossReason::NotKept),
             Some(last) => {
                 let folder = selection.registry.folder(&key);
-                match ObjectFacts::of(&last.value).why_left_out(folder, UndoAction::Revive) {
+                match ObjectFacts::of(&last.value).why_left_out(folder, ActionKind::Revive) {
                     Some(why) if !scope.selection.names(&key) => KeyFinding::LeftOut(key.clone(), why),
                     _ => KeyFinding::Lost(key.clone(), LossReason::OnlyLastKept(scope.to)),
                 }

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use objects::ReadableValue;
 use rpc_wire::status;
 
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::relations::text;
 use super::selection::with_prefix;
-use super::{ApiClient, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, ClientError, UndoPlan, UndoScope};
 
 /// The key of a record up to its number, and that number. Keys are readable also if Secrets are encrypted.
 pub(super) fn release_of(key: &[u8]) -> Option<(&str, u64)> {
@@ -30,17 +30,18 @@ pub(super) fn is_unfinished(key: &[u8], value: &[u8]) -> bool {
         })
 }
 
-fn rewritten_record(step: &UndoStep) -> Option<(&str, u64)> {
-    if step.guard != 0 && step.value.is_some() { release_of(&step.key) } else { None }
+fn rewritten_record(action: &KeyAction) -> Option<(&str, u64)> {
+    if action.guard != 0 && action.value.is_some() { release_of(&action.key) } else { None }
 }
 
 pub(super) async fn withhold_superseded(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
-    let planned: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
-    let releases: BTreeSet<&str> = plan.steps.iter().filter_map(rewritten_record).map(|(release, _)| release).collect();
+) -> Result<(), ClientError> {
+    let planned: HashSet<&Bytes> = plan.actions.iter().map(|action| &action.key).collect();
+    let releases: BTreeSet<&str> =
+        plan.actions.iter().filter_map(rewritten_record).map(|(release, _)| release).collect();
 
     let mut newest = HashMap::<String, u64>::new();
     for release in releases {
@@ -59,9 +60,9 @@ pub(super) async fn withhold_superseded(
         }
     }
 
-    plan.leave_out(|step| {
-        let (release, number) = rewritten_record(step)?;
-        if is_unfinished(&step.key, step.value.as_ref()?) {
+    plan.leave_out(|action| {
+        let (release, number) = rewritten_record(action)?;
+        if is_unfinished(&action.key, action.value.as_ref()?) {
             return Some(LeftOutReason::UnfinishedRelease);
         }
         newest.get(release).copied().filter(|newest| *newest > number).map(LeftOutReason::NewerRelease)

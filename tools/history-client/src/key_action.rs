@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::addresses::CheckedHolders;
-use super::families::{BranchRank, FamilyRank, StepGroup};
+use super::addresses::CheckedAddressUsers;
+use super::families::{ActionGroup, BranchRank, FamilyRank};
 use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
 use super::relations::ObjectFacts;
@@ -12,7 +12,7 @@ use super::{KubeRegistry, RevisionSet, pb};
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
 pub struct UndoPlan {
-    pub steps: Vec<UndoStep>,
+    pub actions: Vec<KeyAction>,
     /// Keys, each with its reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
     /// The keys that should be written, but whose values cannot be read.
@@ -36,12 +36,12 @@ pub struct UndoPlan {
     /// The revision that the plan goes back to.
     pub(super) to: i64,
     /// The types in which no step may take the address of another object.
-    pub(super) checked_holders: Vec<CheckedHolders>,
+    pub(super) checked_address_users: Vec<CheckedAddressUsers>,
 }
 
 /// One write.
 #[derive(Debug)]
-pub struct UndoStep {
+pub struct KeyAction {
     pub key: Bytes,
     /// `None` deletes the key.
     pub(super) value: Option<Bytes>,
@@ -49,7 +49,7 @@ pub struct UndoStep {
     /// The revision at which the key had the value.
     pub(super) as_of: i64,
     /// The same before the skipped writes. Unlike `mod_revision`, it lies within the history.
-    pub(super) held_at: i64,
+    pub(super) valid_at: i64,
     /// The revision that had written the value.
     pub(super) mod_revision: i64,
     /// The deletion that the step reverses, if the undo goes by deletions.
@@ -72,9 +72,9 @@ pub struct UndoStep {
     pub(super) uid: String,
     pub(super) stage: UndoStage,
     /// An owner and its dependents.
-    pub(super) family: StepGroup<FamilyRank>,
+    pub(super) family: ActionGroup<FamilyRank>,
     /// Within a family, a workload and the data that it owns.
-    pub(super) branch: StepGroup<BranchRank>,
+    pub(super) branch: ActionGroup<BranchRank>,
     /// The value that the step replaces.
     pub(super) replaced: Option<Bytes>,
     /// Set until the object has its owners, if its first write lacks them.
@@ -95,7 +95,7 @@ pub(super) enum UndoStage {
     NamespaceDeletion,
 }
 
-impl UndoStep {
+impl KeyAction {
     /// True if the step writes or deletes a Kubernetes object.
     pub(super) fn is_object(&self, registry: &KubeRegistry) -> bool {
         match &self.value {

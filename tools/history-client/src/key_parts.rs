@@ -8,7 +8,7 @@ const FOLDER_DEPTH: usize = 2;
 
 /// The parts of a key. They are escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyPlace {
+pub struct KeyParts {
     /// The namespace that the object is in, or that it is.
     pub namespace: Option<String>,
     /// A type such as `configmaps`, or a folder such as `/app/users/`.
@@ -23,17 +23,17 @@ pub(super) enum Ephemeral {
     Lease,
 }
 
-impl KeyPlace {
-    pub fn of(registry: &KubeRegistry, key: &[u8]) -> KeyPlace {
+impl KeyParts {
+    pub fn of(registry: &KubeRegistry, key: &[u8]) -> KeyParts {
         if let Some(object) = registry.parse(key) {
-            return KeyPlace {
+            return KeyParts {
                 namespace: object.home().map(escaped_line),
                 kind: escaped_line(resource_name(object.folder)),
                 name: escaped_line(object.name),
             };
         }
         let folder = folder_of_key(key, 0, FOLDER_DEPTH, b'/');
-        KeyPlace {
+        KeyParts {
             namespace: None,
             kind: if folder.is_empty() { "(top level)".to_owned() } else { escaped_line(folder) },
             name: escaped_line(key.strip_prefix(folder).unwrap_or(key)),

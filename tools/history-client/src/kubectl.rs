@@ -9,7 +9,7 @@ use rpc_state::registry::resource_name;
 use serde_json::{Value, json};
 
 use super::definitions::convert_to_served;
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::managers::MANAGERS;
 use super::relations::{ObjectFacts, text};
 use super::update::{GENERATION, TEMPLATE_GENERATION};
@@ -31,7 +31,7 @@ pub enum NoCommand {
     Bound,
 }
 
-impl UndoStep {
+impl KeyAction {
     /// One line for a shell.
     pub fn kubectl_command(&self, registry: &KubeRegistry) -> Result<String, NoCommand> {
         let key = registry.parse(&self.key).ok_or(NoCommand::Unreadable)?;

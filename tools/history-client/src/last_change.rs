@@ -9,7 +9,9 @@ use super::opaque::is_by_undo;
 use super::relations::ObjectFacts;
 use super::reversal::is_same_object;
 use super::when::When;
-use super::{ApiClient, ChangeStory, Dependents, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, one_key, pb};
+use super::{
+    ApiClient, ChangeStory, ClientError, Dependents, KeySelection, UndoKind, UndoPlan, UndoScope, one_key, pb,
+};
 
 /// The last change of a key, apart from the status of an object and the bookkeeping of controllers.
 #[derive(Debug)]
@@ -42,7 +44,11 @@ pub enum LastChangeKind {
 
 impl LastChange {
     /// For one key, or a namespace. `None` if it has no history.
-    pub async fn find(client: &ApiClient, selection: &KeySelection, now: i64) -> Result<Option<LastChange>, PastError> {
+    pub async fn find(
+        client: &ApiClient,
+        selection: &KeySelection,
+        now: i64,
+    ) -> Result<Option<LastChange>, ClientError> {
         let key = selection.named_key().expect("the caller has named one key").clone();
         let mut changes = client.back_from(key.clone(), now);
         let mut oldest = None;
@@ -81,7 +87,7 @@ impl LastChange {
     }
 
     /// For a deletion, also a stopped one, the revision before it began. Its dependents and contents were deleted after that.
-    pub async fn before_deletion(&self, client: &ApiClient, selection: &KeySelection) -> Result<i64, PastError> {
+    pub async fn before_deletion(&self, client: &ApiClient, selection: &KeySelection) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
         let deleted = self.moment.revision;
         let Some(newest) = &self.newest else { return Ok(deleted - 1) };
@@ -89,7 +95,7 @@ impl LastChange {
         let facts = ObjectFacts::in_folder(selection.registry.folder(&self.key), &newest.value);
         let began = if facts.is_terminating {
             deletion_began(client, &self.key, newest.mod_revision.max(deleted - 1)).await?
-        } else if facts.is_sealed {
+        } else if facts.is_opaque {
             self.first_skipped_write(client, selection, newest.create_revision).await?.unwrap_or(deleted)
         } else {
             deleted
@@ -103,7 +109,7 @@ impl LastChange {
         client: &ApiClient,
         selection: &KeySelection,
         created: i64,
-    ) -> Result<Option<i64>, PastError> {
+    ) -> Result<Option<i64>, ClientError> {
         let keys = Some(selection.keys.clone());
         let life = pb::ResolveRequest { when: Some(When::Revision(created)), at_least_floor: true, keys };
         let scope = UndoScope {
@@ -118,11 +124,12 @@ impl LastChange {
             force: true,
         };
         let plan = UndoPlan::new(client, &scope).await?;
-        let Some(step) = plan.steps.iter().find(|step| step.key == self.key && step.skipped_writes > 0) else {
+        let Some(action) = plan.actions.iter().find(|action| action.key == self.key && action.skipped_writes > 0)
+        else {
             return Ok(None);
         };
 
-        let from = step.mod_revision.max(scope.to) + 1;
+        let from = action.mod_revision.max(scope.to) + 1;
         let keys = Some(one_key(self.key.clone()));
         let request = pb::VersionsRequest { keys, from, limit: 1, keys_only: true, ..Default::default() };
         let first = client.versions(request).await?.next().await?;
@@ -134,7 +141,7 @@ async fn kind_of_creation(
     client: &ApiClient,
     created: &KeyValue,
     deletion: Option<pb::Change>,
-) -> Result<LastChangeKind, PastError> {
+) -> Result<LastChangeKind, ClientError> {
     let Some(pb::Change { key, before: Some(last), after: None, moment: Some(deleted), .. }) = deletion else {
         return Ok(LastChangeKind::Creation);
     };

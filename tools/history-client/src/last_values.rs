@@ -11,9 +11,9 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use super::findings::{KeyFinding, detached};
 use super::left_out::{LeftOutReason, LossReason};
 use super::opaque::OpaqueOwners;
-use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
+use super::relations::{self, ActionKind, ObjectFacts, OwnerLink, contains_data};
 use super::teardowns::Teardowns;
-use super::{ApiClient, KeySelection, PastError, UndoScope, pb};
+use super::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// The last deletion of a key, which may still be under way.
 struct LastDeletion {
@@ -42,7 +42,7 @@ struct EndedLife {
     was_terminating: bool,
 }
 
-struct DeletionSurvey<'a> {
+struct DeletionScan<'a> {
     client: &'a ApiClient,
     scope: &'a UndoScope,
     selection: &'a KeySelection,
@@ -58,27 +58,21 @@ pub(super) async fn each(
     scope: &UndoScope,
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     if scope.to >= scope.now {
         return Ok(());
     }
 
-    let mut survey = DeletionSurvey {
-        client,
-        scope,
-        selection,
-        last: BTreeMap::new(),
-        lives: HashMap::new(),
-        opaque: HashSet::new(),
-    };
-    survey.read_deletions().await?;
-    survey.read_present(visit).await?;
-    survey.settle_doubts().await?;
-    survey.deliver(visit).await
+    let mut scan =
+        DeletionScan { client, scope, selection, last: BTreeMap::new(), lives: HashMap::new(), opaque: HashSet::new() };
+    scan.read_deletions().await?;
+    scan.read_present(visit).await?;
+    scan.settle_doubts().await?;
+    scan.deliver(visit).await
 }
 
-impl DeletionSurvey<'_> {
-    async fn read_deletions(&mut self) -> Result<(), PastError> {
+impl DeletionScan<'_> {
+    async fn read_deletions(&mut self) -> Result<(), ClientError> {
         let mut deletions = self.client.deletions(&self.selection.keys, self.scope.to + 1, self.scope.now).await?;
         while let Some(change) = deletions.next().await? {
             // An older server sends the puts too.
@@ -89,7 +83,7 @@ impl DeletionSurvey<'_> {
             let key = detached(&change.key);
             let revision = change.moment.unwrap_or_default().revision;
             let deletion = match change.before.as_ref().filter(|_| !change.before_is_corrupt) {
-                Some(last) => self.judge(&key, last, revision),
+                Some(last) => self.classify(&key, last, revision),
                 None => self.without_value(&change, revision),
             };
             self.last.insert(key, deletion);
@@ -99,7 +93,7 @@ impl DeletionSurvey<'_> {
 
     fn without_value(&self, change: &pb::Change, revision: i64) -> LastDeletion {
         let folder = self.selection.registry.folder(&change.key);
-        let verdict = match ObjectFacts::default().why_left_out(folder, UndoAction::Revive) {
+        let verdict = match ObjectFacts::default().why_left_out(folder, ActionKind::Revive) {
             Some(why) if !self.scope.selection.names(&change.key) => DeletionVerdict::LeftOut(why),
             _ if change.before_is_corrupt => DeletionVerdict::Lost(LossReason::Corrupt),
             _ => DeletionVerdict::Lost(LossReason::NotKept),
@@ -108,10 +102,10 @@ impl DeletionSurvey<'_> {
     }
 
     /// Also notes the object's life, for its dependents.
-    fn judge(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
+    fn classify(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
         let folder = self.selection.registry.folder(key);
         let facts = ObjectFacts::in_folder(folder, &last.value);
-        let verdict = match facts.why_left_out(folder, UndoAction::Revive) {
+        let verdict = match facts.why_left_out(folder, ActionKind::Revive) {
             _ if self.scope.selection.names(key) => DeletionVerdict::Restore,
             Some(why) => DeletionVerdict::LeftOut(why),
             None if last.lease != 0 => DeletionVerdict::LeftOut(LeftOutReason::Leased),
@@ -128,13 +122,13 @@ impl DeletionSurvey<'_> {
             };
             self.lives.entry(facts.uid.clone()).or_default().push(life);
         }
-        self.opaque.extend(facts.is_sealed.then(|| key.clone()));
-        let data_facts = (holds_data(folder) || folder == "configmaps").then(|| Box::new(facts));
+        self.opaque.extend(facts.is_opaque.then(|| key.clone()));
+        let data_facts = (contains_data(folder) || folder == "configmaps").then(|| Box::new(facts));
         LastDeletion { revision, verdict, data_facts, terminating: None }
     }
 
     /// Drops the keys that exist again, and adds the objects that have begun to terminate.
-    async fn read_present(&mut self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), PastError> {
+    async fn read_present(&mut self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), ClientError> {
         let registry = &self.selection.registry;
         let mut written = Vec::new();
         let mut living = self.client.living(self.selection.keys.clone(), self.scope.now).await?;
@@ -155,8 +149,8 @@ impl DeletionSurvey<'_> {
             let keys = pb::Keys { key: first.clone(), range_end, contains: self.selection.keys.contains.clone() };
             let mut values = self.client.range(keys, self.scope.now).await?;
             while let Some(pb::Change { key, after, .. }) = values.next().await? {
-                let place = of_one_type.binary_search_by(|(known, _)| known.cmp(&key)).ok();
-                let Some(((key, replaced), present)) = place.and_then(|nth| of_one_type.get(nth)).zip(after) else {
+                let index = of_one_type.binary_search_by(|(known, _)| known.cmp(&key)).ok();
+                let Some(((key, replaced), present)) = index.and_then(|nth| of_one_type.get(nth)).zip(after) else {
                     continue;
                 };
                 let facts = ObjectFacts::in_folder(registry.folder(key), &present.value);
@@ -176,17 +170,17 @@ impl DeletionSurvey<'_> {
         Ok(())
     }
 
-    async fn add_terminating(&mut self, key: &Bytes, present: KeyValue) -> Result<(), PastError> {
+    async fn add_terminating(&mut self, key: &Bytes, present: KeyValue) -> Result<(), ClientError> {
         let began = deletion_began(self.client, key, present.mod_revision).await?;
         if began > self.scope.to {
-            let deletion = self.judge(key, &present, began);
+            let deletion = self.classify(key, &present, began);
             self.last.insert(key.clone(), LastDeletion { terminating: Some(Box::new(present)), ..deletion });
         }
         Ok(())
     }
 
     /// A doubtful object comes back if it was deleted with its namespace, its definition or all its owners.
-    async fn settle_doubts(&mut self) -> Result<(), PastError> {
+    async fn settle_doubts(&mut self) -> Result<(), ClientError> {
         let doubtful = self.last.iter().filter_map(|(key, deletion)| match &deletion.verdict {
             DeletionVerdict::Doubtful(owners) => Some(owners.iter().map(move |owner| (key.clone(), owner.clone()))),
             _ => None,
@@ -237,7 +231,7 @@ impl DeletionSurvey<'_> {
         Ok(())
     }
 
-    async fn deliver(self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), PastError> {
+    async fn deliver(self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), ClientError> {
         let mut wanted = BTreeMap::new();
         for (key, deletion) in self.last {
             match (deletion.verdict, deletion.terminating) {
@@ -272,7 +266,7 @@ impl DeletionSurvey<'_> {
 }
 
 /// The revision that marked an object as terminating, which it is at `upto`; `upto` if no earlier version is kept.
-pub(super) async fn deletion_began(client: &ApiClient, key: &Bytes, upto: i64) -> Result<i64, PastError> {
+pub(super) async fn deletion_began(client: &ApiClient, key: &Bytes, upto: i64) -> Result<i64, ClientError> {
     let mut began = upto;
     let mut versions = client.back_from(key.clone(), upto);
     while let Some(version) = versions.next().await?.and_then(|change| change.after) {

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::status;
 
-use super::key_action::{UndoStage, UndoStep};
+use super::key_action::{KeyAction, UndoStage};
 use super::left_out::LeftOutReason;
 use super::selection::containing;
-use super::{ApiClient, KubeRegistry, PastError, UndoPlan, UndoScope};
+use super::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";
 
@@ -27,12 +27,12 @@ struct PossibleOwners(HashMap<String, i64>);
 
 impl PossibleOwners {
     /// Those of the plan, and the living ones: an earlier undo may have restored an owner.
-    async fn find(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<PossibleOwners, PastError> {
+    async fn find(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<PossibleOwners, ClientError> {
         let registry = &scope.selection.registry;
         let mut owners = PossibleOwners::default();
-        for step in &plan.steps {
-            if step.revives.is_some() {
-                owners.add(registry, &step.key, i64::MAX);
+        for action in &plan.actions {
+            if action.revives.is_some() {
+                owners.add(registry, &action.key, i64::MAX);
             }
         }
 
@@ -61,27 +61,27 @@ impl PossibleOwners {
 }
 
 /// Moves the rollouts that must wait into their own stage.
-pub(super) async fn defer(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+pub(super) async fn defer(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     let registry = &scope.selection.registry;
-    let mut rollouts = opaque_rollouts(registry, &plan.steps);
+    let mut rollouts = opaque_rollouts(registry, &plan.actions);
     if rollouts.is_empty() {
         return Ok(());
     }
 
     let owners = PossibleOwners::find(client, scope, plan).await?;
     rollouts.retain(|key, as_of| owners.have_returned(registry, key, *as_of));
-    for step in &mut plan.steps {
-        if rollouts.contains_key(&step.key) {
-            step.stage = UndoStage::Rollout;
+    for action in &mut plan.actions {
+        if rollouts.contains_key(&action.key) {
+            action.stage = UndoStage::Rollout;
         }
     }
 
     // Only `--force` restores opaque pods. These would arrive before their owners, which may get other uids.
-    plan.leave_out(|step| {
-        if registry.folder(&step.key) != "pods" || step.guard != 0 || scope.selection.names(&step.key) {
+    plan.leave_out(|action| {
+        if registry.folder(&action.key) != "pods" || action.guard != 0 || scope.selection.names(&action.key) {
             return None;
         }
-        let set = named_after(registry, &step.key, REPLICA_SETS).filter(|set| rollouts.contains_key(set))?;
+        let set = named_after(registry, &action.key, REPLICA_SETS).filter(|set| rollouts.contains_key(set))?;
         let name = escaped_line(registry.parse(&set)?.name);
         Some(LeftOutReason::Controlled(format!("ReplicaSet {name}")))
     });
@@ -89,22 +89,22 @@ pub(super) async fn defer(client: &ApiClient, scope: &UndoScope, plan: &mut Undo
 }
 
 /// The missing rollouts whose opaque workloads return too, each with the revision of the workload's value.
-fn opaque_rollouts(registry: &KubeRegistry, steps: &[UndoStep]) -> HashMap<Bytes, i64> {
-    let missing = || steps.iter().filter(|step| step.guard == 0);
+fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<Bytes, i64> {
+    let missing = || actions.iter().filter(|action| action.guard == 0);
     let opaque: HashMap<&Bytes, i64> =
-        missing().filter(|step| step.facts.is_sealed).map(|step| (&step.key, step.as_of)).collect();
+        missing().filter(|action| action.facts.is_opaque).map(|action| (&action.key, action.as_of)).collect();
 
     let mut rollouts = HashMap::new();
-    for step in missing() {
-        let folder = match registry.folder(&step.key) {
+    for action in missing() {
+        let folder = match registry.folder(&action.key) {
             REPLICA_SETS => "deployments",
             "controllerrevisions" => "daemonsets",
             _ => continue,
         };
-        if let Some(workload) = named_after(registry, &step.key, folder)
+        if let Some(workload) = named_after(registry, &action.key, folder)
             && let Some(as_of) = opaque.get(&workload)
         {
-            rollouts.insert(step.key.clone(), *as_of);
+            rollouts.insert(action.key.clone(), *as_of);
         }
     }
     rollouts
@@ -119,11 +119,11 @@ fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Byte
 
 impl UndoPlan {
     /// Drops the rollouts among the next `count` steps that exist by now. False if there are none.
-    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, PastError> {
+    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
         let mut keys: Vec<(Bytes, i64)> = Vec::new();
-        for step in self.steps.iter().skip(self.written).take(count) {
-            if step.stage == UndoStage::Rollout && step.guard == 0 {
-                keys.push((step.key.clone(), 0));
+        for action in self.actions.iter().skip(self.written).take(count) {
+            if action.stage == UndoStage::Rollout && action.guard == 0 {
+                keys.push((action.key.clone(), 0));
             }
         }
         let revisions = client.read_each(&keys, |version| version.mod_revision).await?;
@@ -135,7 +135,7 @@ impl UndoPlan {
                 existing.insert(key);
             }
         }
-        self.steps.retain(|step| !existing.contains(&step.key));
+        self.actions.retain(|action| !existing.contains(&action.key));
         Ok(!existing.is_empty())
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use objects::{EncryptionKey, escaped_line};
 
 use super::addresses::UniqueAddress;
-use super::key_parts::{Ephemeral, KeyPlace};
+use super::key_parts::{Ephemeral, KeyParts};
 use super::validation::ApiRefusal;
 use super::{KeySelection, UndoPlan};
 
@@ -54,7 +54,7 @@ pub enum LeftOutReason {
     Conflict(String),
     Refused(ApiRefusal),
     /// The undo would delete a namespace, a definition, a volume, a claim, or an owner of one.
-    HoldsData,
+    ContainsData,
     /// With the number of the Helm release's record that stays.
     NewerRelease(u64),
     /// The record would go back into the middle of a run of Helm.
@@ -114,7 +114,7 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::Rebound => f.write_str("the write would part a claim from its volume; --force writes it"),
             LeftOutReason::Conflict(later) => write!(f, "conflict: a later write {later}; --force overrides that"),
             LeftOutReason::Refused(why) => write!(f, "the apiserver would refuse it: {why}"),
-            LeftOutReason::HoldsData => {
+            LeftOutReason::ContainsData => {
                 f.write_str("other data may depend on it; delete it with kubectl, or add --force")
             }
             LeftOutReason::NewerRelease(number) => {
@@ -126,12 +126,12 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::MayBeNeeded(key) => {
                 write!(f, "{} is not undone, and may need it; undo this key alone, or add --force", escaped_line(key))
             }
-            LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), holder) => {
-                write!(f, "its {address} belongs to the Node {holder}; restart its kubelet to register it anew")
+            LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), address_user) => {
+                write!(f, "its {address} belongs to the Node {address_user}; restart its kubelet to register it anew")
             }
-            LeftOutReason::AddressTaken(address, holder) => write!(
+            LeftOutReason::AddressTaken(address, address_user) => write!(
                 f,
-                "its {address} belongs to the Service {holder}; free it and undo again, or apply this Service without it"
+                "its {address} belongs to the Service {address_user}; free it and undo again, or apply this Service without it"
             ),
             LeftOutReason::RetiredKey(key) => write!(
                 f,
@@ -213,7 +213,7 @@ impl UndoPlan {
     pub fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<&(Bytes, LeftOutReason)>)>::new();
         for entry @ (key, why) in &self.left_out {
-            let Some(words) = why.of_many(&KeyPlace::of(&selection.registry, key).kind) else { continue };
+            let Some(words) = why.of_many(&KeyParts::of(&selection.registry, key).kind) else { continue };
             match groups.iter_mut().rev().find(|(known, _)| *known == words) {
                 Some((_, entries)) => entries.push(entry),
                 None => groups.push((words, vec![entry])),

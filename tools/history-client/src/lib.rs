@@ -55,10 +55,10 @@ pub mod when;
 mod writing;
 
 pub use batches::{BatchEntry, ChangeBatches};
-pub use client::{ApiClient, PastError, one_key};
+pub use client::{ApiClient, ClientError, one_key};
 pub use deletions::{DeletedGroup, Deletions};
 pub use key_action::UndoPlan;
-pub use key_parts::KeyPlace;
+pub use key_parts::KeyParts;
 pub use last_change::{LastChange, LastChangeKind};
 pub use naming::TypedName;
 pub use reversal::ChosenChanges;

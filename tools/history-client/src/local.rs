@@ -39,8 +39,8 @@ impl ApiClient {
             shutdown: tokio::sync::watch::channel(false).1,
         };
         let service = HistoryServer::new(HistoryService(Context::new(keyspace, config)));
-        let with_pieces =
+        let unwrap_raw_reply =
             |reply: http::Response<Body>| raw_reply::unwrap(reply.map(axum::body::Body::new)).map(Body::new);
-        ApiClient::new(ServiceExt::<http::Request<Body>>::map_response(service, with_pieces))
+        ApiClient::new(ServiceExt::<http::Request<Body>>::map_response(service, unwrap_raw_reply))
     }
 }

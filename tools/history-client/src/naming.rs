@@ -7,7 +7,7 @@ use objects::{ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 
 use super::selection::containing;
-use super::{ApiClient, KeySelection, PastError};
+use super::{ApiClient, ClientError, KeySelection};
 
 /// A hint names this many namespaces.
 const HINTED_MAX: usize = 5;
@@ -27,7 +27,7 @@ pub struct TypedName<'a> {
 
 impl TypedName<'_> {
     /// Takes the word for a key if that key has a history, and otherwise for objects.
-    pub async fn find(&self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
+    pub async fn find(&self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, ClientError> {
         let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
         let (kind, name) = match (self.word.split_once('/'), self.name) {
             (Some(_), Some(name)) => {
@@ -50,7 +50,7 @@ impl TypedName<'_> {
         match found {
             Ok(Some(selection)) => Ok(selection),
             // The user need not have the right to read the registry.
-            Ok(None) | Err(PastError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
+            Ok(None) | Err(ClientError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
             Ok(None) if literal.is_known(client).await? => Ok(literal),
             Ok(None) if kind == "all" || kind.contains(',') => {
                 Err(format!("{kind} means several types: name one, or none for the whole namespace").into())
@@ -81,7 +81,7 @@ impl TypedName<'_> {
         registry: KubeRegistry,
         kind: &str,
         name: &str,
-    ) -> Result<KeySelection, PastError> {
+    ) -> Result<KeySelection, ClientError> {
         if kind.contains(',') && !self.may_be_key() {
             return Err(format!("{kind} means several types: name one").into());
         }
@@ -100,7 +100,7 @@ impl TypedName<'_> {
                 (false, _) => {}
             }
         }
-        let place = self.namespace().map_or("any namespace".to_owned(), |name| format!("the namespace {name}"));
+        let searched = self.namespace().map_or("any namespace".to_owned(), |name| format!("the namespace {name}"));
         let hint = namespace_hint(&elsewhere);
         match found.as_slice() {
             [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
@@ -115,7 +115,9 @@ impl TypedName<'_> {
                 };
                 Ok(KeySelection::key(registry.clone(), key))
             }
-            [] => Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {place}{hint}").into()),
+            [] => {
+                Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {searched}{hint}").into())
+            }
             keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
         }
     }
@@ -125,7 +127,7 @@ impl TypedName<'_> {
         &self,
         client: &ApiClient,
         registry: KubeRegistry,
-    ) -> Result<Option<KeySelection>, PastError> {
+    ) -> Result<Option<KeySelection>, ClientError> {
         // One key of each folder; one in the namespace if there is any.
         let mut samples = BTreeMap::<String, Bytes>::new();
         let mut namespaces = BTreeMap::<String, BTreeSet<String>>::new();
@@ -185,7 +187,7 @@ async fn has_type(
     registry: &KubeRegistry,
     object: ObjectKey<'_>,
     kind: &str,
-) -> Result<bool, PastError> {
+) -> Result<bool, ClientError> {
     let kind = kind.to_lowercase();
     if object.has_type(&kind) {
         return Ok(true);

@@ -7,11 +7,11 @@ use objects::ReadableValue;
 use rpc_state::registry::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::managers::undo_time;
 use super::relations::{ObjectFacts, OwnerLink, last_change};
-use super::{ApiClient, KeySelection, PastError, UndoPlan, UndoScope, pb};
+use super::{ApiClient, ClientError, KeySelection, UndoPlan, UndoScope, pb};
 
 /// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.
 pub(super) struct OpaqueOwners<T>(HashMap<String, Vec<(Bytes, T)>>);
@@ -39,13 +39,13 @@ impl<T> OpaqueOwners<T> {
 }
 
 /// Gives the opaque objects that come back the uids by which their readable dependents name them.
-pub(super) fn identify_owners(registry: &KubeRegistry, steps: &mut [UndoStep], links: &[(Bytes, OwnerLink)]) {
-    let opaque = steps.iter().enumerate().filter(|(_, step)| step.facts.is_sealed && step.value.is_some());
-    let owners = OpaqueOwners::new(registry, opaque.map(|(nth, step)| (step.key.clone(), nth)));
+pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction], links: &[(Bytes, OwnerLink)]) {
+    let opaque = actions.iter().enumerate().filter(|(_, action)| action.facts.is_opaque && action.value.is_some());
+    let owners = OpaqueOwners::new(registry, opaque.map(|(nth, action)| (action.key.clone(), nth)));
 
     for (dependent, link) in links {
-        if let Some(step) = owners.find(registry, dependent, link).and_then(|nth| steps.get_mut(*nth)) {
-            step.uid.clone_from(&link.uid);
+        if let Some(action) = owners.find(registry, dependent, link).and_then(|nth| actions.get_mut(*nth)) {
+            action.uid.clone_from(&link.uid);
         }
     }
 }
@@ -57,13 +57,13 @@ pub(super) async fn possible_dependents(
     nearby: &KeySelection,
     plan: &UndoPlan,
     candidates: Vec<Bytes>,
-) -> Result<Vec<Bytes>, PastError> {
+) -> Result<Vec<Bytes>, ClientError> {
     if candidates.is_empty() {
         return Ok(candidates);
     }
 
-    let owners: Vec<&UndoStep> = plan.steps.iter().filter(|step| step.revives.is_some()).collect();
-    let keys = owners.iter().map(|step| &step.key).chain(&candidates);
+    let owners: Vec<&KeyAction> = plan.actions.iter().filter(|action| action.revives.is_some()).collect();
+    let keys = owners.iter().map(|action| &action.key).chain(&candidates);
     let mut deleted_ms: BTreeMap<&Bytes, Option<u64>> = keys.map(|key| (key, None)).collect();
     let mut deletions = client.deletions(&nearby.keys, scope.to + 1, scope.now).await?;
     while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
@@ -73,7 +73,7 @@ pub(super) async fn possible_dependents(
     }
 
     // The dependents of a terminating owner go first, the others soon after it. An unknown time excludes nothing.
-    let is_near = |key: &Bytes, owner: &UndoStep| {
+    let is_near = |key: &Bytes, owner: &KeyAction| {
         let time_of = |key| deleted_ms.get(key).copied().flatten();
         let lead_ms = if owner.facts.is_object && !owner.facts.is_terminating { 0 } else { SPAN_MS };
         let times = time_of(key).zip(time_of(&owner.key));
@@ -87,13 +87,13 @@ pub(super) async fn name_doubtful_namespaces(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let registry = &scope.selection.registry;
-    let planned: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
+    let planned: HashSet<&Bytes> = plan.actions.iter().map(|action| &action.key).collect();
     let mut first_deletion_ms = BTreeMap::<Bytes, u64>::new();
-    for step in plan.steps.iter().filter(|step| step.revives.is_some()) {
-        let Some(name) = registry.parse(&step.key).and_then(|object| object.namespace) else { continue };
-        let time_ms = step.deleted.map_or(0, |moment| moment.time_ms);
+    for action in plan.actions.iter().filter(|action| action.revives.is_some()) {
+        let Some(name) = registry.parse(&action.key).and_then(|object| object.namespace) else { continue };
+        let time_ms = action.deleted.map_or(0, |moment| moment.time_ms);
         let first_ms = first_deletion_ms.entry(registry.key(NAMESPACES, name)).or_insert(time_ms);
         *first_ms = time_ms.min(*first_ms);
     }
@@ -105,7 +105,7 @@ pub(super) async fn name_doubtful_namespaces(
         let was_rewritten = living.mod_revision > scope.to && living.version > 1;
         if was_rewritten
             && written.time_ms + LEAD_MS >= deletion_ms
-            && ObjectFacts::in_folder(NAMESPACES, &living.value).is_sealed
+            && ObjectFacts::in_folder(NAMESPACES, &living.value).is_opaque
             && !is_by_undo(client, &key, living.mod_revision).await?
         {
             plan.left_out.push((key, LeftOutReason::MayBeTerminating));
@@ -119,7 +119,7 @@ pub(super) async fn forget_restored(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     let mut restored = HashSet::new();
     for (key, _) in plan.left_out.iter().filter(|(_, why)| why.is_replacement()) {
         let Some(living) = client.get(key.clone(), scope.now).await? else { continue };
@@ -136,7 +136,7 @@ pub(super) async fn forget_restored(
 
 /// True if a write has the undo's manager, or the bytes of an earlier write: an apiserver gives each object its own uid,
 /// and each encryption its own nonce.
-pub(super) async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
+pub(super) async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
     let mut versions = client.back_from(key.clone(), revision);
     let written = match versions.next().await {
         // The write is older than the history.

@@ -10,15 +10,16 @@ use futures_util::future::try_join_all;
 use rpc_wire::pb::etcdserverpb::TxnResponse;
 
 use super::client::READS_AT_ONCE;
-use super::key_action::{UndoPlan, UndoStep};
+use super::key_action::{KeyAction, UndoPlan};
 use super::writing::guarded_put;
-use super::{ApiClient, KeySelection, KubeRegistry, PastError};
+use super::{ApiClient, ClientError, KeySelection, KubeRegistry};
 
 impl UndoPlan {
     /// Adds the remedy to the message of an undo that ends before its rewrites do. A second undo does not make up for them.
     pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
         let registry = &selection.registry;
-        let objects = self.steps.iter().take(self.written + self.in_doubt).filter(|step| step.is_object(registry));
+        let objects =
+            self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.is_object(registry));
         if sharing_a_revision(registry, objects).is_empty() {
             return failure;
         }
@@ -27,28 +28,28 @@ impl UndoPlan {
 }
 
 /// The steps that share their revision with another of their type. Those in doubt share the revision 0.
-fn sharing_a_revision<'a>(registry: &KubeRegistry, steps: impl Iterator<Item = &'a UndoStep>) -> Vec<&'a UndoStep> {
-    let mut sharing = HashMap::<(i64, &str), Vec<&UndoStep>>::new();
-    for step in steps {
-        sharing.entry((step.written_at, registry.folder(&step.key))).or_default().push(step);
+fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<&'a KeyAction> {
+    let mut sharing = HashMap::<(i64, &str), Vec<&KeyAction>>::new();
+    for action in actions {
+        sharing.entry((action.written_at, registry.folder(&action.key))).or_default().push(action);
     }
-    sharing.into_values().filter(|steps| steps.len() > 1).flatten().collect()
+    sharing.into_values().filter(|actions| actions.len() > 1).flatten().collect()
 }
 
 /// Repeats each put that shares its revision with another of its type. An object that was written since is left alone.
 pub(super) async fn repeat_shared(
     client: &ApiClient,
     registry: &KubeRegistry,
-    steps: &[&UndoStep],
+    actions: &[&KeyAction],
     mut progress: impl FnMut(usize, usize),
-) -> Result<(), PastError> {
-    let shared = sharing_a_revision(registry, steps.iter().copied());
+) -> Result<(), ClientError> {
+    let shared = sharing_a_revision(registry, actions.iter().copied());
     let mut done = 0;
     for some in shared.chunks(READS_AT_ONCE) {
         let mut puts = Vec::new();
-        for step in some {
-            if let Some(value) = &step.value {
-                let put = guarded_put(step.key.clone(), step.written_at, value.clone());
+        for action in some {
+            if let Some(value) = &action.value {
+                let put = guarded_put(action.key.clone(), action.written_at, value.clone());
                 puts.push(client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", put));
             }
         }

@@ -7,16 +7,16 @@ use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 
 use super::bookkeeping::is_bookkeeping;
-use super::families::{self, StepGroup};
+use super::families::{self, ActionGroup};
 use super::findings::{self, KeyFinding};
-use super::key_action::{UndoPlan, UndoStage, UndoStep};
+use super::key_action::{KeyAction, UndoPlan, UndoStage};
 use super::left_out::LeftOutReason;
-use super::relations::{self, ObjectFacts, UndoAction};
+use super::relations::{self, ActionKind, ObjectFacts};
 use super::scope::{UndoKind, UndoScope};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{
-    ApiClient, Dependents, PastError, addresses, claims, data_owners, deletion_start, dependents, encryption,
+    ApiClient, ClientError, Dependents, addresses, claims, data_owners, deletion_start, dependents, encryption,
     generations, helm, is_secret, late_owners, late_rollouts, managers, opaque, pb, reversal,
 };
 
@@ -42,7 +42,7 @@ impl UndoStage {
 }
 
 impl UndoPlan {
-    pub async fn new(client: &ApiClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
+    pub async fn new(client: &ApiClient, scope: &UndoScope) -> Result<UndoPlan, ClientError> {
         UndoPlan::with_progress(client, scope, |_| {}).await
     }
 
@@ -51,7 +51,7 @@ impl UndoPlan {
         client: &ApiClient,
         scope: &UndoScope,
         mut progress: impl FnMut(usize),
-    ) -> Result<UndoPlan, PastError> {
+    ) -> Result<UndoPlan, ClientError> {
         let mut plan = UndoPlan { to: scope.to, ..UndoPlan::default() };
         let mut compared = 0;
         findings::each(client, scope, &scope.selection, |finding| {
@@ -69,17 +69,17 @@ impl UndoPlan {
     }
 
     /// Settles which deleted objects return, and in which version. Each pass needs the one before it.
-    async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+    async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         dependents::add(client, scope, self).await?;
-        self.steps.sort_by(|one, other| one.key.cmp(&other.key));
+        self.actions.sort_by(|one, other| one.key.cmp(&other.key));
         deletion_start::rewind(client, scope, self).await?;
-        generations::revive(client, scope, &mut self.steps).await?;
+        generations::revive(client, scope, &mut self.actions).await?;
         self.review_revived(scope);
         Ok(())
     }
 
     /// Drops steps. It needs their final versions.
-    async fn withhold_harm(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+    async fn withhold_harm(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         if !scope.force {
             // It comes first: the next passes ask which keys are written, and do not need each other.
             encryption::leave_stale_out(client, scope, self).await?;
@@ -93,7 +93,7 @@ impl UndoPlan {
 
         // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.
         relations::leave_orphans_out(client, scope, self).await?;
-        self.steps.retain(UndoStep::changes_something);
+        self.actions.retain(KeyAction::changes_something);
         late_rollouts::defer(client, scope, self).await
     }
 
@@ -113,44 +113,45 @@ impl UndoPlan {
         }
 
         let why = LeftOutReason::MayBeNeeded(first.clone());
-        self.leave_out(|step| {
-            let is_record = step.guard != 0 && helm::release_of(&step.key).is_some();
-            (is_record || (step.deletes() && registry.parse(&step.key).is_some())).then(|| why.clone())
+        self.leave_out(|action| {
+            let is_record = action.guard != 0 && helm::release_of(&action.key).is_some();
+            (is_record || (action.deletes() && registry.parse(&action.key).is_some())).then(|| why.clone())
         });
     }
 
     /// It needs the final set of steps. Its passes do not need each other.
-    async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), PastError> {
+    async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         relations::warn_of_volumes(client, scope, self).await?;
         claims::name_missing(client, scope, self).await?;
         reversal::name_earlier_lives(client, scope, self).await?;
         reversal::name_cluster_wide_changes(client, scope, self).await?;
-        self.note_opaque_values();
-        self.note_opaque_workloads(&scope.selection);
+        self.warn_of_opaque_values();
+        self.warn_of_opaque_workloads(&scope.selection);
         Ok(())
     }
 
     /// The sort needs the order of `leave_orphans_out` and the stages of `defer`. `mark` copies the signed values.
     fn prepare_writes(&mut self, scope: &UndoScope) {
-        families::sort(&scope.selection.registry, &mut self.steps);
-        for step in self.steps.iter_mut().filter(|step| step.facts.is_object) {
-            step.value = step.value.take().map(|value| managers::signed(value, step.replaced.as_ref()));
+        families::sort(&scope.selection.registry, &mut self.actions);
+        for action in self.actions.iter_mut().filter(|action| action.facts.is_object) {
+            action.value = action.value.take().map(|value| managers::signed(value, action.replaced.as_ref()));
         }
-        late_owners::mark(&scope.selection, &mut self.steps);
+        late_owners::mark(&scope.selection, &mut self.actions);
     }
 
     /// Drops the steps that meet an objection, with their warnings.
-    pub(super) fn leave_out(&mut self, objection: impl Fn(&UndoStep) -> Option<LeftOutReason>) {
-        let refused: Vec<_> = self.steps.iter().filter_map(|step| Some((step.key.clone(), objection(step)?))).collect();
+    pub(super) fn leave_out(&mut self, objection: impl Fn(&KeyAction) -> Option<LeftOutReason>) {
+        let refused: Vec<_> =
+            self.actions.iter().filter_map(|action| Some((action.key.clone(), objection(action)?))).collect();
         let keys: HashSet<&Bytes> = refused.iter().map(|(key, _)| key).collect();
 
-        self.steps.retain(|step| !keys.contains(&step.key));
+        self.actions.retain(|action| !keys.contains(&action.key));
         self.warnings.retain(|(key, _)| !keys.contains(key));
         self.left_out.extend(refused);
     }
 
-    fn note_opaque_values(&mut self) {
-        let count = self.steps.iter().filter(|step| step.facts.is_sealed).count();
+    fn warn_of_opaque_values(&mut self) {
+        let count = self.actions.iter().filter(|action| action.facts.is_opaque).count();
         if count > 0 {
             let values = if count == 1 { "1 value".to_owned() } else { format!("{count} values") };
             self.notes
@@ -160,21 +161,21 @@ impl UndoPlan {
 
     /// Judges the objects that come back by the version that is written, which may be earlier than `scope.to`.
     fn review_revived(&mut self, scope: &UndoScope) {
-        self.steps.retain(|step| {
-            let folder = scope.selection.registry.folder(&step.key);
-            if step.revives.is_none() {
+        self.actions.retain(|action| {
+            let folder = scope.selection.registry.folder(&action.key);
+            if action.revives.is_none() {
                 return true;
             }
-            if let Some(why) = step.facts.why_left_out(folder, UndoAction::Revive)
-                && !scope.selection.names(&step.key)
+            if let Some(why) = action.facts.why_left_out(folder, ActionKind::Revive)
+                && !scope.selection.names(&action.key)
             {
-                self.warnings.retain(|(key, _)| *key != step.key);
-                self.left_out.push((step.key.clone(), why));
+                self.warnings.retain(|(key, _)| *key != action.key);
+                self.left_out.push((action.key.clone(), why));
                 return false;
             }
             let warning = match folder {
-                "jobs" if step.facts.has_work_left => "the Job had not finished then, so it will run again",
-                "cronjobs" if step.facts.has_work_left && step.guard == 0 => {
+                "jobs" if action.facts.has_work_left => "the Job had not finished then, so it will run again",
+                "cronjobs" if action.facts.has_work_left && action.guard == 0 => {
                     "if a run of the CronJob was due since then, it starts at once"
                 }
                 "statefulsets" if scope.dependents == Dependents::Unchecked => {
@@ -185,7 +186,7 @@ impl UndoPlan {
                 }
                 _ => return true,
             };
-            self.warnings.push((step.key.clone(), warning.to_owned()));
+            self.warnings.push((action.key.clone(), warning.to_owned()));
             true
         });
     }
@@ -201,13 +202,13 @@ impl UndoPlan {
     pub(super) fn add(&mut self, scope: &UndoScope, change: pb::Change) {
         let pair = VersionPair::of(scope, &change);
         let folder = scope.selection.registry.folder(&change.key);
-        match (pair.action, pair.verdict()) {
+        match (pair.kind, pair.verdict()) {
             (_, KeyVerdict::Same) => {}
             (_, KeyVerdict::SameInSubstance) => self.same_in_substance += 1,
-            (UndoAction::Delete, verdict) if !scope.delete_new => {
+            (ActionKind::Delete, verdict) if !scope.delete_new => {
                 self.spared_new += usize::from(matches!(verdict, KeyVerdict::Write(_)))
             }
-            (UndoAction::Revert, verdict) if !scope.changed => {
+            (ActionKind::Revert, verdict) if !scope.changed => {
                 self.spared_changed += usize::from(matches!(verdict, KeyVerdict::Write(_)));
                 let [was, is] = [&change.before, &change.after].map(|side| side.as_ref().map(|kv| kv.create_revision));
                 if was != is && pair.old.is_displaced_by(&pair.new, folder) {
@@ -215,14 +216,14 @@ impl UndoPlan {
                 }
             }
             (_, KeyVerdict::LeftOut(why)) => self.left_out.push((change.key, why)),
-            (_, KeyVerdict::Write(value)) => self.add_step(scope, change.clone(), pair, value),
+            (_, KeyVerdict::Write(value)) => self.add_action(scope, change.clone(), pair, value),
         }
     }
 
-    fn add_step(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
+    fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
         let pb::Change { key, before, after, moment, .. } = change;
         let is_container = [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(&key));
-        for (holds, text) in [
+        for (applies, text) in [
             (
                 after.is_none() && before.as_ref().is_some_and(|kv| kv.lease != 0),
                 "it had a lease, and comes back without one",
@@ -235,7 +236,7 @@ impl UndoPlan {
             (value.is_none() && is_container, "its objects stay in the store, unless this plan deletes them"),
             (pair.objection().is_some(), "Kubernetes maintains it, and may change it again"),
         ] {
-            if holds {
+            if applies {
                 self.warnings.push((key.clone(), text.to_owned()));
             }
         }
@@ -246,17 +247,17 @@ impl UndoPlan {
             UndoKind::Changes => (before_change, None),
             UndoKind::Deletions => (before_change, moment),
         };
-        let VersionPair { old, new, action, .. } = pair;
-        self.steps.push(UndoStep {
+        let VersionPair { old, new, kind, .. } = pair;
+        self.actions.push(KeyAction {
             stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
-            family: StepGroup::default(),
-            branch: StepGroup::default(),
-            stops_deletion: new.is_terminating || new.is_sealed,
-            uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
-            revives: if action == UndoAction::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
+            family: ActionGroup::default(),
+            branch: ActionGroup::default(),
+            stops_deletion: new.is_terminating || new.is_opaque,
+            uid: if kind == ActionKind::Revert { new.uid } else { old.uid.clone() },
+            revives: if kind == ActionKind::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
             reverses: scope.changes.revisions_of(&key),
             as_of,
-            held_at: as_of,
+            valid_at: as_of,
             mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
             deleted,
             skipped_writes: 0,
@@ -277,7 +278,7 @@ fn often_has_dependents(folder: &str) -> bool {
     [NAMESPACES, "deployments", "daemonsets"].contains(&folder) || folder.contains('.')
 }
 
-impl UndoStep {
+impl KeyAction {
     /// Only an object can have been edited since `add` compared it.
     fn changes_something(&self) -> bool {
         let values = self.replaced.as_ref().zip(self.value.as_ref()).filter(|_| self.facts.is_object);

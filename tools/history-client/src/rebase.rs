@@ -5,26 +5,26 @@
 use objects::escaped_line;
 use rpc_wire::pb::mvccpb::KeyValue;
 
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::merge::reverse_edit;
 use super::relations::ObjectFacts;
 use super::update::ObjectUpdate;
-use super::{ApiClient, ChangeStory, PastError, UndoPlan, managers, pb};
+use super::{ApiClient, ChangeStory, ClientError, UndoPlan, managers, pb};
 
 impl UndoPlan {
     /// Renews the next `count` steps. Returns the first key with a conflict, escaped.
-    pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, PastError> {
-        for step in self.steps.iter_mut().skip(self.written).take(count) {
-            let living = client.get(step.key.clone(), 0).await?.unwrap_or_default();
-            if living.mod_revision != step.guard && !step.rebase(living) {
-                return Ok(Some(escaped_line(&step.key)));
+    pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, ClientError> {
+        for action in self.actions.iter_mut().skip(self.written).take(count) {
+            let living = client.get(action.key.clone(), 0).await?.unwrap_or_default();
+            if living.mod_revision != action.guard && !action.rebase(living) {
+                return Ok(Some(escaped_line(&action.key)));
             }
         }
         Ok(None)
     }
 }
 
-impl UndoStep {
+impl KeyAction {
     fn rebase(&mut self, living: KeyValue) -> bool {
         let Some(planned) = self.replaced.clone() else { return false };
         let facts = ObjectFacts::of(&living.value);

@@ -15,7 +15,7 @@ use super::left_out::{LeftOutReason, LossReason};
 use super::merge::reverse_edit;
 use super::relations::ObjectFacts;
 use super::{
-    ApiClient, ChangeStory, KeySelection, PastError, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
+    ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
 };
 
 /// A conflict names this many fields, and shows values up to this length.
@@ -32,7 +32,7 @@ impl ChosenChanges {
         client: &ApiClient,
         selection: &KeySelection,
         revisions: &RevisionSet,
-    ) -> Result<ChosenChanges, PastError> {
+    ) -> Result<ChosenChanges, ClientError> {
         let request = pb::VersionsRequest {
             keys: Some(selection.keys.clone()),
             from: revisions.first(),
@@ -79,7 +79,7 @@ pub(super) async fn each(
     client: &ApiClient,
     scope: &UndoScope,
     visit: &mut impl FnMut(KeyFinding),
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     for some in Vec::from_iter(&scope.changes.0).chunks(READS_AT_ONCE) {
         let walks: Vec<_> = some.iter().map(|(key, revisions)| reverse_key(client, scope, key, revisions)).collect();
         try_join_all(walks).await?.into_iter().for_each(&mut *visit);
@@ -92,7 +92,7 @@ async fn reverse_key(
     scope: &UndoScope,
     key: &Bytes,
     revisions: &BTreeSet<i64>,
-) -> Result<KeyFinding, PastError> {
+) -> Result<KeyFinding, ClientError> {
     let lost = |why| Ok(KeyFinding::Lost(key.clone(), why));
     let mut walk = client.back_from(key.clone(), scope.now);
     let Some(mut change) = walk.next().await? else { return lost(LossReason::NotKept) };
@@ -142,18 +142,18 @@ pub(super) async fn name_earlier_lives(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     if scope.kind != UndoKind::Changes {
         return Ok(());
     }
 
-    for step in plan.steps.iter().filter(|step| step.deletes()) {
+    for action in plan.actions.iter().filter(|action| action.deletes()) {
         if let Some(pb::Change { before: Some(_), moment: Some(deleted), .. }) =
-            client.back_from(step.key.clone(), step.as_of).next().await?
+            client.back_from(action.key.clone(), action.as_of).next().await?
         {
             let warning =
                 format!("to get its earlier life back instead, also undo its deletion, revision {}", deleted.revision);
-            plan.warnings.push((step.key.clone(), warning));
+            plan.warnings.push((action.key.clone(), warning));
         }
     }
     Ok(())
@@ -164,7 +164,7 @@ pub(super) async fn name_cluster_wide_changes(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
-) -> Result<(), PastError> {
+) -> Result<(), ClientError> {
     if scope.selection.container.is_none() {
         return Ok(());
     }
@@ -221,7 +221,7 @@ impl KeyReversal {
         match (&change.before, change.after.clone().filter(is_alive), state) {
             (None, Some(created), state) if created.version == 1 => {
                 if let Some(state) = state {
-                    self.note_other_changes(&change.key, &created, &state);
+                    self.record_other_changes(&change.key, &created, &state);
                 }
             }
             (None, ..) => return Err(LossReason::NotKept),
@@ -231,17 +231,17 @@ impl KeyReversal {
             (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
             (Some(before), Some(after), Some(state)) => match reverse_edit(&before.value, &after.value, &state.value) {
                 Some(reversed) => {
-                    self.note(&change.key, &reversed.conflicts, &after);
+                    self.record_conflicts(&change.key, &reversed.conflicts, &after);
                     self.state = Some(KeyValue { value: reversed.value.into(), ..state });
                 }
-                None => self.note_other_changes(&change.key, &after, &state),
+                None => self.record_other_changes(&change.key, &after, &state),
             },
         }
         Ok(())
     }
 
     /// For a value that goes back as a whole, every later edit is a conflict.
-    fn note_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
+    fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
         if !self.has_other_changes || written.value == state.value {
             return;
         }
@@ -253,10 +253,10 @@ impl KeyReversal {
         } else if later.is_empty() {
             self.conflicts.push("changed the value".to_owned());
         }
-        self.note(key, &later, written);
+        self.record_conflicts(key, &later, written);
     }
 
-    fn note(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {
+    fn record_conflicts(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {
         for field in later.iter().take(CONFLICTS_MAX) {
             let path = if field.path.is_empty() { "the value".to_owned() } else { escaped_line(&field.path) };
             let values = field.sides().join(" -> ");

@@ -6,7 +6,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
 use super::key_parts::Ephemeral;
-use super::{ApiClient, PastError, one_key, pb, when};
+use super::{ApiClient, ClientError, one_key, pb, when};
 
 /// A set of keys. The server gets `keys`, and `has` sorts its answer out.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl KeySelection {
     }
 
     /// True if any of the keys has a history.
-    pub async fn is_known(&self, client: &ApiClient) -> Result<bool, PastError> {
+    pub async fn is_known(&self, client: &ApiClient) -> Result<bool, ClientError> {
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
             if self.has(&found.key) {
@@ -188,17 +188,17 @@ impl KeySelection {
 /// What a resolved moment says about the extent of the history.
 pub trait HistoryExtent {
     /// The note for a moment that lay before the history, and was answered with its beginning.
-    fn floor_note(&self, asked: when::When) -> Option<String>;
+    fn oldest_retained_note(&self, asked: when::When) -> Option<String>;
 
     /// Drops the gaps that hide no deletion.
     fn for_deletions(self) -> Self;
 }
 
 impl HistoryExtent for pb::ResolveResponse {
-    fn floor_note(&self, asked: when::When) -> Option<String> {
-        let floor = self.floor.filter(|floor| floor.revision > 1 && self.asked == Some(*floor))?;
-        (asked != when::When::Revision(floor.revision))
-            .then(|| format!("the retained history begins at {}: earlier changes are unknown", when::moment(floor)))
+    fn oldest_retained_note(&self, asked: when::When) -> Option<String> {
+        let oldest = self.floor.filter(|oldest| oldest.revision > 1 && self.asked == Some(*oldest))?;
+        (asked != when::When::Revision(oldest.revision))
+            .then(|| format!("the retained history begins at {}: earlier changes are unknown", when::moment(oldest)))
     }
 
     fn for_deletions(mut self) -> pb::ResolveResponse {

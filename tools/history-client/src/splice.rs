@@ -188,8 +188,8 @@ async fn changes(
     path: &'static str,
     request: impl Message + Clone + 'static,
 ) -> Result<Changes, Status> {
-    let pieces = client.stream::<_, pb::Changes>(path, request).await?;
-    Ok(pieces.map_ok(|piece| stream::iter(piece.changes).map(Ok)).try_flatten().boxed())
+    let chunks = client.stream::<_, pb::Changes>(path, request).await?;
+    Ok(chunks.map_ok(|chunk| stream::iter(chunk.changes).map(Ok)).try_flatten().boxed())
 }
 
 async fn unary<Q, R, F>(call: http::Request<Body>, answer: impl Fn(Request<Q>) -> F) -> http::Response<Body>
@@ -209,11 +209,11 @@ where
 {
     let service = service_fn(|request: Request<Q>| {
         let answered = answer(request.into_inner());
-        async move { Ok(Response::new(in_pieces(answered.await?))) }
+        async move { Ok(Response::new(in_chunks(answered.await?))) }
     });
     Grpc::new(EtcdCodec::<pb::Changes, Q>::default()).server_streaming(service, call).await
 }
 
-fn in_pieces(changes: Changes) -> BoxStream<'static, Result<pb::Changes, Status>> {
+fn in_chunks(changes: Changes) -> BoxStream<'static, Result<pb::Changes, Status>> {
     changes.map_ok(|change| pb::Changes { changes: vec![change], ..Default::default() }).boxed()
 }

@@ -146,8 +146,8 @@ mod tests {
             ("text", json!([null, null])),
         ] {
             let after = Some(KeyValue { value: value.into(), mod_revision: 87, ..KeyValue::default() });
-            let told = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json();
-            assert_eq!(json!([told.get("resource_version"), told.get("generation")]), expected, "{value}");
+            let printed = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json();
+            assert_eq!(json!([printed.get("resource_version"), printed.get("generation")]), expected, "{value}");
         }
     }
 }

@@ -11,7 +11,7 @@ use rpc_wire::status;
 use super::findings::detached;
 use super::relations::ObjectFacts;
 use super::selection::with_prefix;
-use super::{ApiClient, KeySelection, PastError, UndoScope, pb};
+use super::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// The end of a teardown that is under way.
 const OPEN: i64 = i64::MAX;
@@ -22,7 +22,7 @@ pub(super) struct Teardowns(HashMap<Bytes, Vec<RangeInclusive<i64>>>);
 
 impl Teardowns {
     /// Those since the moment of an undo. A user who may not read namespaces or definitions sees none of them.
-    pub(super) async fn find(client: &ApiClient, scope: &UndoScope) -> Result<Teardowns, PastError> {
+    pub(super) async fn find(client: &ApiClient, scope: &UndoScope) -> Result<Teardowns, ClientError> {
         let mut teardowns = Teardowns::default();
         for folder in [NAMESPACES, DEFINITIONS] {
             let request = pb::VersionsRequest {

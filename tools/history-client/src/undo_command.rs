@@ -3,7 +3,7 @@
 use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::selection::with_prefix;
 use super::{Deletions, KeySelection, RevisionSet};
 
@@ -127,34 +127,34 @@ impl SuggestedUndo {
 impl SuggestedRetry {
     /// Undoes the latest deletion of the step's object, with its contents or dependents. Those of an opaque object are
     /// unknown: under its name, the undo would withhold every opaque object nearby, and fail.
-    pub(super) fn revive(registry: &KubeRegistry, step: &UndoStep) -> Option<SuggestedRetry> {
-        let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&step.key));
-        let target = if step.facts.is_sealed && !is_container {
-            UndoTarget::key(&step.key)?
+    pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+        let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
+        let target = if action.facts.is_opaque && !is_container {
+            UndoTarget::key(&action.key)?
         } else {
-            UndoTarget::object(registry, &step.key, None).or_else(|| UndoTarget::key(&step.key))?
+            UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?
         };
         Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
     }
 
     /// Gives the step's key alone the step's version again.
-    pub(super) fn rewrite(registry: &KubeRegistry, step: &UndoStep) -> Option<SuggestedRetry> {
-        if step.reverses.is_some() && step.replaces_object() {
+    pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+        if action.reverses.is_some() && action.replaces_object() {
             return Some(SuggestedRetry {
-                target: UndoTarget::key(&step.key)?,
-                revisions: step.reverses.clone(),
+                target: UndoTarget::key(&action.key)?,
+                revisions: action.reverses.clone(),
                 flags: String::new(),
             });
         }
 
-        let to = step.held_at;
-        let action = if step.value.is_some() { "--changed" } else { "--delete-new" };
-        let is_unjudged = step.facts.is_sealed && !registry.folder(&step.key).is_empty();
-        let force = if is_unjudged { " --force" } else { "" };
+        let to = action.valid_at;
+        let flag = if action.value.is_some() { "--changed" } else { "--delete-new" };
+        let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
+        let force = if is_unchecked { " --force" } else { "" };
         Some(SuggestedRetry {
-            target: UndoTarget::key(&step.key)?,
+            target: UndoTarget::key(&action.key)?,
             revisions: None,
-            flags: format!(" --to {to} {action}{force}"),
+            flags: format!(" --to {to} {flag}{force}"),
         })
     }
 

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::bookkeeping::{are_controllers, are_manual};
 use super::plan::MADE_AT_ONCE;
-use super::relations::{ObjectFacts, UndoAction, text};
+use super::relations::{ActionKind, ObjectFacts, text};
 use super::selection::with_prefix;
 use super::{ApiClient, ChangeStory, KeySelection, KubeRegistry, pb};
 
@@ -46,9 +46,9 @@ impl ChangeStory {
         let name = selection.registry.parse(key).map_or("", |object| object.name);
         let is_of_kubernetes = key == COMPACTION_KEY
             || are_controllers(&self.changes.authors)
-            || facts.why_left_out(folder, UndoAction::Delete).is_some()
+            || facts.why_left_out(folder, ActionKind::Delete).is_some()
             || facts.may_be_routine(folder)
-            || (facts.is_sealed && ["replicasets", "controllerrevisions"].contains(&folder))
+            || (facts.is_opaque && ["replicasets", "controllerrevisions"].contains(&folder))
             || (is_deletion && facts.is_finished)
             || (!is_update && MADE_AT_ONCE.contains(&(folder, name)));
         !is_of_kubernetes

@@ -8,7 +8,7 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use super::bookkeeping::is_bookkeeping;
 use super::data_owners::PROTECTED;
 use super::left_out::LeftOutReason;
-use super::relations::{ObjectFacts, UndoAction, has_status};
+use super::relations::{ActionKind, ObjectFacts, has_status};
 use super::update::ObjectUpdate;
 use super::{UndoKind, UndoScope, pb};
 
@@ -29,7 +29,7 @@ pub(super) struct VersionPair<'a> {
     folder: &'a str,
     pub(super) old: ObjectFacts,
     pub(super) new: ObjectFacts,
-    pub(super) action: UndoAction,
+    pub(super) kind: ActionKind,
 }
 
 impl<'a> VersionPair<'a> {
@@ -38,23 +38,23 @@ impl<'a> VersionPair<'a> {
         let facts_of = |kv: &KeyValue| ObjectFacts::in_folder(folder, &kv.value);
         let [old, new] = [&change.before, &change.after].map(|side| side.as_ref().map(facts_of).unwrap_or_default());
 
-        let action = match (&change.before, &change.after) {
-            (None, _) => UndoAction::Delete,
-            (_, Some(_)) if !(new.is_terminating && new.uid == old.uid) => UndoAction::Revert,
-            _ => UndoAction::Revive,
+        let kind = match (&change.before, &change.after) {
+            (None, _) => ActionKind::Delete,
+            (_, Some(_)) if !(new.is_terminating && new.uid == old.uid) => ActionKind::Revert,
+            _ => ActionKind::Revive,
         };
-        VersionPair { scope, change, folder, old, new, action }
+        VersionPair { scope, change, folder, old, new, kind }
     }
 
     /// The reason to leave the key to Kubernetes, unless the user has chosen it.
     pub(super) fn objection(&self) -> Option<LeftOutReason> {
-        self.old.why_left_out(self.folder, self.action).or_else(|| self.new.why_left_out(self.folder, self.action))
+        self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
     }
 
     pub(super) fn verdict(&self) -> KeyVerdict {
         let pb::Change { key, before, after, .. } = self.change;
         let is_same = before.as_ref().map(|kv| &kv.value) == after.as_ref().map(|kv| &kv.value);
-        if is_same && self.action != UndoAction::Revive {
+        if is_same && self.kind != ActionKind::Revive {
             return KeyVerdict::Same;
         }
 
@@ -70,7 +70,7 @@ impl<'a> VersionPair<'a> {
         let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
         match (before, after) {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
-                KeyVerdict::LeftOut(LeftOutReason::HoldsData)
+                KeyVerdict::LeftOut(LeftOutReason::ContainsData)
             }
             // It may be a lock, whose holder would not notice.
             (None, Some(living)) if living.lease != 0 && is_change && !is_named => {
@@ -79,7 +79,7 @@ impl<'a> VersionPair<'a> {
             // Its finalizers are at work.
             (None, _) if self.new.is_terminating && !force => KeyVerdict::Same,
             (None, _) => KeyVerdict::Write(None),
-            (Some(old), Some(living)) if self.action == UndoAction::Revert => {
+            (Some(old), Some(living)) if self.kind == ActionKind::Revert => {
                 self.reverted(old, living).unwrap_or_else(KeyVerdict::LeftOut)
             }
             (Some(old), _) if old.lease != 0 && !is_named => KeyVerdict::LeftOut(LeftOutReason::Leased),
@@ -95,7 +95,7 @@ impl<'a> VersionPair<'a> {
         // One life of a key has one uid. A namespace has no generation, and its status only tells of its deletion.
         let needs_no_edit =
             (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
-        if (self.old.is_sealed || self.new.is_sealed) && !needs_no_edit && !force {
+        if (self.old.is_opaque || self.new.is_opaque) && !needs_no_edit && !force {
             return Err(LeftOutReason::Unreadable);
         }
         if !force && let Some(why) = self.old.binding_objection(&self.new, self.folder) {

@@ -12,9 +12,9 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use tokio::time::{Instant, sleep};
 
 use super::bookkeeping::{is_aggregated, is_bookkeeping, is_taint, manual_taints};
-use super::key_action::UndoStep;
+use super::key_action::KeyAction;
 use super::relations::{ObjectFacts, has_status};
-use super::{ApiClient, KeySelection, KubeRegistry, PastError, SuggestedRetry, UndoPlan, own_revisions, pb};
+use super::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, own_revisions, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
 /// An opaque object may be terminating, and the controller of namespaces waits 5 seconds before it acts.
@@ -22,7 +22,7 @@ const OPAQUE_WATCH_TIME: Duration = Duration::from_secs(10);
 /// A controller that has begun works through its queue. Each finding extends the watch to this time, up to the limit.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 const WATCH_TIME_MAX: Duration = Duration::from_secs(60);
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What has become of a key since the undo wrote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,19 +68,19 @@ impl UndoPlan {
 
         let mut returning = HashSet::new();
         let mut retries = Vec::new();
-        for step in self.steps.iter().filter(|step| relapses.contains_key(&step.key)) {
-            if !is_deleted(&step.key) {
-                retries.extend(SuggestedRetry::rewrite(&selection.registry, step));
+        for action in self.actions.iter().filter(|action| relapses.contains_key(&action.key)) {
+            if !is_deleted(&action.key) {
+                retries.extend(SuggestedRetry::rewrite(&selection.registry, action));
                 continue;
             }
 
-            let returns_with_other = step.facts.owner_uids().any(|owner| returning.contains(owner))
-                || selection.containers_of(&step.key).iter().any(is_deleted);
+            let returns_with_other = action.facts.owner_uids().any(|owner| returning.contains(owner))
+                || selection.containers_of(&action.key).iter().any(is_deleted);
             if !returns_with_other {
-                retries.extend(SuggestedRetry::revive(&selection.registry, step));
+                retries.extend(SuggestedRetry::revive(&selection.registry, action));
             }
-            if !step.facts.is_sealed {
-                returning.insert(step.uid.as_str());
+            if !action.facts.is_opaque {
+                returning.insert(action.uid.as_str());
             }
         }
         retries
@@ -108,7 +108,7 @@ pub struct UndoCheck<'a> {
 }
 
 struct WatchedObject<'a> {
-    step: &'a UndoStep,
+    action: &'a KeyAction,
     /// The `mod_revision` that `relapse` is about; 0 if the key was missing.
     seen: i64,
     relapse: Option<RelapseKind>,
@@ -118,15 +118,15 @@ impl<'a> UndoCheck<'a> {
     /// `None` if the plan has written no object of Kubernetes.
     pub fn of(plan: &'a UndoPlan, selection: &'a KeySelection) -> Option<UndoCheck<'a>> {
         let registry = &selection.registry;
-        let is_object = |step: &&UndoStep| step.is_object(registry);
-        let watched = |step: &'a UndoStep| WatchedObject {
-            step,
-            seen: if step.value.is_some() { step.written_at } else { 0 },
+        let is_object = |action: &&KeyAction| action.is_object(registry);
+        let watched = |action: &'a KeyAction| WatchedObject {
+            action,
+            seen: if action.value.is_some() { action.written_at } else { 0 },
             relapse: None,
         };
 
-        let mut objects: Vec<_> = plan.steps.iter().take(plan.written).filter(is_object).map(watched).collect();
-        objects.sort_by_key(|object| &object.step.key);
+        let mut objects: Vec<_> = plan.actions.iter().take(plan.written).filter(is_object).map(watched).collect();
+        objects.sort_by_key(|object| &object.action.key);
         (!objects.is_empty()).then_some(UndoCheck { registry, objects })
     }
 
@@ -136,25 +136,25 @@ impl<'a> UndoCheck<'a> {
 
     /// The time that the watch takes if it finds nothing.
     pub fn time(&self) -> Duration {
-        if self.objects.iter().any(|object| object.step.facts.is_sealed) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
+        if self.objects.iter().any(|object| object.action.facts.is_opaque) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
     }
 
     /// Makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
     /// `progress` gets the number of rewritten objects, and their total.
-    pub async fn rewrite(&self, client: &ApiClient, progress: impl FnMut(usize, usize)) -> Result<(), PastError> {
-        let steps: Vec<&UndoStep> = self.objects.iter().map(|object| object.step).collect();
-        own_revisions::repeat_shared(client, self.registry, &steps, progress).await
+    pub async fn rewrite(&self, client: &ApiClient, progress: impl FnMut(usize, usize)) -> Result<(), ClientError> {
+        let actions: Vec<&KeyAction> = self.objects.iter().map(|object| object.action).collect();
+        own_revisions::repeat_shared(client, self.registry, &actions, progress).await
     }
 
     /// Follows `rewrite`. Returns the objects that have not held.
-    pub async fn watch(mut self, client: &ApiClient) -> Result<Vec<Relapse>, PastError> {
+    pub async fn watch(mut self, client: &ApiClient) -> Result<Vec<Relapse>, ClientError> {
         let began = Instant::now();
         let mut end = began + self.time();
         let mut found = 0;
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let is_last = Instant::now() >= end;
-            self.look(client).await?;
+            self.poll(client).await?;
 
             let count = self.objects.iter().filter(|object| object.relapse.is_some()).count();
             if count > found && began.elapsed() < WATCH_TIME_MAX {
@@ -166,23 +166,23 @@ impl<'a> UndoCheck<'a> {
         }
 
         let relapse =
-            |object: &WatchedObject<'_>| Some(Relapse { key: object.step.key.clone(), kind: object.relapse? });
+            |object: &WatchedObject<'_>| Some(Relapse { key: object.action.key.clone(), kind: object.relapse? });
         Ok(self.objects.iter().filter_map(relapse).collect())
     }
 
     /// Lists the keys of each type, and reads only the values that have changed.
-    async fn look(&mut self, client: &ApiClient) -> Result<(), PastError> {
+    async fn poll(&mut self, client: &ApiClient) -> Result<(), ClientError> {
         let registry = self.registry;
         let is_same_type = |one: &WatchedObject<'_>, next: &WatchedObject<'_>| {
-            registry.folder(&one.step.key) == registry.folder(&next.step.key)
+            registry.folder(&one.action.key) == registry.folder(&next.action.key)
         };
 
         for objects in self.objects.chunk_by_mut(is_same_type) {
             let revisions = mod_revisions(client, objects).await?;
             for (object, _) in objects.iter_mut().zip(revisions).filter(|(object, revision)| object.seen != *revision) {
-                let living = client.get(object.step.key.clone(), 0).await?;
+                let living = client.get(object.action.key.clone(), 0).await?;
                 object.seen = living.as_ref().map_or(0, |living| living.mod_revision);
-                object.relapse = relapse(object.step, registry.folder(&object.step.key), living.as_ref());
+                object.relapse = relapse(object.action, registry.folder(&object.action.key), living.as_ref());
             }
         }
         Ok(())
@@ -190,30 +190,30 @@ impl<'a> UndoCheck<'a> {
 }
 
 /// 0 for a missing key.
-async fn mod_revisions(client: &ApiClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, PastError> {
+async fn mod_revisions(client: &ApiClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, ClientError> {
     let mut revisions = vec![0; objects.len()];
     let Some((first, last)) = objects.first().zip(objects.last()) else { return Ok(revisions) };
-    let range_end = if objects.len() == 1 { Bytes::new() } else { [last.step.key.as_ref(), &[0]].concat().into() };
+    let range_end = if objects.len() == 1 { Bytes::new() } else { [last.action.key.as_ref(), &[0]].concat().into() };
 
     let mut listing =
-        client.living(pb::Keys { key: first.step.key.clone(), range_end, ..Default::default() }, 0).await?;
+        client.living(pb::Keys { key: first.action.key.clone(), range_end, ..Default::default() }, 0).await?;
     while let Some(pb::Change { key, after, .. }) = listing.next().await? {
-        let place = objects.binary_search_by(|object| object.step.key.cmp(&key)).ok();
-        if let Some((revision, living)) = place.and_then(|nth| revisions.get_mut(nth)).zip(after) {
+        let index = objects.binary_search_by(|object| object.action.key.cmp(&key)).ok();
+        if let Some((revision, living)) = index.and_then(|nth| revisions.get_mut(nth)).zip(after) {
             *revision = living.mod_revision;
         }
     }
     Ok(revisions)
 }
 
-fn relapse(step: &UndoStep, folder: &str, living: Option<&KeyValue>) -> Option<RelapseKind> {
-    let (written, living) = match (&step.value, living) {
+fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Option<RelapseKind> {
+    let (written, living) = match (&action.value, living) {
         (None, None) => return None,
         (None, Some(_)) => return Some(RelapseKind::MadeAnew),
         (Some(_), None) => return Some(RelapseKind::Deleted),
         (Some(written), Some(living)) => (written, living),
     };
-    if living.create_revision > step.written_at {
+    if living.create_revision > action.written_at {
         return Some(RelapseKind::MadeAnew);
     }
 
@@ -225,7 +225,7 @@ fn relapse(step: &UndoStep, folder: &str, living: Option<&KeyValue>) -> Option<R
     // Controllers maintain status and metadata, and many a field of a restored object. They should leave the data of
     // Secrets and ConfigMaps alone, and the fields that the undo has put back. The one field of an opaque value has no path.
     // A label or annotation counts if it has the undone value again.
-    let put_back = if step.revives.is_some() { Vec::new() } else { step.fields() };
+    let put_back = if action.revives.is_some() { Vec::new() } else { action.fields() };
     let written = ReadableValue::of(written);
     let has_same_taints = manual_taints(&written) == manual_taints(&value);
     let matters = |field: &FieldChange| {
@@ -240,6 +240,6 @@ fn relapse(step: &UndoStep, folder: &str, living: Option<&KeyValue>) -> Option<R
         !is_maintained && (!has_status(folder) || undone.is_some())
     };
     let changes = ValueChanges::between(Some(&written), &value);
-    let kind = if step.facts.is_sealed { RelapseKind::Rewritten } else { RelapseKind::Overwritten };
+    let kind = if action.facts.is_opaque { RelapseKind::Rewritten } else { RelapseKind::Overwritten };
     changes.fields.iter().any(matters).then_some(kind)
 }

@@ -8,14 +8,14 @@ use rpc_wire::pb::etcdserverpb as etcd;
 use rpc_wire::status;
 
 use super::families::FamilyRank;
-use super::key_action::{UndoPlan, UndoStage, UndoStep};
-use super::{ApiClient, PastError};
+use super::key_action::{KeyAction, UndoPlan, UndoStage};
+use super::{ApiClient, ClientError};
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
 const TXN_BYTES: usize = 1 << 20;
 /// The bytes of a guard and a put, beside key and value.
-const STEP_BYTES: usize = 48;
+const ACTION_BYTES: usize = 48;
 /// The tries of one transaction, while controllers write the status of its objects.
 const ATTEMPTS_MAX: usize = 20;
 
@@ -27,7 +27,7 @@ pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
     /// Writes the steps until a transaction fails. Returns the revision of the last one.
-    pub async fn write(&mut self, client: &ApiClient) -> Result<i64, PastError> {
+    pub async fn write(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         self.write_with_progress(client, |_| {}).await
     }
 
@@ -36,19 +36,19 @@ impl UndoPlan {
         &mut self,
         client: &ApiClient,
         progress: impl FnMut(usize),
-    ) -> Result<i64, PastError> {
+    ) -> Result<i64, ClientError> {
         // The objects that are written get their owners after a failure too.
-        let steps = self.write_steps(client, progress).await;
+        let actions = self.write_actions(client, progress).await;
         let owners = self.add_owners(client).await;
-        Ok(steps?.max(owners?))
+        Ok(actions?.max(owners?))
     }
 
-    async fn write_steps(&mut self, client: &ApiClient, mut progress: impl FnMut(usize)) -> Result<i64, PastError> {
+    async fn write_actions(&mut self, client: &ApiClient, mut progress: impl FnMut(usize)) -> Result<i64, ClientError> {
         let mut revision = 0;
         let mut keys_max = TXN_KEYS;
         let mut attempts = 0;
         let mut paused_at = None;
-        while self.written < self.steps.len() {
+        while self.written < self.actions.len() {
             // A dropped step moves the later pauses. A retry does not pause again: its guards would be stale by then.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
@@ -56,12 +56,12 @@ impl UndoPlan {
                 paused_at = Some(self.written);
             }
 
-            let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.steps.len());
-            let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default(), keys_max);
-            self.check_addresses_again(client, steps).await?;
+            let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.actions.len());
+            let actions = first_txn(self.actions.get(self.written..end).unwrap_or_default(), keys_max);
+            self.check_addresses_again(client, actions).await?;
             let mut txn = etcd::TxnRequest::default();
-            let count = steps.len();
-            steps.iter().for_each(|step| step.add_to(&mut txn));
+            let count = actions.len();
+            actions.iter().for_each(|action| action.add_to(&mut txn));
 
             self.in_doubt = count;
             let answer = client.undo(txn, self.to).await;
@@ -98,7 +98,7 @@ impl UndoPlan {
 
             revision = reply.header.unwrap_or_default().revision;
             attempts = 0;
-            self.steps.iter_mut().skip(self.written).take(count).for_each(|step| step.written_at = revision);
+            self.actions.iter_mut().skip(self.written).take(count).for_each(|action| action.written_at = revision);
             self.written += count;
             progress(self.written);
         }
@@ -114,58 +114,58 @@ impl UndoPlan {
 
     /// The numbers of written steps after which Kubernetes gets its head start, in order.
     fn pauses(&self) -> Vec<usize> {
-        let definitions = self.steps.partition_point(|step| step.stage == UndoStage::Definition);
-        let containers = self.steps.partition_point(|step| step.stage < UndoStage::Content);
-        let mut namespaces = self.steps.iter().take(containers).skip(definitions);
-        let contents = self.steps.partition_point(|step| step.stage < UndoStage::Rollout);
+        let definitions = self.actions.partition_point(|action| action.stage == UndoStage::Definition);
+        let containers = self.actions.partition_point(|action| action.stage < UndoStage::Content);
+        let mut namespaces = self.actions.iter().take(containers).skip(definitions);
+        let contents = self.actions.partition_point(|action| action.stage < UndoStage::Rollout);
 
         let pauses = [
             (definitions, definitions > 0),
-            (containers, namespaces.any(|step| step.stops_deletion)),
-            (contents, self.steps.get(contents).is_some_and(|step| step.stage == UndoStage::Rollout)),
+            (containers, namespaces.any(|action| action.stops_deletion)),
+            (contents, self.actions.get(contents).is_some_and(|action| action.stage == UndoStage::Rollout)),
         ];
         pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
     }
 
     /// Notes that the next step cannot be written, and drops it. False if later steps need it.
     fn skip_too_large(&mut self) -> bool {
-        let Some([step, later @ ..]) = self.steps.get(self.written..) else { return false };
-        self.too_large.push(step.key.clone());
-        let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == step.uid);
-        let is_needed = is_owner || step.stage != UndoStage::Content || step.branch.rank.has_data();
+        let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
+        self.too_large.push(action.key.clone());
+        let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == action.uid);
+        let is_needed = is_owner || action.stage != UndoStage::Content || action.branch.rank.has_data();
         if !is_needed {
-            self.steps.remove(self.written);
+            self.actions.remove(self.written);
         }
         !is_needed
     }
 }
 
 /// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.
-fn first_txn(steps: &[UndoStep], keys_max: usize) -> &[UndoStep] {
+fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
     let mut bytes = 0;
-    let fits = |step: &&UndoStep| {
-        bytes += step.bytes();
+    let fits = |action: &&KeyAction| {
+        bytes += action.bytes();
         bytes <= TXN_BYTES
     };
-    let fitting = steps.iter().take(keys_max).take_while(fits).count().max(1);
+    let fitting = actions.iter().take(keys_max).take_while(fits).count().max(1);
     // Opaque data share a transaction with the workloads behind them, which may own them, if they can.
-    let opaque_data = steps.iter().take(fitting).position(|step| step.family.rank == FamilyRank::OpaqueData);
-    let fitting = opaque_data.filter(|first| *first > 0 && fitting < steps.len()).unwrap_or(fitting);
-    let parts_nothing = |end: &usize| match steps.get(end - 1..=*end) {
+    let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
+    let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
+    let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
         Some([last, next]) if last.stage == next.stage => {
             !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
         }
         _ => true,
     };
     let parts_no_branch =
-        |end: &usize| !matches!(steps.get(end - 1..=*end), Some([last, next]) if last.branch == next.branch);
+        |end: &usize| !matches!(actions.get(end - 1..=*end), Some([last, next]) if last.branch == next.branch);
     let end = (1..=fitting).rfind(parts_nothing).or_else(|| (1..=fitting).rfind(parts_no_branch));
-    steps.get(..end.unwrap_or(fitting)).unwrap_or_default()
+    actions.get(..end.unwrap_or(fitting)).unwrap_or_default()
 }
 
-impl UndoStep {
+impl KeyAction {
     fn bytes(&self) -> usize {
-        STEP_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+        ACTION_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 
     fn add_to(&self, txn: &mut etcd::TxnRequest) {

@@ -6,4 +6,4 @@ mod adoption;
 mod etcd_files;
 
 pub use adoption::{AdoptionFlags, Finding, MigrationCheck, Severity, Topic, mount_point_obstacle};
-pub use etcd_files::{DATABASE_FILE, EtcdFounding, WAL_FOLDER};
+pub use etcd_files::{DATABASE_FILE, EtcdBootstrap, WAL_FOLDER};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, KeySelection, PastError, pb};
+use tools_history_client::{ApiClient, ClientError, KeySelection, pb};
 
 /// An answer has the newest changes of its window, at most this many.
 const CHANGES_MAX: usize = 20_000;
@@ -35,7 +35,7 @@ pub(super) async fn marks(
     client: &ApiClient,
     parts: &[KeySelection],
     window: ActivityWindow,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let ActivityWindow { mut from, upto, step } = window;
     if from < 1 || upto < from {
         return Err(format!("the revisions {from} to {upto} are no window").into());
@@ -74,11 +74,12 @@ pub(super) async fn marks(
     Ok(json!({"from": from, "marks": grouped(found, step.max(1 + (upto - from) / MARKS_MAX))}))
 }
 
-fn grouped(mut found: Vec<(i64, bool)>, step: i64) -> Vec<ActivityMark> {
+fn grouped(mut found: Vec<(i64, bool)>, interval: i64) -> Vec<ActivityMark> {
     found.sort_unstable();
     let mut marks = BTreeMap::new();
     for (revision, is_deletion) in found {
-        let mark = marks.entry(revision / step).or_insert(ActivityMark { first: revision, ..ActivityMark::default() });
+        let mark =
+            marks.entry(revision / interval).or_insert(ActivityMark { first: revision, ..ActivityMark::default() });
         *if is_deletion { &mut mark.deletions } else { &mut mark.changes } += 1;
     }
     marks.into_values().collect()

@@ -6,19 +6,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, ChosenChanges, Dependents, HistoryExtent, KeySelection, KubeRegistry, PastError, UndoKind, UndoPlan,
+    ApiClient, ChosenChanges, ClientError, Dependents, HistoryExtent, KeySelection, KubeRegistry, UndoKind, UndoPlan,
     UndoScope, one_key, pb,
 };
 
 use super::json_forms::{KeyId, moment};
 use super::restore_outcome::{LINES_MAX, commands, outcome, shortened, shortfalls};
 use super::values::brief_fields;
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// A step names this many of the fields that it changes.
 const FIELDS_MAX: usize = 8;
 /// The memory of a step, without its key and its values.
-const STEP_BYTES: usize = 2 << 10;
+const ACTION_BYTES: usize = 2 << 10;
 
 #[derive(Deserialize)]
 pub(super) struct NamespaceRestore {
@@ -38,9 +38,9 @@ impl NamespaceRestore {
     pub(super) async fn answer(
         self,
         client: ApiClient,
-        turn: PageTurn,
+        permit: WorkPermit,
         registry: KubeRegistry,
-    ) -> Result<Value, PastError> {
+    ) -> Result<Value, ClientError> {
         let mut scope = UndoScope {
             selection: KeySelection::namespace(registry, &self.name),
             changes: ChosenChanges::default(),
@@ -57,7 +57,7 @@ impl NamespaceRestore {
             let Some(whole) = scope.before_deletion(&client).await? else { return Ok(json!({"to": null})) };
             scope.to = whole;
         }
-        plan_or_write(client, turn, scope, self.shown).await
+        plan_or_write(client, permit, scope, self.shown).await
     }
 }
 
@@ -73,9 +73,9 @@ impl ChangesUndo {
     pub(super) async fn answer(
         self,
         client: ApiClient,
-        turn: PageTurn,
+        permit: WorkPermit,
         registry: KubeRegistry,
-    ) -> Result<Value, PastError> {
+    ) -> Result<Value, ClientError> {
         let now = planned_at(&client, self.shown).await?;
         let mut changes = ChosenChanges::default();
         let mut to = now;
@@ -98,21 +98,21 @@ impl ChangesUndo {
             dependents: Dependents::Restore,
             force: false,
         };
-        plan_or_write(client, turn, scope, self.shown).await
+        plan_or_write(client, permit, scope, self.shown).await
     }
 }
 
-async fn planned_at(client: &ApiClient, shown: Option<i64>) -> Result<i64, PastError> {
+async fn planned_at(client: &ApiClient, shown: Option<i64>) -> Result<i64, ClientError> {
     let now = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
     Ok(now.asked.unwrap_or_default().revision)
 }
 
 async fn plan_or_write(
     client: ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     scope: UndoScope,
     shown: Option<i64>,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let to = pb::ResolveRequest {
         when: Some(When::Revision(scope.to)),
         keys: Some(
@@ -125,28 +125,33 @@ async fn plan_or_write(
         to = to.for_deletions();
     }
     let selection = scope.selection.clone();
-    let reserved = reserve_for_plan(&client, &turn, &scope).await?;
+    let reserved = reserve_for_plan(&client, &permit, &scope).await?;
     let planning = async move {
         let plan = UndoPlan::new(&client, &scope).await?;
         let preview = preview(&plan, &scope, &to);
-        Ok::<_, PastError>((client, plan, preview))
+        Ok::<_, ClientError>((client, plan, preview))
     };
-    let (client, mut plan, preview) = turn.run_waiting(planning).await??;
+    let (client, mut plan, preview) = permit.run_waiting(planning).await??;
     if shown.is_none() {
         return Ok(preview);
     }
     // A task of its own: a browser that leaves must not leave half an undo.
     let writing = tokio::spawn(async move {
-        let _held = reserved;
+        let _guards = reserved;
         let revision = write(&client, &mut plan, &selection).await?;
-        outcome(&turn, client, plan, selection, revision).await
+        outcome(&permit, client, plan, selection, revision).await
     });
     writing.await.map_err(|error| error.to_string())?
 }
 
 /// Reserves the memory of a plan: all its values, and the work on the two costliest.
-async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope) -> Result<MemoryAccount, PastError> {
-    let too_large = || PastError::from("this plan is too large for the web UI: `sternpost undo` writes it".to_owned());
+async fn reserve_for_plan(
+    client: &ApiClient,
+    permit: &WorkPermit,
+    scope: &UndoScope,
+) -> Result<MemoryAccount, ClientError> {
+    let too_large =
+        || ClientError::from("this plan is too large for the web UI: `sternpost undo` writes it".to_owned());
     let mut ranges = vec![scope.selection.keys.clone()];
     if scope.kind == UndoKind::Changes {
         ranges = scope.changes.keys().cloned().map(one_key).collect();
@@ -163,9 +168,9 @@ async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope
         while let Some(change) = differences.next().await? {
             revives_object |= change.after.is_none() && scope.selection.kube_registry().parse(&change.key).is_some();
             // The value of an edited object is kept twice. The values of other namespaces share pieces with those of the plan.
-            kept_bytes += STEP_BYTES + 2 * prost::Message::encoded_len(&change);
+            kept_bytes += ACTION_BYTES + 2 * prost::Message::encoded_len(&change);
             for side in change.before.iter().chain(&change.after).filter(|_| scope.selection.has(&change.key)) {
-                work_bytes = work_bytes.max(turn.price(&side.value).ok_or_else(too_large)?);
+                work_bytes = work_bytes.max(permit.memory_for(&side.value).ok_or_else(too_large)?);
             }
         }
     }
@@ -181,7 +186,7 @@ async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope
         while let Some(change) = versions.next().await? {
             for side in change.before.iter().chain(&change.after) {
                 // A merge holds three versions and its result.
-                work_bytes = work_bytes.max(2 * turn.price(&side.value).ok_or_else(too_large)?);
+                work_bytes = work_bytes.max(2 * permit.memory_for(&side.value).ok_or_else(too_large)?);
             }
         }
     }
@@ -190,14 +195,14 @@ async fn reserve_for_plan(client: &ApiClient, turn: &PageTurn, scope: &UndoScope
     }
 
     let bytes = kept_bytes + 2 * work_bytes;
-    if !turn.can_afford(bytes) {
+    if !permit.can_afford(bytes) {
         return Err(too_large());
     }
-    Ok(turn.reserve(bytes)?)
+    Ok(permit.reserve(bytes)?)
 }
 
 /// Any object that was deleted since may return with its owner or namespace.
-async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize, PastError> {
+async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize, ClientError> {
     let objects = KeySelection::registry(scope.selection.kube_registry().clone());
     let mut deletions = match client.deletions(&objects.keys, scope.to + 1, scope.now).await {
         Err(refusal) if rpc_wire::status::denies_permission(&refusal) => return Ok(0),
@@ -207,7 +212,7 @@ async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize
     let mut bytes = 0;
     while let Some(deletion) = deletions.next().await? {
         if !objects.is_ephemeral(&deletion.key) {
-            bytes += STEP_BYTES + prost::Message::encoded_len(&deletion);
+            bytes += ACTION_BYTES + prost::Message::encoded_len(&deletion);
         }
     }
     Ok(bytes)
@@ -215,11 +220,11 @@ async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize
 
 /// The plan without the values of Secrets.
 fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Value {
-    let steps = plan.steps.iter().take(LINES_MAX).map(|step| {
-        let fields = step.fields();
+    let actions = plan.actions.iter().take(LINES_MAX).map(|action| {
+        let fields = action.fields();
         let paths: Value = fields.iter().take(FIELDS_MAX).map(|field| shortened(&escaped_line(&field.path))).collect();
-        let diff = brief_fields(&fields, !fields.is_empty() && step.is_secret());
-        json!({"line": shortened(&step.line()), "fields": paths, "fieldCount": fields.len(), "diff": diff})
+        let diff = brief_fields(&fields, !fields.is_empty() && action.is_secret());
+        json!({"line": shortened(&action.line()), "fields": paths, "fieldCount": fields.len(), "diff": diff})
     });
     let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
     warnings.extend(shortfalls(plan));
@@ -231,26 +236,26 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Valu
         (plan.warnings.len() > LINES_MAX).then(|| format!("{} more warnings", plan.warnings.len() - LINES_MAX)),
     );
     warnings.extend(
-        plan.steps
+        plan.actions
             .iter()
-            .any(|step| step.replaces_object())
+            .any(|action| action.replaces_object())
             .then(|| "these writes bypass admission control".to_owned()),
     );
     json!({
-        "shown": scope.now, "to": moment(to.asked), "steps": steps.collect::<Value>(), "stepCount": plan.steps.len(),
+        "shown": scope.now, "to": moment(to.asked), "steps": actions.collect::<Value>(), "stepCount": plan.actions.len(),
         "leftOut": plan.left_out_lines(&scope.selection), "warnings": warnings, "sparedChanged": plan.spared_changed,
     })
 }
 
-pub(super) fn with_next_step(error: PastError) -> PastError {
+pub(super) fn with_next_step(error: ClientError) -> ClientError {
     match error.remedy() {
         Some(remedy) => format!("{error}; {remedy}").into(),
         None => error,
     }
 }
 
-async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, PastError> {
-    let keys = plan.steps.len();
+async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, ClientError> {
+    let keys = plan.actions.len();
     let error = match plan.write(client).await {
         Ok(revision) => return Ok(revision),
         Err(error) if plan.written + plan.in_doubt == 0 => return Err(with_next_step(error)),

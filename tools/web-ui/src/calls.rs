@@ -7,19 +7,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 use tools_history_client::when::When;
-use tools_history_client::{ApiClient, KeySelection, PastError, pb};
+use tools_history_client::{ApiClient, ClientError, KeySelection, pb};
 
 use super::bulk_restore::{ChangesUndo, NamespaceRestore};
 use super::json_forms::KeyId;
-use super::user::{KeyScope, PageVisitor};
+use super::user::{KeyScope, UiUser};
 use super::values::VersionStyle;
-use super::work::PageTurn;
-use super::{PageServer, activity, changes, feed, key_restore, listings, overview, values};
+use super::work::WorkPermit;
+use super::{UiServer, activity, changes, feed, key_restore, listings, overview, values};
 
 /// Revision 0 is the newest. The values of Secrets are sent only with `reveal`.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum PageCall {
+pub(super) enum UiCall {
     Login {
         name: String,
         password: String,
@@ -104,135 +104,135 @@ pub(super) enum PageCall {
 }
 
 /// One call of one browser.
-pub(super) struct PageVisit<'a> {
-    pub(super) server: &'a PageServer,
+pub(super) struct CallContext<'a> {
+    pub(super) server: &'a UiServer,
     pub(super) client: ApiClient,
     pub(super) credentials: Credentials,
     pub(super) memory: &'a MemoryAccount,
 }
 
-impl PageVisit<'_> {
-    async fn turn(&self) -> Result<PageTurn, Status> {
-        PageTurn::wait(&self.server.grpc.memory, self.memory).await
+impl CallContext<'_> {
+    async fn permit(&self) -> Result<WorkPermit, Status> {
+        WorkPermit::wait(&self.server.grpc.memory, self.memory).await
     }
 
-    async fn survey_turn(&self) -> Result<PageTurn, Status> {
-        PageTurn::wait_for_survey(&self.server.grpc.memory, self.memory).await
+    async fn scan_permit(&self) -> Result<WorkPermit, Status> {
+        WorkPermit::wait_for_scan(&self.server.grpc.memory, self.memory).await
     }
 
     /// Passes the gate with etcd's `Status`. A call must begin so if it reads the server's state by itself.
-    async fn admit(&self) -> Result<(etcd::StatusResponse, PageVisitor), Status> {
+    async fn admit(&self) -> Result<(etcd::StatusResponse, UiUser), Status> {
         let store = self.client.call("/etcdserverpb.Maintenance/Status", etcd::StatusRequest {}).await?;
-        Ok((store, PageVisitor::find(&self.server.node, &self.credentials)?))
+        Ok((store, UiUser::find(&self.server.node, &self.credentials)?))
     }
 
     /// The parts of a scope that the user may read, and a turn to survey them.
-    async fn survey(&self, scope: KeyScope) -> Result<(Vec<KeySelection>, PageTurn), Status> {
-        let (_, visitor) = self.admit().await?;
-        Ok((visitor.readable_parts(scope.selection(self.server.registry.get())), self.survey_turn().await?))
+    async fn begin_scan(&self, scope: KeyScope) -> Result<(Vec<KeySelection>, WorkPermit), Status> {
+        let (_, ui_user) = self.admit().await?;
+        Ok((ui_user.readable_parts(scope.selection(self.server.registry.get())), self.scan_permit().await?))
     }
 }
 
-fn is_veiled(key: &KeyId, reveal: bool) -> bool {
+fn is_redacted(key: &KeyId, reveal: bool) -> bool {
     !reveal && tools_history_client::is_secret(&key.0, None)
 }
 
-impl PageCall {
+impl UiCall {
     pub(super) fn writes(&self) -> bool {
-        matches!(self, PageCall::Restore { .. } | PageCall::RestoreNamespace(_) | PageCall::UndoChanges(_))
+        matches!(self, UiCall::Restore { .. } | UiCall::RestoreNamespace(_) | UiCall::UndoChanges(_))
     }
 
-    pub(super) async fn answer(self, mut visit: PageVisit<'_>) -> Result<Value, PastError> {
-        let client = &visit.client;
+    pub(super) async fn answer(self, mut context: CallContext<'_>) -> Result<Value, ClientError> {
+        let client = &context.client;
         let reads_keys =
-            !matches!(self, PageCall::Login { .. } | PageCall::Health {} | PageCall::Trends { .. } | PageCall::Top(_));
-        if reads_keys && PageVisitor::find(&visit.server.node, &visit.credentials).is_ok_and(|user| user.reads_all()) {
-            visit.server.registry.search(client).await;
+            !matches!(self, UiCall::Login { .. } | UiCall::Health {} | UiCall::Trends { .. } | UiCall::Top(_));
+        if reads_keys && UiUser::find(&context.server.node, &context.credentials).is_ok_and(|user| user.reads_all()) {
+            context.server.registry.search(client).await;
         }
-        let registry = visit.server.registry.get();
+        let registry = context.server.registry.get();
 
         match self {
-            PageCall::Login { name, password } => {
-                visit.client.log_in(etcd::AuthenticateRequest { name, password }).await?;
-                Ok(json!({"token": visit.client.token.as_ref().and_then(|token| token.to_str().ok())}))
+            UiCall::Login { name, password } => {
+                context.client.log_in(etcd::AuthenticateRequest { name, password }).await?;
+                Ok(json!({"token": context.client.token.as_ref().and_then(|token| token.to_str().ok())}))
             }
-            PageCall::Health {} => {
-                let (store, visitor) = visit.admit().await?;
-                Ok(overview::health(visit.server, &store, &visitor).await)
+            UiCall::Health {} => {
+                let (store, ui_user) = context.admit().await?;
+                Ok(overview::health(context.server, &store, &ui_user).await)
             }
-            PageCall::Trends { after_ms } => {
-                visit.admit().await?;
-                Ok(visit.server.trends.after(after_ms))
+            UiCall::Trends { after_ms } => {
+                context.admit().await?;
+                Ok(context.server.trends.after(after_ms))
             }
-            PageCall::Top(query) => feed::top(client, &registry, query).await,
-            PageCall::Status { revision, time_ms } => {
+            UiCall::Top(query) => feed::top(client, &registry, query).await,
+            UiCall::Status { revision, time_ms } => {
                 let when = time_ms.map(When::TimeMs).or((revision > 0).then_some(When::Revision(revision)));
-                overview::status(visit.server, client, when).await
+                overview::status(context.server, client, when).await
             }
-            PageCall::Level { prefix, from, revision, with_deleted } => {
+            UiCall::Level { prefix, from, revision, with_deleted } => {
                 let request = pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted };
-                listings::level(client, visit.turn().await?, &registry, request).await
+                listings::level(client, context.permit().await?, &registry, request).await
             }
-            PageCall::Search { scope, text, from, revision, with_deleted } => {
-                let (parts, turn) = visit.survey(scope).await?;
+            UiCall::Search { scope, text, from, revision, with_deleted } => {
+                let (parts, permit) = context.begin_scan(scope).await?;
                 let search = listings::NameSearch { registry, text: text.0, from: from.0, revision, with_deleted };
-                search.run(client, turn, parts).await
+                search.run(client, permit, parts).await
             }
-            PageCall::Namespace { name, revision, with_deleted } => {
-                let (parts, turn) = visit.survey(KeyScope::Namespace(name)).await?;
-                listings::namespace(client, turn, &registry, &parts, revision, with_deleted).await
+            UiCall::Namespace { name, revision, with_deleted } => {
+                let (parts, permit) = context.begin_scan(KeyScope::Namespace(name)).await?;
+                listings::namespace(client, permit, &registry, &parts, revision, with_deleted).await
             }
-            PageCall::Activity { scope, window } => {
-                let (parts, _turn) = visit.survey(scope).await?;
+            UiCall::Activity { scope, window } => {
+                let (parts, _permit) = context.begin_scan(scope).await?;
                 activity::marks(client, &parts, window).await
             }
-            PageCall::Changes { scope, limit, per_key } => {
-                let (parts, turn) = visit.survey(scope).await?;
-                changes::latest(visit.client, turn, parts, limit, per_key).await
+            UiCall::Changes { scope, limit, per_key } => {
+                let (parts, permit) = context.begin_scan(scope).await?;
+                changes::latest(context.client, permit, parts, limit, per_key).await
             }
-            PageCall::Deletions { scope, ago_ms, whole } => {
-                let (parts, turn) = visit.survey(scope).await?;
-                feed::deletions(client, turn, &parts, ago_ms, whole).await
+            UiCall::Deletions { scope, ago_ms, whole } => {
+                let (parts, permit) = context.begin_scan(scope).await?;
+                feed::deletions(client, permit, &parts, ago_ms, whole).await
             }
-            PageCall::Value { key, revision, reveal } => {
+            UiCall::Value { key, revision, reveal } => {
                 values::value(
                     client,
-                    visit.turn().await?,
-                    is_veiled(&key, reveal),
+                    context.permit().await?,
+                    is_redacted(&key, reveal),
                     KeySelection::key(registry, key.0),
                     revision,
                 )
                 .await
             }
-            PageCall::Export { key, revision, reveal } => {
-                values::export(client, visit.turn().await?, is_veiled(&key, reveal), key.0, revision).await
+            UiCall::Export { key, revision, reveal } => {
+                values::export(client, context.permit().await?, is_redacted(&key, reveal), key.0, revision).await
             }
-            PageCall::Versions { key, upto, reveal, skip_status } => {
-                let style = VersionStyle { veiled: is_veiled(&key, reveal), skips_status: skip_status };
-                values::versions(client, visit.turn().await?, style, key.0, upto).await
+            UiCall::Versions { key, upto, reveal, skip_status } => {
+                let style = VersionStyle { redacted: is_redacted(&key, reveal), skips_status: skip_status };
+                values::versions(client, context.permit().await?, style, key.0, upto).await
             }
-            PageCall::Restore { key, revision, reveal, shown } => {
-                let turn = visit.turn().await?;
+            UiCall::Restore { key, revision, reveal, shown } => {
+                let permit = context.permit().await?;
                 key_restore::restore(
-                    visit.client,
-                    turn,
-                    is_veiled(&key, reveal),
+                    context.client,
+                    permit,
+                    is_redacted(&key, reveal),
                     KeySelection::key(registry, key.0),
                     revision,
                     shown,
                 )
                 .await
             }
-            PageCall::RestoreNamespace(restore) => {
-                let turn = visit.turn().await?;
-                restore.answer(visit.client, turn, registry).await
+            UiCall::RestoreNamespace(restore) => {
+                let permit = context.permit().await?;
+                restore.answer(context.client, permit, registry).await
             }
-            PageCall::UndoChanges(undo) => {
-                let turn = visit.turn().await?;
-                undo.answer(visit.client, turn, registry).await
+            UiCall::UndoChanges(undo) => {
+                let permit = context.permit().await?;
+                undo.answer(context.client, permit, registry).await
             }
-            PageCall::Registry {} => {
-                visit.admit().await?;
+            UiCall::Registry {} => {
+                context.admit().await?;
                 Ok(json!({"prefix": registry.prefix()}))
             }
         }

@@ -6,14 +6,14 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{ReadableValue, escaped_line};
 use serde_json::{Value, json};
 use tools_history_client::{
-    ApiClient, BatchEntry, ChangeBatches, ChangeStory, KeyPlace, KeySelection, PastError, is_secret, pb,
+    ApiClient, BatchEntry, ChangeBatches, ChangeStory, ClientError, KeyParts, KeySelection, is_secret, pb,
 };
 
 use super::json_forms::moment;
 use super::listings::NAME_COPIES;
 use super::restore_outcome::shortened;
 use super::values::{BRIEF_BYTES_MAX, brief_fields};
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 const ROWS_MAX: usize = 200;
 /// A search ends after this many writes for each row that is asked for, or this many bytes of them.
@@ -36,13 +36,13 @@ struct ChangeRow {
 /// Newest first. Each batch names the revisions of its rows.
 pub(super) async fn latest(
     client: ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     parts: Vec<KeySelection>,
     limit: usize,
     per_key: RowsPerKey,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let limit = limit.clamp(1, ROWS_MAX);
-    let own_turn = turn.clone();
+    let own_turn = permit.clone();
     let search = async move {
         let _reserved = own_turn.reserve(2 * limit * BRIEF_BYTES_MAX)?;
         let mut rows = Vec::new();
@@ -59,18 +59,18 @@ pub(super) async fn latest(
             json!({"changes": rows.into_iter().map(|row| row.json).collect::<Value>(), "batches": batches, "isCut": is_cut}),
         )
     };
-    turn.run_waiting(search).await?
+    permit.run_waiting(search).await?
 }
 
 /// Returns true if it has not reached the beginning of the history.
 async fn add_rows(
     client: &ApiClient,
-    turn: &PageTurn,
+    permit: &WorkPermit,
     part: &KeySelection,
     limit: usize,
     per_key: RowsPerKey,
     rows: &mut Vec<ChangeRow>,
-) -> Result<bool, PastError> {
+) -> Result<bool, ClientError> {
     let keys = Some(part.keys.clone());
     let extent = client.resolve(pb::ResolveRequest { keys: keys.clone(), ..Default::default() }).await?;
     let request = pb::VersionsRequest {
@@ -100,10 +100,10 @@ async fn add_rows(
         }
 
         let sides = change.before.iter_mut().chain(&mut change.after);
-        let _reserved = turn.reserve(sides.map(|side| turn.afford(&mut side.value)).sum())?;
+        let _reserved = permit.reserve(sides.map(|side| permit.memory_for_or_abridge(&mut side.value)).sum())?;
         let story = ChangeStory::new(change);
         if story.is_by_user(client, part).await? {
-            names.push(turn.reserve(NAME_COPIES * story.change.key.len())?);
+            names.push(permit.reserve(NAME_COPIES * story.change.key.len())?);
             rows.push(row(&story, part));
         }
     }
@@ -112,14 +112,14 @@ async fn add_rows(
 
 fn row(story: &ChangeStory, part: &KeySelection) -> ChangeRow {
     let key = &story.change.key;
-    let place = KeyPlace::of(part.kube_registry(), key);
+    let key_parts = KeyParts::of(part.kube_registry(), key);
     let old = story.change.before.as_ref().map(|version| ReadableValue::of(&version.value));
-    let veiled = is_secret(key, story.value.as_ref()) || is_secret(key, old.as_ref());
+    let redacted = is_secret(key, story.value.as_ref()) || is_secret(key, old.as_ref());
 
     let json = json!({
         "id": BASE64_STANDARD.encode(key), "path": escaped_line(key), "at": moment(story.change.moment),
-        "verb": story.verb, "namespace": place.namespace, "kind": place.kind, "name": place.name,
-        "headline": shortened(&story.headline()), "diff": brief_fields(&story.changes.fields, veiled),
+        "verb": story.verb, "namespace": key_parts.namespace, "kind": key_parts.kind, "name": key_parts.name,
+        "headline": shortened(&story.headline()), "diff": brief_fields(&story.changes.fields, redacted),
     });
     ChangeRow { entry: BatchEntry::of(story), json }
 }

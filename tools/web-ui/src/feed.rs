@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, DeletedGroup, Deletions, HistoryExtent, KeySelection, KubeRegistry, PastError, SuggestedUndo,
+    ApiClient, ClientError, DeletedGroup, Deletions, HistoryExtent, KeySelection, KubeRegistry, SuggestedUndo,
     UndoTarget, pb, top_json,
 };
 
 use super::json_forms::{KeyId, moment};
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// A quick search for deletions passes at most this many revisions.
 const QUICK_REVISIONS_MAX: i64 = 100_000;
@@ -34,7 +34,7 @@ pub(super) struct TopQuery {
     sizes: bool,
 }
 
-pub(super) async fn top(client: &ApiClient, registry: &KubeRegistry, query: TopQuery) -> Result<Value, PastError> {
+pub(super) async fn top(client: &ApiClient, registry: &KubeRegistry, query: TopQuery) -> Result<Value, ClientError> {
     let by = pb::TopGrouping::from_str_name(&query.by.to_uppercase());
     let order = pb::TopOrder::from_str_name(&query.order.to_uppercase());
     let request = pb::TopRequest {
@@ -65,12 +65,12 @@ fn add_ids<'a>(rows: Option<&mut Value>, keys: impl Iterator<Item = &'a Bytes>) 
 /// The groups come newest first. `since` is the moment that the search has really reached.
 pub(super) async fn deletions(
     client: &ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     parts: &[KeySelection],
     ago_ms: u64,
     whole: bool,
-) -> Result<Value, PastError> {
-    let _reserved = turn.reserve(DELETIONS_BYTES)?;
+) -> Result<Value, ClientError> {
+    let _reserved = permit.reserve(DELETIONS_BYTES)?;
     // With keys, the answer reaches below the revision at which busy keys have lost their history.
     let resolve = |when, part: Option<&KeySelection>| {
         let keys = part.map(|part| part.keys.clone());
@@ -82,7 +82,7 @@ pub(super) async fn deletions(
         Some(first) => resolve(When::Revision(first), parts.first()).await?,
         None => dated?,
     };
-    let mut notes = Vec::from_iter(window.floor_note(When::AgoMs(ago_ms)));
+    let mut notes = Vec::from_iter(window.oldest_retained_note(When::AgoMs(ago_ms)));
     if let Some(first) = undated {
         notes = vec![format!("the server's clock was wrong, so this list begins at revision {first}")];
     }

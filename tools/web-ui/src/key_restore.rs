@@ -7,8 +7,8 @@ use objects::{ReadableValue, escaped_line};
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, ChangeStory, ChosenChanges, Dependents, KeySelection, PastError, UndoKind, UndoPlan, UndoScope, one_key,
-    pb,
+    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, UndoKind, UndoPlan, UndoScope,
+    one_key, pb,
 };
 
 use super::bulk_restore::with_next_step;
@@ -16,7 +16,7 @@ use super::json_forms::moment;
 use super::restore_outcome::{outcome, shortened};
 use super::secret_text;
 use super::values::fields;
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// A plan names this many later changes, with this many fields each. It looks for them in this many versions.
 const LATER_MAX: usize = 20;
@@ -25,12 +25,12 @@ const VERSIONS_MAX: u64 = 2000;
 
 pub(super) async fn restore(
     client: ApiClient,
-    turn: PageTurn,
-    veiled: bool,
+    permit: WorkPermit,
+    redacted: bool,
     selection: KeySelection,
     to: i64,
     shown: Option<i64>,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let resolved = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
     let now = resolved.asked.unwrap_or_default().revision;
     let key = selection.keys.key.clone();
@@ -41,22 +41,22 @@ pub(super) async fn restore(
     for revision in [to, changed, now] {
         let value = client.get(key.clone(), revision).await?.unwrap_or_default().value;
         let too_large = || "this value is too large for the web UI: `sternpost undo` restores it".to_owned();
-        needed = needed.max(2 * turn.price(&value).ok_or_else(too_large)?);
+        needed = needed.max(2 * permit.memory_for(&value).ok_or_else(too_large)?);
         values.push(value);
     }
     let has_changed = values.first() != values.get(1);
-    let is_edit = has_changed && turn.run(needed, move || values.iter().all(|value| is_living_object(value))).await?;
+    let is_edit = has_changed && permit.run(needed, move || values.iter().all(|value| is_living_object(value))).await?;
 
     let mut changes = ChosenChanges::default();
     let mut later = json!({"changes": [], "isCut": false});
     if is_edit {
         changes.add(&key, changed);
     } else if shown.is_none() {
-        later = later_changes(&client, &turn, &key, to, now).await?;
+        later = later_changes(&client, &permit, &key, to, now).await?;
     }
 
     // A merge holds three versions and its result.
-    let reserved = turn.reserve(if is_edit { 2 * needed } else { needed })?;
+    let reserved = permit.reserve(if is_edit { 2 * needed } else { needed })?;
     let dependents = Dependents::Unchecked;
     let scope = UndoScope {
         selection,
@@ -72,13 +72,13 @@ pub(super) async fn restore(
     let selection = scope.selection.clone();
     let planning = async move {
         let mut plan = UndoPlan::new(&client, &scope).await?;
-        let preview = preview(&mut plan, now, veiled, &later)?;
-        Ok::<_, PastError>((client, plan, preview, reserved))
+        let preview = preview(&mut plan, now, redacted, &later)?;
+        Ok::<_, ClientError>((client, plan, preview, reserved))
     };
-    let (client, mut plan, preview, _reserved) = turn.run_waiting(planning).await??;
+    let (client, mut plan, preview, _reserved) = permit.run_waiting(planning).await??;
     if shown.is_some() {
         let revision = plan.write(&client).await.map_err(with_next_step)?;
-        outcome(&turn, client, plan, selection, revision).await
+        outcome(&permit, client, plan, selection, revision).await
     } else {
         Ok(preview)
     }
@@ -91,11 +91,11 @@ fn is_living_object(stored: &[u8]) -> bool {
 /// The edits and deletions that a return to the revision `to` undoes beside the first change, newest first.
 async fn later_changes(
     client: &ApiClient,
-    turn: &PageTurn,
+    permit: &WorkPermit,
     key: &Bytes,
     to: i64,
     now: i64,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let mut changes = Vec::new();
     let mut read = 0;
     let from = to.saturating_add(2);
@@ -115,8 +115,8 @@ async fn later_changes(
             && let Some(mut change) = versions.next().await?
         {
             let sides = change.before.iter_mut().chain(&mut change.after);
-            let needed = sides.map(|side| turn.afford(&mut side.value)).sum();
-            changes.extend(turn.run(needed, move || later_change(change)).await?);
+            let needed = sides.map(|side| permit.memory_for_or_abridge(&mut side.value)).sum();
+            changes.extend(permit.run(needed, move || later_change(change)).await?);
             read += 1;
         }
     }
@@ -141,11 +141,11 @@ fn later_change(change: pb::Change) -> Option<Value> {
     }))
 }
 
-fn preview(plan: &mut UndoPlan, now: i64, veiled: bool, later: &Value) -> Result<Value, PastError> {
+fn preview(plan: &mut UndoPlan, now: i64, redacted: bool, later: &Value) -> Result<Value, ClientError> {
     if let Some((key, why)) = plan.lost.first() {
         return Err(why.line(key).into());
     }
-    let Some(step) = plan.steps.first() else {
+    let Some(action) = plan.actions.first() else {
         let why = match plan.left_out.pop() {
             Some((_, why)) => format!("left out: {why}"),
             None if plan.same_in_substance > 0 => "this would change only the bookkeeping of controllers".to_owned(),
@@ -153,19 +153,19 @@ fn preview(plan: &mut UndoPlan, now: i64, veiled: bool, later: &Value) -> Result
         };
         return Err(why.into());
     };
-    let admission = step.replaces_object().then_some("this write bypasses admission control");
+    let admission = action.replaces_object().then_some("this write bypasses admission control");
     let warning = |(key, text): &(Bytes, String)| {
-        if *key == step.key { text.clone() } else { format!("{}: {text}", escaped_line(key)) }
+        if *key == action.key { text.clone() } else { format!("{}: {text}", escaped_line(key)) }
     };
     let warnings: Value =
         plan.warnings.iter().map(warning).chain(plan.notes.clone()).chain(admission.map(str::to_owned)).collect();
 
-    let mut changed = step.fields();
-    if !veiled && step.is_secret() {
+    let mut changed = action.fields();
+    if !redacted && action.is_secret() {
         secret_text::decode_fields(&mut changed);
     }
-    let fields = fields(&changed, veiled);
-    Ok(json!({"shown": now, "line": step.line(), "fields": fields, "warnings": warnings, "later": later}))
+    let fields = fields(&changed, redacted);
+    Ok(json!({"shown": now, "line": action.line(), "fields": fields, "warnings": warnings, "later": later}))
 }
 
 #[cfg(test)]
@@ -205,9 +205,9 @@ mod tests {
             answer_nothing(call)
         }));
         let budget = Memory::of(64 << 20).requests;
-        let turn = PageTurn::wait(&budget, &budget.open()).await.expect("a turn");
+        let permit = WorkPermit::wait(&budget, &budget.open()).await.expect("a turn");
         let key = KeySelection::key(tools_history_client::KubeRegistry::new("/registry"), "a".into());
-        let refusal = restore(client, turn, false, key, 1, None).await.expect_err("there is no key");
+        let refusal = restore(client, permit, false, key, 1, None).await.expect_err("there is no key");
         assert_eq!(refusal.to_string(), "this would change nothing");
         assert_ne!(planners.try_recv().expect("a plan was made"), thread::current().id());
     }

@@ -37,9 +37,9 @@ use rpc_state::state::ServerState;
 use rpc_wire::status;
 use serde_json::json;
 use tokio::sync::watch;
-use tools_history_client::{ApiClient, PastError};
+use tools_history_client::{ApiClient, ClientError};
 
-use calls::PageVisit;
+use calls::CallContext;
 use trends::TrendLog;
 use work::{charged_body, unless_reclaimed};
 
@@ -60,7 +60,7 @@ pub struct UiSettings {
 }
 
 /// What all calls of the page share.
-struct PageServer {
+struct UiServer {
     grpc: Grpc,
     node: Node,
     state: Arc<ServerState>,
@@ -79,7 +79,7 @@ pub fn start(
 ) -> Router {
     let trends = TrendLog::default();
     tokio::spawn(trends.clone().record(node.keyspace().clone(), stop));
-    let server = Arc::new(PageServer { grpc, node, state, settings, trends, registry: Default::default() });
+    let server = Arc::new(UiServer { grpc, node, state, settings, trends, registry: Default::default() });
     Router::new().fallback(move |request| async move {
         let headers = [
             ("content-security-policy", POLICY),
@@ -96,14 +96,14 @@ const JSON: &str = "application/json";
 
 type Refusal = (StatusCode, String);
 
-fn demand(holds: bool, code: StatusCode, why: &str) -> Result<(), Refusal> {
-    if holds { Ok(()) } else { Err((code, why.to_owned())) }
+fn require(condition: bool, code: StatusCode, why: &str) -> Result<(), Refusal> {
+    if condition { Ok(()) } else { Err((code, why.to_owned())) }
 }
 
-async fn answer(server: &PageServer, request: Request<Body>) -> Result<Response, Refusal> {
+async fn answer(server: &UiServer, request: Request<Body>) -> Result<Response, Refusal> {
     let settings = &server.settings;
     let is_own = settings.hosts.iter().any(|host| host.eq_ignore_ascii_case(host_name(authority(&request))));
-    demand(
+    require(
         is_own,
         StatusCode::MISDIRECTED_REQUEST,
         "the web UI does not answer to this host; --host-whitelist adds names",
@@ -118,30 +118,30 @@ async fn answer(server: &PageServer, request: Request<Body>) -> Result<Response,
     let client = client(server.grpc.clone(), &request);
     let credentials = Credentials::sent_with(&request);
     let call = unless_reclaimed(&memory, read_call(request.into_body(), &memory)).await.map_err(refused)??;
-    demand(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the web UI is read-only without --ui-write")?;
-    let visit = PageVisit { server, client, credentials, memory: &memory };
-    let answer = call.answer(visit).await.map_err(refused)?.to_string();
+    require(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the web UI is read-only without --ui-write")?;
+    let context = CallContext { server, client, credentials, memory: &memory };
+    let answer = call.answer(context).await.map_err(refused)?.to_string();
     // By the length a client can tell an answer that broke off.
     let headers = [(CONTENT_TYPE, JSON.to_owned()), (CONTENT_LENGTH, answer.len().to_string())];
     Ok((headers, charged_body(answer, memory).map_err(refused)?).into_response())
 }
 
-async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::PageCall, Refusal> {
+async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::UiCall, Refusal> {
     let charge = |bytes| memory.take(bytes).map_err(|_| refused(status::no_memory()));
     charge(CALL_BYTES)?;
-    let mut pieces = body.into_data_stream();
+    let mut chunks = body.into_data_stream();
     let mut json = Vec::new();
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
-        demand(json.len() + piece.len() <= REQUEST_BYTES_MAX, StatusCode::PAYLOAD_TOO_LARGE, "the call is too long")?;
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+        require(json.len() + chunk.len() <= REQUEST_BYTES_MAX, StatusCode::PAYLOAD_TOO_LARGE, "the call is too long")?;
         // The buffer grows by doubling.
-        charge(2 * piece.len())?;
-        json.extend_from_slice(&piece);
+        charge(2 * chunk.len())?;
+        json.extend_from_slice(&chunk);
     }
     serde_json::from_slice(&json).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
 }
 
-fn refused(error: impl Into<PastError>) -> Refusal {
+fn refused(error: impl Into<ClientError>) -> Refusal {
     let error = error.into();
     (code_of(&error), error.to_string())
 }
@@ -149,18 +149,18 @@ fn refused(error: impl Into<PastError>) -> Refusal {
 /// Another site can send neither this origin nor this type.
 fn check_call(request: &Request<Body>) -> Result<(), Refusal> {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    demand(request.uri().path() == "/api", StatusCode::NOT_FOUND, "not found")?;
-    demand(request.method() == Method::POST, StatusCode::METHOD_NOT_ALLOWED, "calls are POST")?;
+    require(request.uri().path() == "/api", StatusCode::NOT_FOUND, "not found")?;
+    require(request.method() == Method::POST, StatusCode::METHOD_NOT_ALLOWED, "calls are POST")?;
     let is_own = header(ORIGIN).split_once("://").is_some_and(|(_, origin)| origin == authority(request));
-    demand(is_own, StatusCode::FORBIDDEN, "the call comes from another origin")?;
-    demand(header(CONTENT_TYPE).split(';').next() == Some(JSON), StatusCode::UNSUPPORTED_MEDIA_TYPE, "calls are JSON")
+    require(is_own, StatusCode::FORBIDDEN, "the call comes from another origin")?;
+    require(header(CONTENT_TYPE).split(';').next() == Some(JSON), StatusCode::UNSUPPORTED_MEDIA_TYPE, "calls are JSON")
 }
 
-fn code_of(error: &PastError) -> StatusCode {
+fn code_of(error: &ClientError) -> StatusCode {
     match error {
-        PastError::Refused(refusal) if status::asks_for_login(refusal) => StatusCode::UNAUTHORIZED,
-        PastError::Refused(refusal) => status::http_status(refusal),
-        PastError::Other(_) => StatusCode::CONFLICT,
+        ClientError::Refused(refusal) if status::asks_for_login(refusal) => StatusCode::UNAUTHORIZED,
+        ClientError::Refused(refusal) => status::http_status(refusal),
+        ClientError::Other(_) => StatusCode::CONFLICT,
     }
 }
 

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::status;
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, KeySelection, KubeRegistry, PastError, pb, resource_name};
+use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, pb, resource_name};
 
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// A name is sent in base64, and twice as escaped text.
 pub(super) const NAME_COPIES: usize = 24;
@@ -18,8 +18,12 @@ const NAMES_BYTES: usize = 256 << 10;
 const COUNTED_PAGES_MAX: usize = 20;
 
 /// `label` is the part of a path that its row shows.
-fn listing(turn: &PageTurn, level: &pb::LevelResponse, label: impl Fn(&[u8]) -> String) -> Result<Value, PastError> {
-    let _reserved = turn.reserve(NAME_COPIES * prost::Message::encoded_len(level))?;
+fn listing(
+    permit: &WorkPermit,
+    level: &pb::LevelResponse,
+    label: impl Fn(&[u8]) -> String,
+) -> Result<Value, ClientError> {
+    let _reserved = permit.reserve(NAME_COPIES * prost::Message::encoded_len(level))?;
     let name = |name: &pb::Name| {
         json!({
             "id": BASE64_STANDARD.encode(&name.path), "path": escaped_line(&name.path), "name": label(&name.path),
@@ -45,12 +49,12 @@ async fn read_level(client: &ApiClient, request: pb::LevelRequest) -> Result<pb:
 
 pub(super) async fn level(
     client: &ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     registry: &KubeRegistry,
     request: pb::LevelRequest,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let folder_len = folder_len(&request.prefix);
-    listing(&turn, &read_level(client, request).await?, |path| level_label(registry, path, folder_len))
+    listing(&permit, &read_level(client, request).await?, |path| level_label(registry, path, folder_len))
 }
 
 /// The last part of a path. A type that is stored under another name than kubectl's has both: `nodes (minions/)`.
@@ -79,13 +83,13 @@ impl NameSearch {
     pub(super) async fn run(
         &self,
         client: &ApiClient,
-        turn: PageTurn,
+        permit: WorkPermit,
         parts: Vec<KeySelection>,
-    ) -> Result<Value, PastError> {
-        listing(&turn, &self.hits(client, parts).await?, |path| escaped_line(path))
+    ) -> Result<Value, ClientError> {
+        listing(&permit, &self.hits(client, parts).await?, |path| escaped_line(path))
     }
 
-    async fn hits(&self, client: &ApiClient, parts: Vec<KeySelection>) -> Result<pb::LevelResponse, PastError> {
+    async fn hits(&self, client: &ApiClient, parts: Vec<KeySelection>) -> Result<pb::LevelResponse, ClientError> {
         let mut names = Vec::new();
         let ranges = parts.iter().flat_map(|part| self.ranges(&part.keys).into_iter().map(move |keys| (part, keys)));
         for (part, keys) in ranges.collect::<Vec<_>>() {
@@ -95,8 +99,8 @@ impl NameSearch {
                 keys_only: true,
                 with_deleted: self.with_deleted,
             };
-            let mut pieces = client.stream("/sternpost.v1.History/Range", request).await?;
-            while let Some(pb::Changes { changes, .. }) = pieces.message().await? {
+            let mut chunks = client.stream("/sternpost.v1.History/Range", request).await?;
+            while let Some(pb::Changes { changes, .. }) = chunks.message().await? {
                 for hit in changes.into_iter().filter(|hit| part.has(&hit.key) && self.finds(&hit.key)) {
                     if is_full(&names) {
                         return Ok(pb::LevelResponse { names, next: hit.key });
@@ -170,23 +174,23 @@ impl NameSearch {
 /// The key of a namespace, and a folder for each type of its objects.
 pub(super) async fn namespace(
     client: &ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     registry: &KubeRegistry,
     parts: &[KeySelection],
     revision: i64,
     with_deleted: bool,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let mut names = Vec::new();
-    for place in places_of_namespace(client, parts).await? {
-        let request = pb::LevelRequest { prefix: place.path.clone(), from: Bytes::new(), revision, with_deleted };
-        match counted(client, request, place).await {
+    for folder in folders_of_namespace(client, parts).await? {
+        let request = pb::LevelRequest { prefix: folder.path.clone(), from: Bytes::new(), revision, with_deleted };
+        match counted(client, request, folder).await {
             // The user may read only some of the keys there.
             Err(refusal) if status::denies_permission(&refusal) => {}
             name => names.extend(Some(name?).filter(|name| name.living + name.deleted > 0)),
         }
     }
     names.sort_by_key(|name| name.is_folder);
-    listing(&turn, &pb::LevelResponse { names, next: Bytes::new() }, |path| type_label(registry, path))
+    listing(&permit, &pb::LevelResponse { names, next: Bytes::new() }, |path| type_label(registry, path))
 }
 
 /// kubectl's name for the type of a folder in a namespace.
@@ -203,52 +207,52 @@ fn type_of<'a>(registry: &KubeRegistry, path: &'a [u8]) -> &'a [u8] {
 }
 
 /// The names of a namespace at any time since the floor, without counts.
-async fn places_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Result<Vec<pb::Name>, PastError> {
-    let mut places = Vec::<pb::Name>::new();
+async fn folders_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Result<Vec<pb::Name>, ClientError> {
+    let mut folders = Vec::<pb::Name>::new();
     for part in parts {
         let mut known = client.known(part.keys.clone()).await?;
         while let Some(pb::Change { key, .. }) = known.next().await? {
-            let is_listed = places.last().is_some_and(|last| last.is_folder && key.starts_with(&last.path));
+            let is_listed = folders.last().is_some_and(|last| last.is_folder && key.starts_with(&last.path));
             if is_listed || !part.has(&key) {
                 continue;
             }
-            if is_full(&places) {
+            if is_full(&folders) {
                 return Err(format!(
                     "the namespace has objects of more than {} types: use the view Keys",
-                    places.len()
+                    folders.len()
                 )
                 .into());
             }
             let folder = key.slice(..folder_len(&key));
             let is_folder = !type_of(part.kube_registry(), &folder).is_empty();
             let path = Bytes::copy_from_slice(if is_folder { &folder } else { &key });
-            places.push(pb::Name { path, is_folder, ..pb::Name::default() });
+            folders.push(pb::Name { path, is_folder, ..pb::Name::default() });
         }
     }
-    Ok(places)
+    Ok(folders)
 }
 
 /// Adds up the names that belong to a place.
 async fn counted(
     client: &ApiClient,
     mut request: pb::LevelRequest,
-    mut place: pb::Name,
+    mut folder: pb::Name,
 ) -> Result<pb::Name, tonic::Status> {
     for _ in 0..COUNTED_PAGES_MAX {
         let level = read_level(client, request.clone()).await?;
         for name in &level.names {
-            if place.is_folder || name.path == place.path {
-                place.keys += name.keys;
-                place.bytes += name.bytes;
-                place.deleted += name.deleted;
-                place.living += name.living;
-                place.changed += name.changed;
+            if folder.is_folder || name.path == folder.path {
+                folder.keys += name.keys;
+                folder.bytes += name.bytes;
+                folder.deleted += name.deleted;
+                folder.living += name.living;
+                folder.changed += name.changed;
             }
         }
-        if level.next.is_empty() || !place.is_folder {
-            return Ok(place);
+        if level.next.is_empty() || !folder.is_folder {
+            return Ok(folder);
         }
         request.from = level.next;
     }
-    Ok(pb::Name { is_partial: true, ..place })
+    Ok(pb::Name { is_partial: true, ..folder })
 }

@@ -7,17 +7,17 @@ use rpc_state::backup::BackupStatus;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
-use tools_history_client::{ApiClient, PastError, pb};
+use tools_history_client::{ApiClient, ClientError, pb};
 
-use super::PageServer;
+use super::UiServer;
 use super::json_forms::moment;
-use super::user::PageVisitor;
+use super::user::UiUser;
 
-pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {
+pub(super) async fn health(server: &UiServer, store: &etcd::StatusResponse, ui_user: &UiUser) -> Value {
     let members = server.node.roll_call().await;
     let keyspace = server.node.keyspace();
     let backup = server.state.backup.status();
-    let full_store = server.state.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
+    let full_store = server.state.metrics.space.full_store().map(|full| full.advice(ui_user.reads_all()));
     let corruption = keyspace.corruption();
     let facts = HealthFacts {
         backup: backup.as_ref(),
@@ -35,7 +35,7 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
         "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),
         "spareVoters": facts.spare_voters(), "data": [store.db_size_in_use, store.db_size_quota], "disk": store.db_size,
         "backup": backup.as_ref().map(backup_reach), "time": keyspace.wall_ms(),
-        "user": visitor.json(), "registry": server.registry.get().prefix(), "mayWrite": server.settings.may_write,
+        "user": ui_user.json(), "registry": server.registry.get().prefix(), "mayWrite": server.settings.may_write,
     })
 }
 
@@ -51,17 +51,17 @@ fn member(member: &Attendee, facts: &HealthFacts<'_>) -> Value {
     let state = member_state(member).as_str_name().to_lowercase();
     let silent_seconds =
         if let Presence::Silent { since, .. } = &member.presence { Some(since.as_secs()) } else { None };
-    let told = condition(member).map(|told| {
-        json!({"version": told.version, "commit": told.commit, "revision": told.revision, "used": told.used_bytes})
+    let reported = condition(member).map(|reported| {
+        json!({"version": reported.version, "commit": reported.commit, "revision": reported.revision, "used": reported.used_bytes})
     });
     json!({
         "id": format!("{:x}", member.id.0), "name": escaped_line(&member.name), "urls": escaped_line(member.urls.join(", ")),
         "leader": member.is_leader, "learner": member.is_learner, "here": member.is_here,
-        "state": state, "silentSeconds": silent_seconds, "lag": facts.lag_of(member), "told": told,
+        "state": state, "silentSeconds": silent_seconds, "lag": facts.lag_of(member), "told": reported,
     })
 }
 
-pub(super) async fn status(server: &PageServer, client: &ApiClient, when: Option<When>) -> Result<Value, PastError> {
+pub(super) async fn status(server: &UiServer, client: &ApiClient, when: Option<When>) -> Result<Value, ClientError> {
     let history = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await?;
     let store: etcd::StatusResponse = client.call("/etcdserverpb.Maintenance/Status", etcd::StatusRequest {}).await?;
     Ok(json!({

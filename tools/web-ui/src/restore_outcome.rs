@@ -1,9 +1,9 @@
 //! Checks a written restore as `sternpost undo` does, and names the keys for which it falls short.
 
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, KeySelection, PastError, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
+use tools_history_client::{ApiClient, ClientError, KeySelection, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
 
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// An answer has this many lines of each kind, and counts the others.
 pub(super) const LINES_MAX: usize = 500;
@@ -12,12 +12,12 @@ const LINE_LETTERS_MAX: usize = 500;
 
 /// The answer to a restore that was written up to `revision`. It comes after the watch of the objects.
 pub(super) async fn outcome(
-    turn: &PageTurn,
+    permit: &WorkPermit,
     client: ApiClient,
     plan: UndoPlan,
     selection: KeySelection,
     revision: i64,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let checking = async move {
         let relapses = match UndoCheck::of(&plan, &selection) {
             Some(check) => match check.rewrite(&client, |_, _| ()).await {
@@ -37,9 +37,9 @@ pub(super) async fn outcome(
         };
 
         let failures = [relapses, shortfalls(&plan)].concat();
-        json!({"written": revision, "keys": plan.steps.len(), "lost": plan.lost.len(), "failures": failures})
+        json!({"written": revision, "keys": plan.actions.len(), "lost": plan.lost.len(), "failures": failures})
     };
-    Ok(turn.run_waiting(checking).await?)
+    Ok(permit.run_waiting(checking).await?)
 }
 
 /// The keys of the request that a plan does not write.

@@ -99,24 +99,24 @@ fn merged(mut spans: Vec<KeySpan>) -> Vec<KeySpan> {
 }
 
 /// The user of a call.
-pub(super) struct PageVisitor {
+pub(super) struct UiUser {
     /// `None` while authentication is off.
     name: Option<String>,
     /// The ranges of the user's roles, which may overlap; `None` if the user may read everything.
     readable: Option<Vec<KeySpan>>,
 }
 
-impl PageVisitor {
+impl UiUser {
     /// Errors: the login has ended.
-    pub(super) fn find(node: &Node, credentials: &Credentials) -> Result<PageVisitor, Status> {
+    pub(super) fn find(node: &Node, credentials: &Credentials) -> Result<UiUser, Status> {
         let access = node.keyspace().access();
         if !access.is_enabled() {
-            return Ok(PageVisitor { name: None, readable: None });
+            return Ok(UiUser { name: None, readable: None });
         }
         let caller = credentials.caller(node.tokens(), &access).map_err(status::refused)?;
         let reads_all = access.rights(&caller).is_ok_and(|rights| rights.check_read(&KeyRange::all()).is_ok());
         let readable = (!reads_all).then(|| readable_spans(&access, caller.name()));
-        Ok(PageVisitor { name: Some(escaped_line(caller.name())), readable })
+        Ok(UiUser { name: Some(escaped_line(caller.name())), readable })
     }
 
     pub(super) fn reads_all(&self) -> bool {
@@ -169,8 +169,8 @@ mod tests {
             let (key, range_end) = text.split_once("..").expect("two dots");
             KeySpan::new(&key.into(), &range_end.into())
         };
-        let visitor = PageVisitor { name: None, readable: Some(granted.iter().map(span).collect()) };
-        let parts = visitor.readable_parts(
+        let ui_user = UiUser { name: None, readable: Some(granted.iter().map(span).collect()) };
+        let parts = ui_user.readable_parts(
             KeyScope::Prefix(KeyId(prefix.into())).selection(KubeRegistry::new(KubeRegistry::STANDARD)),
         );
         let text =

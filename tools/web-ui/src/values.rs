@@ -4,12 +4,14 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, ChangeStory, KeySelection, KubeRegistry, PastError, one_key, pb, resource_name};
+use tools_history_client::{
+    ApiClient, ChangeStory, ClientError, KeySelection, KubeRegistry, one_key, pb, resource_name,
+};
 
 use super::json_forms::moment;
 use super::restore_outcome::shortened;
 use super::secret_text;
-use super::work::PageTurn;
+use super::work::WorkPermit;
 
 /// An answer ends after this many versions, or this many bytes of values or changes.
 const VERSIONS_MAX: usize = 30;
@@ -24,10 +26,10 @@ const BRIEF_FIELDS_MAX: usize = 8;
 const BRIEF_LINES_MAX: usize = 12;
 pub(super) const BRIEF_BYTES_MAX: usize = 8 << 10;
 
-pub(super) fn fields(fields: &[FieldChange], veiled: bool) -> Value {
+pub(super) fn fields(fields: &[FieldChange], redacted: bool) -> Value {
     let mut lines_left = LINES_MAX;
     let field = |field: &FieldChange| {
-        let lines = (!veiled).then(|| {
+        let lines = (!redacted).then(|| {
             let lines = if lines_left > 0 { lines(field) } else { Vec::new() };
             let fits = lines_left > 0 && lines.len() <= lines_left;
             lines_left = lines_left.saturating_sub(lines.len());
@@ -51,11 +53,11 @@ fn lines(field: &FieldChange) -> Vec<String> {
 }
 
 /// The first fields and lines of a change, for a list of many changes.
-pub(super) fn brief_fields(fields: &[FieldChange], veiled: bool) -> Value {
+pub(super) fn brief_fields(fields: &[FieldChange], redacted: bool) -> Value {
     let mut bytes = 0;
     let mut shown = Vec::new();
     for field in fields.iter().take(BRIEF_FIELDS_MAX) {
-        let all = if veiled { Vec::new() } else { lines(field) };
+        let all = if redacted { Vec::new() } else { lines(field) };
         let mut lines: Vec<String> = all.iter().take(BRIEF_LINES_MAX).map(|line| shortened(line)).collect();
         if all.len() > lines.len() {
             lines.push(" …".to_owned());
@@ -66,18 +68,18 @@ pub(super) fn brief_fields(fields: &[FieldChange], veiled: bool) -> Value {
         if bytes > BRIEF_BYTES_MAX {
             break;
         }
-        shown.push(json!({"path": path, "lines": if veiled { None } else { Some(lines) }}));
+        shown.push(json!({"path": path, "lines": if redacted { None } else { Some(lines) }}));
     }
     json!({"more": fields.len() - shown.len(), "fields": shown})
 }
 
 pub(super) async fn value(
     client: &ApiClient,
-    turn: PageTurn,
-    veiled: bool,
+    permit: WorkPermit,
+    redacted: bool,
     selection: KeySelection,
     revision: i64,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let key = selection.keys.key.clone();
     let gaps =
         client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
@@ -86,12 +88,12 @@ pub(super) async fn value(
     let facts =
         found.as_ref().map(|kv| json!({"bytes": kv.value.len(), "version": kv.version, "leased": kv.lease != 0}));
     let mut shown = ShownValue::default();
-    if let Some(mut found) = found.filter(|_| !veiled) {
-        let bytes = turn.afford(&mut found.value);
-        shown = turn.run(bytes, move || ShownValue::of(&found.value)).await?;
+    if let Some(mut found) = found.filter(|_| !redacted) {
+        let bytes = permit.memory_for_or_abridge(&mut found.value);
+        shown = permit.run(bytes, move || ShownValue::of(&found.value)).await?;
     }
     Ok(json!({
-        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": veiled,
+        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": redacted,
         "notes": selection.gap_notes(&gaps, 0), "revision": revision,
         "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
     }))
@@ -107,17 +109,17 @@ fn object_name(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
 /// A value for the clipboard or a file: an object as YAML, and any other value as it is stored.
 pub(super) async fn export(
     client: &ApiClient,
-    turn: PageTurn,
-    veiled: bool,
+    permit: WorkPermit,
+    redacted: bool,
     key: Bytes,
     revision: i64,
-) -> Result<Value, PastError> {
-    if veiled {
+) -> Result<Value, ClientError> {
+    if redacted {
         return Err("show the secret first".to_owned().into());
     }
     let found = client.get(key, revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
     let too_large = || "this value is too large for the web UI: `sternpost show -o raw` prints it".to_owned();
-    let needed = turn.price(&found.value).ok_or_else(too_large)?;
+    let needed = permit.memory_for(&found.value).ok_or_else(too_large)?;
 
     let encode = move || {
         let value = ReadableValue::of(&found.value);
@@ -129,7 +131,7 @@ pub(super) async fn export(
             _ => json!({"base64": BASE64_STANDARD.encode(&found.value), "isYaml": false}),
         }
     };
-    Ok(turn.run(needed, encode).await?)
+    Ok(permit.run(needed, encode).await?)
 }
 
 #[derive(Default)]
@@ -165,7 +167,7 @@ impl ShownValue {
 #[derive(Clone, Copy)]
 pub(super) struct VersionStyle {
     /// Without the values of fields.
-    pub(super) veiled: bool,
+    pub(super) redacted: bool,
     /// Without the changes of an object's status.
     pub(super) skips_status: bool,
 }
@@ -190,11 +192,11 @@ impl VersionPage {
 
 pub(super) async fn versions(
     client: &ApiClient,
-    turn: PageTurn,
+    permit: WorkPermit,
     style: VersionStyle,
     key: Bytes,
     upto: i64,
-) -> Result<Value, PastError> {
+) -> Result<Value, ClientError> {
     let limit = (VERSIONS_MAX + 1 + if style.skips_status { HIDDEN_MAX } else { 0 }) as u64;
     let request =
         pb::VersionsRequest { keys: Some(one_key(key)), upto, limit, newest_first: true, ..Default::default() };
@@ -211,11 +213,11 @@ pub(super) async fn versions(
         last = change.moment;
         let stored_bytes = prost::Message::encoded_len(&change);
         let sides = change.before.iter_mut().chain(&mut change.after);
-        let needed = sides.map(|side| turn.afford(&mut side.value)).sum();
-        match turn.run(needed, move || version(change, style)).await? {
-            Some((told_bytes, told)) => {
-                page.bytes += stored_bytes.max(told_bytes);
-                page.versions.push(told);
+        let needed = sides.map(|side| permit.memory_for_or_abridge(&mut side.value)).sum();
+        match permit.run(needed, move || version(change, style)).await? {
+            Some((entry_bytes, entry)) => {
+                page.bytes += stored_bytes.max(entry_bytes);
+                page.versions.push(entry);
             }
             None => {
                 page.hidden += 1;
@@ -236,10 +238,10 @@ fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
     let mark = story.changes.fields.iter().find(|field| field.path == "metadata.deletionTimestamp");
     let is_terminating = mark.map(|mark| mark.new.is_some());
     let mut story = if style.skips_status { story.without_status()? } else { story };
-    if !style.veiled && story.value.as_ref().is_some_and(secret_text::has_base64) {
+    if !style.redacted && story.value.as_ref().is_some_and(secret_text::has_base64) {
         secret_text::decode_fields(&mut story.changes.fields);
     }
-    let fields = fields(&story.changes.fields, style.veiled);
+    let fields = fields(&story.changes.fields, style.redacted);
     let version = json!({
         "at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields,
         "undoable": is_undoable, "terminating": is_terminating,

@@ -17,46 +17,46 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// The calls that read keys and values at the same time. Further calls wait.
-static TURNS: Semaphore = Semaphore::const_new(2);
+static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The same for surveys, which may pass every name in the store. They have their own turns, so that no value waits for them.
-static SURVEY_TURNS: Semaphore = Semaphore::const_new(2);
+static SCAN_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// A larger value is shown as length and hash.
 const VALUE_BYTES_MAX: usize = 4 << 20;
 /// An answer leaves its account in pieces of this size.
-const PIECE_BYTES: usize = 8 << 10;
+const CHUNK_BYTES: usize = 8 << 10;
 /// An answer of which the client reads nothing for so long breaks off.
-const READER_PATIENCE: Duration = Duration::from_secs(30);
+const READER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The turn of one call. Its work keeps the turn to the end, also if the client has left.
 #[derive(Clone)]
-pub(super) struct PageTurn {
+pub(super) struct WorkPermit {
     budget: Arc<MemoryBudget>,
     permit: Arc<SemaphorePermit<'static>>,
 }
 
-impl PageTurn {
+impl WorkPermit {
     /// Waits for a turn. Errors: the budget reclaimed the call's account meanwhile.
-    pub(super) async fn wait(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<PageTurn, Status> {
-        PageTurn::among(&TURNS, budget, call).await
+    pub(super) async fn wait(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<WorkPermit, Status> {
+        WorkPermit::among(&READ_PERMITS, budget, call).await
     }
 
     /// Like `wait`, for a survey.
-    pub(super) async fn wait_for_survey(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<PageTurn, Status> {
-        PageTurn::among(&SURVEY_TURNS, budget, call).await
+    pub(super) async fn wait_for_scan(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<WorkPermit, Status> {
+        WorkPermit::among(&SCAN_PERMITS, budget, call).await
     }
 
     async fn among(
-        turns: &'static Semaphore,
+        semaphore: &'static Semaphore,
         budget: &Arc<MemoryBudget>,
         call: &MemoryAccount,
-    ) -> Result<PageTurn, Status> {
-        let permit = unless_reclaimed(call, turns.acquire()).await?.map_err(|_| status::stopped())?;
-        Ok(PageTurn { budget: Arc::clone(budget), permit: Arc::new(permit) })
+    ) -> Result<WorkPermit, Status> {
+        let permit = unless_reclaimed(call, semaphore.acquire()).await?.map_err(|_| status::stopped())?;
+        Ok(WorkPermit { budget: Arc::clone(budget), permit: Arc::new(permit) })
     }
 
     /// The memory for work on a value; `None` if the page cannot afford two such values.
-    pub(super) fn price(&self, value: &[u8]) -> Option<usize> {
+    pub(super) fn memory_for(&self, value: &[u8]) -> Option<usize> {
         let (budget_bytes, _) = self.budget.bytes();
         (value.len() <= VALUE_BYTES_MAX).then(|| memory_needed(value)).filter(|bytes| *bytes <= budget_bytes / 5 * 2)
     }
@@ -66,9 +66,9 @@ impl PageTurn {
         bytes <= self.budget.bytes().0 / 5 * 4
     }
 
-    /// Like `price`, but replaces a value that is too large by its length and hash.
-    pub(super) fn afford(&self, value: &mut Bytes) -> usize {
-        self.price(value).unwrap_or_else(|| {
+    /// Like `memory_for`, but replaces a value that is too large by its length and hash.
+    pub(super) fn memory_for_or_abridge(&self, value: &mut Bytes) -> usize {
+        self.memory_for(value).unwrap_or_else(|| {
             *value = length_and_hash(&value).into();
             memory_needed(value)
         })
@@ -87,9 +87,9 @@ impl PageTurn {
         bytes: usize,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let held = (self.reserve(bytes)?, Arc::clone(&self.permit));
+        let guards = (self.reserve(bytes)?, Arc::clone(&self.permit));
         let task = tokio::task::spawn_blocking(move || {
-            let _held = held;
+            let _guards = guards;
             work()
         });
         task.await.map_err(|_| status::stopped())
@@ -123,20 +123,20 @@ pub(super) async fn unless_reclaimed<T>(memory: &MemoryAccount, wait: impl Futur
 /// A body that is charged until it is sent, and that breaks off if the budget needs its memory. A task holds the text,
 /// because nobody polls the body of a client that does not read.
 pub(super) fn charged_body(text: String, memory: MemoryAccount) -> Result<Body, Status> {
-    if text.len() <= PIECE_BYTES {
+    if text.len() <= CHUNK_BYTES {
         return Ok(text.into());
     }
     memory.take(text.capacity()).map_err(|_| status::no_memory())?;
-    let (sender, mut pieces) = mpsc::channel(1);
+    let (sender, mut chunks) = mpsc::channel(1);
     tokio::spawn(async move {
-        for piece in text.as_bytes().chunks(PIECE_BYTES) {
-            let Ok(Ok(Ok(place))) = unless_reclaimed(&memory, timeout(READER_PATIENCE, sender.reserve())).await else {
+        for chunk in text.as_bytes().chunks(CHUNK_BYTES) {
+            let Ok(Ok(Ok(slot))) = unless_reclaimed(&memory, timeout(READER_TIMEOUT, sender.reserve())).await else {
                 return;
             };
-            place.send(Ok::<_, Infallible>(Bytes::copy_from_slice(piece)));
+            slot.send(Ok::<_, Infallible>(Bytes::copy_from_slice(chunk)));
         }
     });
-    Ok(Body::from_stream(stream::poll_fn(move |task| pieces.poll_recv(task))))
+    Ok(Body::from_stream(stream::poll_fn(move |task| chunks.poll_recv(task))))
 }
 
 #[cfg(test)]
@@ -152,6 +152,6 @@ mod tests {
         smaller.take(100_000).expect("the answer is reclaimed");
         tokio::task::yield_now().await;
         assert_eq!(budget.bytes(), (300_000, 100_000));
-        assert!(axum::body::to_bytes(body, usize::MAX).await.expect("an end").len() <= PIECE_BYTES);
+        assert!(axum::body::to_bytes(body, usize::MAX).await.expect("an end").len() <= CHUNK_BYTES);
     }
 }

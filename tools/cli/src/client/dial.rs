@@ -27,11 +27,11 @@ use super::handshake_failure;
 use crate::error::CommandError;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
-const PING_PATIENCE: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the next attempt to reach a server that may be starting.
 const START_PAUSE: Duration = Duration::from_millis(20);
 /// The longest page that is read, in bytes.
-const PAGE_BYTES_MAX: usize = 4096;
+const BODY_BYTES_MAX: usize = 4096;
 /// The preface of HTTP/2, and empty settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const DEFAULT_PORT: u16 = 2379;
@@ -129,27 +129,27 @@ impl Target {
     }
 
     /// From now on and for so long, a refused connection is tried again.
-    pub(super) fn wait_for_start(&mut self, patience: Duration) {
-        self.start_deadline = Instant::now() + patience;
+    pub(super) fn wait_for_start(&mut self, timeout: Duration) {
+        self.start_deadline = Instant::now() + timeout;
     }
 
     /// Connects and asks for a page. Any answer shows that the server has accepted us. The error is one line.
-    pub(crate) async fn ask(&self, page: &'static str, patience: Duration) -> Result<FirstAnswer, String> {
-        self.send(http::Request::get(page).body(Body::empty()).expect("the path is valid"), patience).await
+    pub(crate) async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, String> {
+        self.send(http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }
 
     /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once.
-    pub(super) async fn probe(&self, patience: Duration) -> Result<FirstAnswer, String> {
+    pub(super) async fn probe(&self, timeout: Duration) -> Result<FirstAnswer, String> {
         let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
         let call = call.header("te", "trailers").header("hasleader", "true").body(Body::from(EMPTY_MESSAGE));
-        let answer = self.send(call.expect("path and headers are valid"), patience).await?;
+        let answer = self.send(call.expect("path and headers are valid"), timeout).await?;
         if answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
             return Ok(answer);
         }
         Err(format!("{}: {NO_GRPC}", self.name))
     }
 
-    async fn send(&self, request: http::Request<Body>, patience: Duration) -> Result<FirstAnswer, String> {
+    async fn send(&self, request: http::Request<Body>, timeout: Duration) -> Result<FirstAnswer, String> {
         let asked = async {
             let channel = self.channel().await.map_err(|error| innermost(&error))?;
             let request = request.map(tonic::body::Body::new);
@@ -157,11 +157,11 @@ impl Target {
                 Ok(answer) => answer.into_parts(),
                 Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| innermost(&error))),
             };
-            let body = to_bytes(Body::new(body), PAGE_BYTES_MAX).await.unwrap_or_default();
+            let body = to_bytes(Body::new(body), BODY_BYTES_MAX).await.unwrap_or_default();
             Ok(FirstAnswer { channel, status: head.status, headers: head.headers, body })
         };
-        let silent = || format!("no answer within {} seconds: see whether the server runs there", patience.as_secs());
-        let answer = tokio::time::timeout(patience, asked).await.unwrap_or_else(|_| Err(silent()));
+        let silent = || format!("no answer within {} seconds: see whether the server runs there", timeout.as_secs());
+        let answer = tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| Err(silent()));
         answer.map_err(|why| format!("{}: {why}", self.name))
     }
 
@@ -171,8 +171,8 @@ impl Target {
             let target = target.clone();
             async move { target.open().await.map(TokioIo::new).map_err(BoxError::from) }
         });
-        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_PATIENCE);
-        let endpoint = endpoint.http2_keep_alive_interval(PING_PATIENCE).keep_alive_timeout(PING_PATIENCE);
+        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT);
+        let endpoint = endpoint.http2_keep_alive_interval(PING_TIMEOUT).keep_alive_timeout(PING_TIMEOUT);
         endpoint.connect_with_connector(connector).await
     }
 

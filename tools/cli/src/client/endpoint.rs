@@ -13,7 +13,7 @@ use rpc_wire::status::{self, Denial};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
-use tools_history_client::{ApiClient, PastError};
+use tools_history_client::{ApiClient, ClientError};
 
 use super::Connection;
 use super::advice::with_flags;
@@ -99,19 +99,19 @@ async fn choose(targets: Vec<Target>) -> Result<(Channel, ChosenEndpoint), Comma
     let mut failures = BTreeMap::new();
     let mut passed_over = BTreeMap::new();
     loop {
-        if let Some((place, target)) = untried.next() {
-            probes.push(async move { (place, target.probe(CONNECT_TIMEOUT).await, target.name) });
+        if let Some((index, target)) = untried.next() {
+            probes.push(async move { (index, target.probe(CONNECT_TIMEOUT).await, target.name) });
         }
         let Ok(probed) = timeout(HEAD_START, probes.next()).await else { continue };
-        let Some((place, answer, name)) = probed else { break };
-        let Ok(answer) = answer.map_err(|failure| failures.insert(place, failure)) else { continue };
+        let Some((index, answer, name)) = probed else { break };
+        let Ok(answer) = answer.map_err(|failure| failures.insert(index, failure)) else { continue };
 
         let endpoint = ChosenEndpoint { name, has_leader: answer.has_leader() };
         let is_passed_over = !endpoint.has_leader || has_choice && is_learner_of_etcd(answer.channel.clone()).await;
         if !is_passed_over {
             return Ok((answer.channel, endpoint));
         }
-        passed_over.insert(place, (answer.channel, endpoint));
+        passed_over.insert(index, (answer.channel, endpoint));
     }
 
     let failures: Vec<String> = failures.into_values().collect();
@@ -143,9 +143,9 @@ fn try_last(targets: &mut [Target], failed: Option<&str>) {
 
 impl ChosenEndpoint {
     /// One line with the cause of a failure, and the next step if there is one.
-    pub(super) fn explain(&self, error: &PastError) -> String {
+    pub(super) fn explain(&self, error: &ClientError) -> String {
         let endpoint = &self.name;
-        let PastError::Refused(refusal) = error else { return error.to_string() };
+        let ClientError::Refused(refusal) = error else { return error.to_string() };
         if refusal.source().is_some() {
             return format!("{endpoint}: the connection broke ({}): see whether the server runs", innermost(refusal));
         }

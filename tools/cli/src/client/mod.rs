@@ -21,7 +21,7 @@ use rpc_wire::status;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::Status;
-use tools_history_client::{ApiClient, PastError, pb};
+use tools_history_client::{ApiClient, ClientError, pb};
 
 use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
@@ -209,21 +209,21 @@ impl Client {
     /// Pauses and connects again, to any of the endpoints, if the failure may pass. Otherwise, or once the outage has
     /// lasted too long, it fails.
     pub(crate) async fn recover(&mut self, error: impl Into<CommandError>) -> Result<(), CommandError> {
-        self.recover_telling(error.into(), |why| note(format_args!("{why}; trying again"))).await
+        self.recover_and_report(error.into(), |why| note(format_args!("{why}; trying again"))).await
     }
 
-    /// Like `recover`. `tell` hears why an outage has begun.
-    pub(crate) async fn recover_telling(
+    /// Like `recover`. `report` hears why an outage has begun.
+    pub(crate) async fn recover_and_report(
         &mut self,
         error: CommandError,
-        tell: impl FnOnce(&str),
+        report: impl FnOnce(&str),
     ) -> Result<(), CommandError> {
         if !self.may_pass(&error) {
             return Err(error);
         }
         let mut why = self.explain(error);
         if self.outage_begun.is_none() {
-            tell(&why.to_string());
+            report(&why.to_string());
         }
 
         let begun = *self.outage_begun.get_or_insert_with(Instant::now);
@@ -243,7 +243,7 @@ impl Client {
     }
 
     fn may_pass(&self, error: &CommandError) -> bool {
-        let CommandError::Call(PastError::Refused(refusal)) = error else { return false };
+        let CommandError::Call(ClientError::Refused(refusal)) = error else { return false };
         // A reconnection logs in again, which helps only if the login has worked before.
         let can_log_in = self.connection.login.has_user() && self.cluster_id.is_some();
         status::is_passing(refusal) || status::asks_for_login(refusal) && can_log_in
@@ -264,14 +264,14 @@ impl Client {
     }
 
     /// Checks the cluster of an answer, and ends the outage.
-    pub(crate) fn note_answer(&mut self, header: Option<&ResponseHeader>) -> Result<(), CommandError> {
+    pub(crate) fn record_answer(&mut self, header: Option<&ResponseHeader>) -> Result<(), CommandError> {
         self.check_cluster(header)?;
-        self.note_success();
+        self.record_success();
         Ok(())
     }
 
     /// Ends the outage, if there is one, and says so.
-    pub(crate) fn note_success(&mut self) {
+    pub(crate) fn record_success(&mut self) {
         if self.end_outage() {
             note("connected again");
         }

@@ -2,14 +2,14 @@
 
 use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, pb, quoted, when};
 
-use super::Inquiry;
+use super::HistoryRun;
 use crate::columns::{self, Align};
 use crate::console::{counted, print};
 use crate::error::CommandError;
 
 /// Sums up the deletions from a revision on.
 pub(super) async fn print_summary(
-    inquiry: &Inquiry<'_>,
+    inquiry: &HistoryRun<'_>,
     from: i64,
     resolved: &pb::ResolveResponse,
 ) -> Result<(), CommandError> {
@@ -23,7 +23,7 @@ pub(super) async fn print_summary(
 
     // A gap may have grown during the read.
     let gaps = inquiry.ask_for(when::When::AgoMs(0), false).await?.for_deletions().gaps;
-    let is_cut = if from == 0 { since > 1 } else { inquiry.floor_note(resolved).is_some() };
+    let is_cut = if from == 0 { since > 1 } else { inquiry.oldest_retained_note(resolved).is_some() };
     if is_cut
         || inquiry.hole_end.is_some_and(|end| end > since)
         || inquiry.selection.notable_gaps(&gaps, since).next().is_some()
@@ -84,7 +84,7 @@ fn counts(deletions: &Deletions) -> Vec<String> {
     }
 }
 
-fn advice(inquiry: &Inquiry<'_>, deletions: &Deletions, since: i64) -> Vec<String> {
+fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64) -> Vec<String> {
     let Some(undo) = SuggestedUndo::of(&inquiry.selection, deletions, since) else {
         if !deletions.missed.is_empty() {
             return vec![format!("to restore them, give the same keys to `sternpost undo --deleted --since {since}`")];

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rpc_wire::status;
 use tokio::time::sleep;
-use tools_history_client::{PastError, pb};
+use tools_history_client::{ClientError, pb};
 
-use super::Inquiry;
+use super::HistoryRun;
 use crate::client::{self, Resumption};
 use crate::error::{CommandError, note};
 
@@ -17,18 +17,22 @@ const PAUSE: Duration = Duration::from_millis(250);
 const IN_ORDER_REVISIONS_MAX: i64 = 100_000;
 
 /// Prints the changes behind a revision until the process is ended. `day` is the date of the last line.
-pub(super) async fn follow(mut inquiry: Inquiry<'_>, behind: i64, mut day: Option<String>) -> Result<(), CommandError> {
+pub(super) async fn follow(
+    mut inquiry: HistoryRun<'_>,
+    behind: i64,
+    mut day: Option<String>,
+) -> Result<(), CommandError> {
     let mut position = Resumption::at(behind + 1);
     loop {
         match print_news(&mut inquiry, &mut position, &mut day).await {
             Ok(()) => {
-                inquiry.client.note_success();
+                inquiry.client.record_success();
                 sleep(PAUSE).await;
             }
-            Err(error) => match floor_in(&error) {
-                Some(floor) => {
-                    note(format_args!("revisions {} to {} are no longer kept", position.revision(), floor - 1));
-                    position.complete((floor - 1).max(position.revision()));
+            Err(error) => match oldest_retained_in(&error) {
+                Some(oldest) => {
+                    note(format_args!("revisions {} to {} are no longer kept", position.revision(), oldest - 1));
+                    position.complete((oldest - 1).max(position.revision()));
                 }
                 None => position.resume(inquiry.client, error).await?,
             },
@@ -37,13 +41,13 @@ pub(super) async fn follow(mut inquiry: Inquiry<'_>, behind: i64, mut day: Optio
 }
 
 /// The first revision of the history, if the read began below it.
-fn floor_in(error: &CommandError) -> Option<i64> {
-    let CommandError::Call(PastError::Refused(refusal)) = error else { return None };
+fn oldest_retained_in(error: &CommandError) -> Option<i64> {
+    let CommandError::Call(ClientError::Refused(refusal)) = error else { return None };
     Some(status::floor_in(refusal)?.revision)
 }
 
 async fn print_news(
-    inquiry: &mut Inquiry<'_>,
+    inquiry: &mut HistoryRun<'_>,
     position: &mut Resumption,
     day: &mut Option<String>,
 ) -> Result<(), CommandError> {

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdin};
 use clap::{ArgGroup, Args};
 use tools_history_client::pb;
 
-use super::Question;
+use super::HistoryRequest;
 use super::arguments::{KeyChoice, OneKey, ServerFlags};
 use crate::console::{confirm, print};
 use crate::error::{CommandError, note};
@@ -36,7 +36,7 @@ pub(crate) struct ForgetArgs {
 
 pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
     let keys = KeyChoice { may_have_vanished: true, ..args.keys.choice() }.with_prefix(args.prefix.as_ref())?;
-    Question::new(keys, &args.server, None).run(async |inquiry| {
+    HistoryRequest::new(keys, &args.server, None).run(async |inquiry| {
         // An unset shell variable makes an empty prefix. A script is not asked: it may mean all keys.
         if inquiry.selection.is_whole_store() && stdin().is_terminal() && !args.yes {
             confirm("The prefix is empty. Forget the old versions of all keys?", "nothing was forgotten").await?;

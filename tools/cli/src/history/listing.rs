@@ -8,7 +8,7 @@ use tools_history_client::{
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
-use super::{ChangeView, Inquiry, Question, StatusView, deleted, follow};
+use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{counted, print};
@@ -89,11 +89,11 @@ struct ListingFlags {
 }
 
 impl ListingFlags {
-    fn question<'a>(&'a self, keys: &'a ManyKeys) -> Result<Question<'a>, CommandError> {
+    fn question<'a>(&'a self, keys: &'a ManyKeys) -> Result<HistoryRequest<'a>, CommandError> {
         let ListingFlags { skip_status, show_secrets, output, .. } = *self;
         let status = if skip_status { StatusView::Hidden } else { StatusView::Shown };
         let view = ChangeView { output, status, show_secrets, ..ChangeView::PLAIN };
-        Ok(Question { view, ..Question::new(keys.choice()?, &self.server, Some(&self.backup)) })
+        Ok(HistoryRequest { view, ..HistoryRequest::new(keys.choice()?, &self.server, Some(&self.backup)) })
     }
 }
 
@@ -154,7 +154,7 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
 }
 
 pub(crate) fn diff(args: &DiffArgs) -> Result<(), CommandError> {
-    let question = Question { moments: vec![args.from, args.to], ..args.listing.question(&args.keys)? };
+    let question = HistoryRequest { moments: vec![args.from, args.to], ..args.listing.question(&args.keys)? };
     question.run(async |inquiry| {
         let (from, resolved) = inquiry.resolve("from", args.from).await?;
         let (to, _) = inquiry.resolve("to", args.to).await?;
@@ -197,7 +197,7 @@ impl ListedChanges {
     }
 }
 
-impl Inquiry<'_> {
+impl HistoryRun<'_> {
     pub(super) fn versions_request(&self, from: i64, upto: i64) -> pb::VersionsRequest {
         let keys = Some(self.selection.keys.clone());
         pb::VersionsRequest {
@@ -328,10 +328,13 @@ impl Inquiry<'_> {
     }
 
     fn print_heading(&self, heading: String, resolved: &pb::ResolveResponse, from: i64) -> Result<(), CommandError> {
-        let heading =
-            [vec![heading], Vec::from_iter(self.floor_note(resolved)), self.selection.gap_notes(&resolved.gaps, from)]
-                .concat()
-                .join("\n");
+        let heading = [
+            vec![heading],
+            Vec::from_iter(self.oldest_retained_note(resolved)),
+            self.selection.gap_notes(&resolved.gaps, from),
+        ]
+        .concat()
+        .join("\n");
         if self.question.view.output == Format::Json {
             eprintln!("{heading}");
             return Ok(());

@@ -15,7 +15,7 @@ use objects::{FieldChange, escaped_line};
 use rpc_wire::status;
 use tonic::Status;
 use tools_history_client::when::{self, When};
-use tools_history_client::{HistoryExtent, KeySelection, KubeRegistry, PastError, pb};
+use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistry, pb};
 
 use crate::arguments::{Format, WithSources, spelt};
 use crate::backup::past::{self, PastFlags, PastNeed};
@@ -25,7 +25,7 @@ use crate::error::CommandError;
 use arguments::{KeyChoice, ServerFlags};
 
 /// What the user has asked of a command.
-struct Question<'a> {
+struct HistoryRequest<'a> {
     keys: KeyChoice<'a>,
     server: &'a ServerFlags,
     /// `None` for a command that cannot read a backup.
@@ -71,21 +71,33 @@ impl ChangeView {
 }
 
 /// One run of a command.
-struct Inquiry<'a> {
-    question: &'a Question<'a>,
+struct HistoryRun<'a> {
+    question: &'a HistoryRequest<'a>,
     client: &'a mut Client,
     selection: KeySelection,
     /// Some changes before this revision are neither in the backup nor in the server.
     hole_end: Option<i64>,
 }
 
-impl<'a> Question<'a> {
-    fn new(keys: KeyChoice<'a>, server: &'a ServerFlags, backup: Option<&'a WithSources<PastFlags>>) -> Question<'a> {
-        Question { keys, server, backup, since: None, moments: Vec::new(), is_undo: false, view: ChangeView::PLAIN }
+impl<'a> HistoryRequest<'a> {
+    fn new(
+        keys: KeyChoice<'a>,
+        server: &'a ServerFlags,
+        backup: Option<&'a WithSources<PastFlags>>,
+    ) -> HistoryRequest<'a> {
+        HistoryRequest {
+            keys,
+            server,
+            backup,
+            since: None,
+            moments: Vec::new(),
+            is_undo: false,
+            view: ChangeView::PLAIN,
+        }
     }
 
     /// Connects, finds the keys, and runs `work`, which prints as it goes.
-    fn run(&self, work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
+    fn run(&self, work: impl AsyncFnOnce(HistoryRun<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
         client::runtime()?.block_on(async {
             let mut client = Client::connect(&self.server.connection).await?;
             let registry = match &self.server.registry.etcd_prefix {
@@ -102,7 +114,7 @@ impl<'a> Question<'a> {
 
             let done = async {
                 let selection = self.select(&client, registry).await?;
-                work(Inquiry { question: self, client: &mut client, selection, hole_end }).await
+                work(HistoryRun { question: self, client: &mut client, selection, hole_end }).await
             };
             let outcome = done.await;
             outcome.map_err(|error| client.explain(error))
@@ -116,7 +128,7 @@ impl<'a> Question<'a> {
         below.keys.key = [word.as_bytes(), &[0]].concat().into();
 
         match below.is_known(client).await {
-            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
+            Err(ClientError::Refused(refusal)) if status::denies_permission(&refusal) => Ok(None),
             is_known => {
                 Ok(is_known?.then(|| "other keys that begin so have history: add --prefix for them".to_owned()))
             }
@@ -126,7 +138,7 @@ impl<'a> Question<'a> {
     async fn select(&self, client: &Client, registry: KubeRegistry) -> Result<KeySelection, CommandError> {
         let selection = self.keys.select(client, registry).await;
         if let Err(error) = &selection
-            && !matches!(error, CommandError::Call(PastError::Refused(_)))
+            && !matches!(error, CommandError::Call(ClientError::Refused(_)))
             && let Some(below) = self.note_on_keys_below(client).await?
         {
             return Err(format!("{error}; {below}").into());
@@ -156,7 +168,7 @@ impl<'a> Question<'a> {
     }
 }
 
-impl Inquiry<'_> {
+impl HistoryRun<'_> {
     /// Resolves the moment of a flag, which an error names.
     async fn resolve(&self, flag: &str, when: When) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
         self.resolve_bounded(flag, when, false).await
@@ -185,8 +197,8 @@ impl Inquiry<'_> {
     }
 
     /// The note for a `--since` that lies before the history.
-    fn floor_note(&self, resolved: &pb::ResolveResponse) -> Option<String> {
-        resolved.floor_note(self.question.since?)
+    fn oldest_retained_note(&self, resolved: &pb::ResolveResponse) -> Option<String> {
+        resolved.oldest_retained_note(self.question.since?)
     }
 
     /// The notes on the gaps above a revision, as they are now. The gap of busy keys may grow during a read.
@@ -208,7 +220,7 @@ impl Inquiry<'_> {
         if status::floor_in(&refusal).is_some() {
             let has_backup = self.question.reads_backup();
             let advice = if has_backup { "" } else { "; --backup URL reads earlier moments from a backup" };
-            return format!("--{flag} is too early: {}{advice}", PastError::from(refusal)).into();
+            return format!("--{flag} is too early: {}{advice}", ClientError::from(refusal)).into();
         }
         if let When::Revision(asked) = when
             && status::is_future_revision(&refusal)

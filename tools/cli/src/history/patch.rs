@@ -3,13 +3,14 @@
 use objects::escaped_line;
 use tools_history_client::UndoPlan;
 
-use super::Inquiry;
+use super::HistoryRun;
 use crate::console::{counted, print};
 use crate::error::{CommandError, note};
 
 /// Returns the line of the failure if a step has no command.
-pub(super) fn print_commands(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<Option<String>, CommandError> {
-    if !inquiry.question.view.show_secrets && plan.steps.iter().any(|step| !step.deletes() && step.is_secret()) {
+pub(super) fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<Option<String>, CommandError> {
+    if !inquiry.question.view.show_secrets && plan.actions.iter().any(|action| !action.deletes() && action.is_secret())
+    {
         return Err("the commands would contain the values of Secrets: add --show-secrets".to_owned().into());
     }
 
@@ -18,16 +19,16 @@ pub(super) fn print_commands(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<O
     plan.lost.iter().for_each(|(key, why)| note(format_args!("lost {}", why.line(key))));
     plan.warnings.iter().for_each(|(key, text)| note(format_args!("warning: {}: {text}", escaped_line(key))));
     plan.notes.iter().for_each(|text| note(format_args!("warning: {text}")));
-    if plan.steps.iter().any(|step| step.replaces_object()) {
+    if plan.actions.iter().any(|action| action.replaces_object()) {
         note("kubectl will own the patched fields, so the next server-side apply may need --force-conflicts");
     }
 
     let mut missing = 0;
-    for step in &plan.steps {
-        match step.kubectl_command(inquiry.selection.kube_registry()) {
+    for action in &plan.actions {
+        match action.kubectl_command(inquiry.selection.kube_registry()) {
             Ok(command) => print(command)?,
             Err(why) => {
-                note(format_args!("no command for {}: {why}", escaped_line(&step.key)));
+                note(format_args!("no command for {}: {why}", escaped_line(&action.key)));
                 missing += 1;
             }
         }

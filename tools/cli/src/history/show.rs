@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 use objects::{ReadableValue, escaped_json, escaped_text};
 use tools_history_client::when::{self, When};
 
-use super::Question;
+use super::HistoryRequest;
 use super::arguments::{OneKey, ServerFlags, after_help};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
@@ -35,8 +35,10 @@ pub(crate) struct ShowArgs {
 }
 
 pub(crate) fn run(args: &ShowArgs) -> Result<(), CommandError> {
-    let question =
-        Question { moments: vec![args.at], ..Question::new(args.keys.choice(), &args.server, Some(&args.backup)) };
+    let question = HistoryRequest {
+        moments: vec![args.at],
+        ..HistoryRequest::new(args.keys.choice(), &args.server, Some(&args.backup))
+    };
     question.run(async |inquiry| {
         let (at, _) = inquiry.resolve("at", args.at).await?;
         let selection = &inquiry.selection;

@@ -6,14 +6,14 @@ use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
-    Dependents, HistoryExtent, KeySelection, LastChangeKind, PastError, Relapse, RevisionSet, SuggestedRetry,
+    ClientError, Dependents, HistoryExtent, KeySelection, LastChangeKind, Relapse, RevisionSet, SuggestedRetry,
     UndoCheck, UndoKind, UndoPlan, UndoScope, pb,
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::interruption::CaughtSignals;
 use super::undo_request::{ImpliedMoment, SEVERAL_KEYS, Undoable};
-use super::{ChangeView, Inquiry, Question, patch};
+use super::{ChangeView, HistoryRequest, HistoryRun, patch};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{confirm, counted, print, summarize};
@@ -94,12 +94,12 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     let has_moment = args.to.or(args.since).is_some();
     let mut chosen = args.keys.clone();
     let revisions = if has_moment || args.deleted { None } else { chosen.take_revisions()? };
-    let question = Question {
+    let question = HistoryRequest {
         since: args.since.or(revisions.as_ref().map(|set| When::Revision(set.first() - 1))),
         moments: Vec::from_iter(args.to),
         is_undo: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
-        ..Question::new(chosen.choice()?, &args.server, Some(&args.backup))
+        ..HistoryRequest::new(chosen.choice()?, &args.server, Some(&args.backup))
     };
 
     if question.keys.key.or(question.keys.namespace).is_none() && !has_moment && revisions.is_none() {
@@ -157,12 +157,14 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         if kind == UndoKind::Deletions {
             present = present.for_deletions();
         }
-        let floor_note = if kind == UndoKind::Deletions { resolved.floor_note(asked) } else { None };
-        let shortfall = shortfall(&inquiry, &scope, &plan, &present.gaps, floor_note.as_ref().map(|_| scope.to));
-        let notes = [Vec::from_iter(floor_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
+        let oldest_retained_note =
+            if kind == UndoKind::Deletions { resolved.oldest_retained_note(asked) } else { None };
+        let shortfall =
+            shortfall(&inquiry, &scope, &plan, &present.gaps, oldest_retained_note.as_ref().map(|_| scope.to));
+        let notes = [Vec::from_iter(oldest_retained_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
         let moment = format!("{} {}", if kind == UndoKind::Moment { "as of" } else { "since" }, when::moment(to));
 
-        if plan.steps.is_empty() {
+        if plan.actions.is_empty() {
             // The error has the first key of each kind, with its reason.
             let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
             if args.output == Format::Text && has_further_keys {
@@ -189,9 +191,9 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         if args.output == Format::Patch {
             failures.extend(patch::print_commands(&inquiry, &plan)?);
         } else if args.dry_run {
-            print(format_args!("dry run: would write {}", keys(plan.steps.len())))?;
+            print(format_args!("dry run: would write {}", keys(plan.actions.len())))?;
         } else {
-            failures.extend(carry_out(&inquiry, args, implied.as_ref(), &mut plan).await?);
+            failures.extend(execute(&inquiry, args, implied.as_ref(), &mut plan).await?);
         }
         if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
     })
@@ -199,7 +201,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
 /// Finds the changes of an undo without a moment.
 async fn imply(
-    inquiry: &mut Inquiry<'_>,
+    inquiry: &mut HistoryRun<'_>,
     args: &UndoArgs,
     revisions: Option<&RevisionSet>,
 ) -> Result<ImpliedMoment, CommandError> {
@@ -217,14 +219,14 @@ async fn imply(
 }
 
 /// Asks, writes and checks. Returns the line of a failed check.
-async fn carry_out(
-    inquiry: &Inquiry<'_>,
+async fn execute(
+    inquiry: &HistoryRun<'_>,
     args: &UndoArgs,
     implied: Option<&ImpliedMoment>,
     plan: &mut UndoPlan,
 ) -> Result<Option<String>, CommandError> {
     if !args.yes {
-        confirm(&format!("Write {}?", keys(plan.steps.len())), "nothing was written").await?;
+        confirm(&format!("Write {}?", keys(plan.actions.len())), "nothing was written").await?;
     }
 
     let mut signals = CaughtSignals::catch()?;
@@ -244,7 +246,7 @@ async fn carry_out(
 }
 
 /// Gives each object a revision of its own. The error is the cause of an early end.
-async fn rewrite(inquiry: &Inquiry<'_>, check: &UndoCheck<'_>, signals: &mut CaughtSignals) -> Result<(), String> {
+async fn rewrite(inquiry: &HistoryRun<'_>, check: &UndoCheck<'_>, signals: &mut CaughtSignals) -> Result<(), String> {
     let mut progress = ProgressLine::new("rewrote", "objects");
     let rewriting = check.rewrite(inquiry.client, move |done, total| progress.show(done, Some(total)));
     let outcome = signals.unless_interrupted(rewriting).await.ok_or("interrupted")?;
@@ -252,7 +254,7 @@ async fn rewrite(inquiry: &Inquiry<'_>, check: &UndoCheck<'_>, signals: &mut Cau
 }
 
 /// Watches the written objects, and prints those that have not held. Returns the line of that failure.
-async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Option<String> {
+async fn verify(inquiry: &HistoryRun<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Option<String> {
     let objects = counted(check.objects() as u64, "object");
     let seconds = check.time().as_secs();
     // A closed stderr must not stop the command.
@@ -277,7 +279,7 @@ async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan, check: UndoCheck<'_>) ->
     first_of("the undo has not held for", relapses.iter().map(ToString::to_string))
 }
 
-fn print_commands(inquiry: &Inquiry<'_>, opening: &str, commands: &[SuggestedRetry]) {
+fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[SuggestedRetry]) {
     if commands.is_empty() {
         return;
     }
@@ -297,12 +299,12 @@ fn first_of(opening: &str, mut lines: impl Iterator<Item = String>) -> Option<St
 }
 
 async fn write(
-    inquiry: &Inquiry<'_>,
+    inquiry: &HistoryRun<'_>,
     implied: Option<&ImpliedMoment>,
     plan: &mut UndoPlan,
     signals: &mut CaughtSignals,
 ) -> Result<(), CommandError> {
-    let count = plan.steps.len();
+    let count = plan.actions.len();
     let all = keys(count);
     let mut progress = ProgressLine::new("wrote", "keys");
     let writing = plan.write_with_progress(inquiry.client, move |done| progress.show(done, Some(count)));
@@ -325,18 +327,18 @@ async fn write(
                 ));
             }
             let failure = signals.unless_interrupted(plan.add_owners(inquiry.client)).await.and_then(Result::err);
-            failure.unwrap_or_else(|| PastError::from("interrupted".to_owned()))
+            failure.unwrap_or_else(|| ClientError::from("interrupted".to_owned()))
         }
     };
 
-    for step in plan.steps.iter().take(plan.written) {
-        summarize(format!("written   {}", escaped_line(&step.key)));
+    for action in plan.actions.iter().take(plan.written) {
+        summarize(format!("written   {}", escaped_line(&action.key)));
     }
     print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection));
 
     // The last change may be this undo now.
     let moment = implied.map(|implied| implied.flags.as_str()).unwrap_or_default();
-    let next_step = if plan.too_large.is_empty() && plan.written < plan.steps.len() {
+    let next_step = if plan.too_large.is_empty() && plan.written < plan.actions.len() {
         format!(": {}{moment}", error.remedy().unwrap_or("run the command again"))
     } else {
         String::new()
@@ -346,13 +348,13 @@ async fn write(
     Err(plan.with_restart_advice(&inquiry.selection, failure).into())
 }
 
-/// Why the plan is less than the user has asked for. `floor` is set if the period begins before the history.
+/// Why the plan is less than the user has asked for. `oldest_retained` is set if the period begins before the history.
 fn shortfall(
-    inquiry: &Inquiry<'_>,
+    inquiry: &HistoryRun<'_>,
     scope: &UndoScope,
     plan: &UndoPlan,
     gaps: &[pb::Gap],
-    floor: Option<i64>,
+    oldest_retained: Option<i64>,
 ) -> Option<String> {
     let lost = first_of("cannot restore", plan.lost.iter().map(|(key, why)| why.line(key)));
     let lines: Vec<String> = lost.into_iter().chain(first_of("withheld", plan.withheld_keys())).collect();
@@ -366,7 +368,7 @@ fn shortfall(
     let missing = match gaps.find(|gap| gap.is_busy && (!gap.keeps_deletions || is_of_revisions)) {
         Some(gap) if is_of_revisions => format!("changes of busy keys before revision {}", gap.begins),
         Some(gap) => format!("deletions of busy keys before revision {}", gap.begins),
-        None => format!("deletions before revision {}", hole_end.or(floor)?),
+        None => format!("deletions before revision {}", hole_end.or(oldest_retained)?),
     };
 
     let source = if inquiry.question.reads_backup() { "another timeline (--line)" } else { "--backup URL" };
@@ -387,7 +389,11 @@ fn spared(plan: &UndoPlan) -> impl Iterator<Item = String> {
     options.into_iter().filter(|(count, _)| *count > 0).map(|(count, text)| format!("{text} {}", keys(count)))
 }
 
-async fn why_nothing(inquiry: &Inquiry<'_>, scope: &UndoScope, plan: &UndoPlan) -> Result<Vec<String>, CommandError> {
+async fn why_nothing(
+    inquiry: &HistoryRun<'_>,
+    scope: &UndoScope,
+    plan: &UndoPlan,
+) -> Result<Vec<String>, CommandError> {
     let may_be_missed = scope.kind == UndoKind::Moment && plan.lost.is_empty();
     let missed = if may_be_missed { scope.before_deletion(inquiry.client).await? } else { None };
     let missed =
@@ -419,20 +425,20 @@ async fn why_nothing(inquiry: &Inquiry<'_>, scope: &UndoScope, plan: &UndoPlan) 
 }
 
 /// The writes and warnings come last, next to the question.
-fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
+fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
     let left_out = if inquiry.question.view.verbose {
         plan.left_out_keys().collect()
     } else {
         plan.left_out_lines(&inquiry.selection)
     };
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
-    for step in &plan.steps {
-        print(step.line())?;
-        inquiry.print_fields(&step.fields(), || step.is_secret())?;
+    for action in &plan.actions {
+        print(action.line())?;
+        inquiry.print_fields(&action.fields(), || action.is_secret())?;
     }
     print_losses(plan)?;
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     plan.notes.iter().try_for_each(|note| print(format_args!("warning: {note}")))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
-    if plan.steps.iter().any(|step| step.replaces_object()) { print(ADMISSION) } else { Ok(()) }
+    if plan.actions.iter().any(|action| action.replaces_object()) { print(ADMISSION) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 use tools_history_client::when::{self, When};
 use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
 
-use super::Inquiry;
+use super::HistoryRun;
 use crate::console::counted;
 use crate::error::CommandError;
 
@@ -30,7 +30,7 @@ pub(super) struct Undoable {
     pub(super) creation: bool,
 }
 
-impl Inquiry<'_> {
+impl HistoryRun<'_> {
     pub(super) async fn choose_revisions(&self, revisions: &RevisionSet) -> Result<ImpliedMoment, CommandError> {
         let now = self.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
         if revisions.last() > now {
@@ -59,13 +59,13 @@ impl Inquiry<'_> {
             let since = last.before_deletion(self.client, &self.selection).await?;
             // An undo looks for dependents only if it restores their owner.
             self.include_contents();
-            let step = if self.selection.is_one_key() {
+            let remedy = if self.selection.is_one_key() {
                 format!("`sternpost history --deleted --since {since}` lists")
             } else {
                 format!("--deleted --since {since} restores")
             };
             return Err(format!(
-                "nothing to undo: the deletion of {label} was stopped ({}); {step} what a controller has still deleted",
+                "nothing to undo: the deletion of {label} was stopped ({}); {remedy} what a controller has still deleted",
                 when::moment(last.moment)
             )
             .into());

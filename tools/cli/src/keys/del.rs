@@ -85,7 +85,7 @@ pub(crate) fn run(args: &DelArgs) -> Result<(), CommandError> {
     client::run(&args.common.connection, async |client| {
         let keys = WireRange::of(&args.keys);
         if args.dry_run {
-            return rehearse(client, &keys, args.prev_kv).await;
+            return dry_run(client, &keys, args.prev_kv).await;
         }
         if !args.yes && stdin().is_terminal() {
             confirm_if_all(client, &keys).await?;
@@ -93,7 +93,7 @@ pub(crate) fn run(args: &DelArgs) -> Result<(), CommandError> {
 
         let mut deleted = DeletedKeys::default();
         let outcome = match args.batch_size {
-            Some(size) => until_interrupted(delete_in_pieces(client, keys, size, &mut deleted)).await,
+            Some(size) => until_interrupted(delete_in_batches(client, keys, size, &mut deleted)).await,
             None => delete(client, keys, args.prev_kv, &mut deleted).await,
         };
 
@@ -117,7 +117,7 @@ pub(crate) fn run(args: &DelArgs) -> Result<(), CommandError> {
     })
 }
 
-async fn rehearse(client: &mut Client, keys: &WireRange, prev_kv: bool) -> Result<(), CommandError> {
+async fn dry_run(client: &mut Client, keys: &WireRange, prev_kv: bool) -> Result<(), CommandError> {
     let first = client.read(RangeRequest { limit: NAMED_KEYS_MAX, keys_only: true, ..keys.request() }).await?;
     let mut printer = KeyPrinter::new();
     printer.line(first.count.to_string())?;
@@ -201,7 +201,7 @@ async fn delete(
 }
 
 /// Each piece is listed at the current revision, so a compaction does not disturb a long run.
-async fn delete_in_pieces(
+async fn delete_in_batches(
     client: &Client,
     mut rest: WireRange,
     size: i64,
@@ -210,13 +210,13 @@ async fn delete_in_pieces(
     let mut progress = ProgressLine::new("deleted", "keys");
     loop {
         let request = RangeRequest { limit: size, keys_only: true, ..rest.request() };
-        let piece = client.read(request).await?;
-        if deleted.listed_at.is_none() && !piece.kvs.is_empty() {
-            deleted.listed_at = piece.header.as_ref().map(|header| header.revision);
+        let batch = client.read(request).await?;
+        if deleted.listed_at.is_none() && !batch.kvs.is_empty() {
+            deleted.listed_at = batch.header.as_ref().map(|header| header.revision);
         }
 
-        if piece.more
-            && let Some(last) = piece.kvs.last()
+        if batch.more
+            && let Some(last) = batch.kvs.last()
         {
             let end = successor(&last.key);
             delete(client, WireRange { key: rest.key, end: end.clone() }, false, deleted).await?;

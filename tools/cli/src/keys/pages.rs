@@ -39,7 +39,7 @@ impl RangePages {
             return Ok(None);
         }
         let page = self.fetch(client).await?;
-        client.note_answer(page.header.as_ref())?;
+        client.record_answer(page.header.as_ref())?;
 
         self.has_begun = true;
         if self.rest.revision == 0 {

@@ -105,7 +105,7 @@ impl ResumingWatch {
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             if response.created {
                 self.check_same_store(client, revision).await?;
-                client.note_answer(response.header.as_ref())?;
+                client.record_answer(response.header.as_ref())?;
                 if self.position.revision() == 0 {
                     self.position.complete(revision);
                 }

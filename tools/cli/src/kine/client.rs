@@ -12,14 +12,14 @@ use super::source::Source;
 const LINE_BYTES_MAX: u64 = 2 * LARGE_COMMAND_BYTES_MAX as u64 + 256;
 
 /// The start of the program's stderr that is kept for a message. The rest is discarded.
-const COMPLAINT_BYTES_MAX: u64 = 2000;
+const STDERR_BYTES_MAX: u64 = 2000;
 
 /// Dropping it ends the program.
 pub(super) struct RunningClient {
     program: &'static str,
     child: Child,
     output: BufReader<ChildStdout>,
-    complaint: Option<JoinHandle<String>>,
+    error_text: Option<JoinHandle<String>>,
     line: Vec<u8>,
 }
 
@@ -31,8 +31,8 @@ impl RunningClient {
         drop(child.stdin.take().expect("it is piped").write_all(script.as_bytes()));
         let output = BufReader::with_capacity(1 << 16, child.stdout.take().expect("it is piped"));
         let stderr = child.stderr.take().expect("it is piped");
-        let complaint = Some(std::thread::spawn(|| read_complaint(stderr)));
-        Ok(RunningClient { program, child, output, complaint, line: Vec::new() })
+        let error_text = Some(std::thread::spawn(|| read_error_text(stderr)));
+        Ok(RunningClient { program, child, output, error_text, line: Vec::new() })
     }
 
     /// The next line, without its end. `None` only after the program has succeeded.
@@ -49,9 +49,9 @@ impl RunningClient {
         }
         let status = self.child.wait().map_err(|error| format!("the end of {program}: {error}"))?;
         if !status.success() {
-            let complaint = self.complaint.take().and_then(|thread| thread.join().ok()).unwrap_or_default();
-            let colon = if complaint.is_empty() { "" } else { ": " };
-            return Err(format!("{program} failed ({status}){colon}{complaint}"));
+            let error_text = self.error_text.take().and_then(|thread| thread.join().ok()).unwrap_or_default();
+            let colon = if error_text.is_empty() { "" } else { ": " };
+            return Err(format!("{program} failed ({status}){colon}{error_text}"));
         }
         if bytes == 0 { Ok(None) } else { Err(format!("{program} ended within a row")) }
     }
@@ -80,9 +80,9 @@ fn spawn(source: &Source) -> Result<(&'static str, Child), String> {
 }
 
 /// The first error on stderr, or else the last line. Warnings come before an error, and quoted SQL after it.
-fn read_complaint(mut stderr: ChildStderr) -> String {
+fn read_error_text(mut stderr: ChildStderr) -> String {
     let mut start = Vec::new();
-    drop((&mut stderr).take(COMPLAINT_BYTES_MAX).read_to_end(&mut start));
+    drop((&mut stderr).take(STDERR_BYTES_MAX).read_to_end(&mut start));
     drop(io::copy(&mut stderr, &mut io::sink()));
     let text = String::from_utf8_lossy(&start);
     let error = text.lines().find(|line| ["error", "fatal"].iter().any(|word| line.to_lowercase().contains(word)));

@@ -57,17 +57,18 @@ pub(super) fn source(address: &str, tls: &TlsFiles) -> Result<Source, String> {
 }
 
 fn server_arguments(server: &str) -> Option<Vec<String>> {
-    let (protocol, place) = match server.split_once('(') {
+    let (protocol, location) = match server.split_once('(') {
         Some((protocol, rest)) => (protocol, rest.strip_suffix(')')?),
         None => (server, ""),
     };
     match protocol {
         "unix" => {
-            let socket = if place.is_empty() { "/tmp/mysql.sock" } else { place };
+            let socket = if location.is_empty() { "/tmp/mysql.sock" } else { location };
             Some(vec!["--protocol=socket".into(), format!("--socket={socket}")])
         }
         "" | "tcp" | "tcp4" | "tcp6" => {
-            let (host, port) = place.rsplit_once(':').filter(|_| !place.ends_with(']')).unwrap_or((place, "3306"));
+            let (host, port) =
+                location.rsplit_once(':').filter(|_| !location.ends_with(']')).unwrap_or((location, "3306"));
             let host = if host.is_empty() { "127.0.0.1" } else { host.trim_matches(['[', ']']) };
             let port: u16 = port.parse().ok()?;
             Some(vec!["--protocol=tcp".into(), format!("--host={host}"), format!("--port={port}")])

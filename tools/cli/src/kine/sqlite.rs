@@ -26,7 +26,7 @@ const DIALECT: Dialect = Dialect {
     streamed: str::to_owned,
 };
 
-const USUAL_PLACE: &str = "k3s keeps its data in /var/lib/rancher/k3s/server/db/state.db";
+const USUAL_LOCATION: &str = "k3s keeps its data in /var/lib/rancher/k3s/server/db/state.db";
 
 /// `address` follows `sqlite://`: a path or a `file:` URI, with parameters for kine's driver.
 pub(super) fn from_address(address: &str) -> Result<Source, String> {
@@ -43,11 +43,11 @@ pub(super) fn from_path(given: &str) -> Result<Source, String> {
         if given.contains(['@', '=']) {
             "no such file; the URL of a server begins with postgres:// or mysql://".to_owned()
         } else {
-            format!("{given}: {error}; {USUAL_PLACE}")
+            format!("{given}: {error}; {USUAL_LOCATION}")
         }
     })?;
     if !path.is_file() {
-        return Err(format!("{given} is not a file; {USUAL_PLACE}"));
+        return Err(format!("{given} is not a file; {USUAL_LOCATION}"));
     }
     let stamp = |suffix: &str| {
         let mut name = path.clone().into_os_string();

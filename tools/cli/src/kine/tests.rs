@@ -75,14 +75,14 @@ fn rows_become_the_changes_that_clients_of_kine_saw() {
         (creation(12, "compact_rev_key_apiserver", "7"), "compact_rev_key=0 create 12 version 7 lease 0"),
         (update(13, "compact_rev_key_apiserver", "8|9|", 12), "compact_rev_key=9| create 12 version 8 lease 0"),
     ] {
-        let told = translation.change(row).expect("a sound row").map(|change| match change.kind {
+        let described = translation.change(row).expect("a sound row").map(|change| match change.kind {
             ChangeKind::Tombstone => format!("{} deleted", change.key.escape_ascii()),
             ChangeKind::Put { create, version, lease, value } => {
                 let key = change.key.escape_ascii();
                 format!("{key}={} create {create} version {version} lease {lease}", value.escape_ascii())
             }
         });
-        assert_eq!(told.as_deref().unwrap_or("none"), expected);
+        assert_eq!(described.as_deref().unwrap_or("none"), expected);
     }
     let leases: Vec<_> = translation.leases().iter().map(|lease| (lease.id.0, lease.ttl, lease.remaining)).collect();
     assert_eq!(leases, [(80, 80, 80)]);
@@ -116,8 +116,8 @@ fn no_password_reaches_a_command_line_or_a_message() {
     let forms =
         ["postgres://u:*@h/d", "postgres://u:*@h", "mysql://u:*@tcp(h)/d", "mysql://u:*@h", "u:*@h", "x://u:*@h"];
     for _ in 0..5000 {
-        let pieces = ["secret", "1", "/", "?", "#", "@", ":", "%", "&", "=", "(", ")", "]", ","];
-        let password: String = (0..=rng.below(5)).map(|_| *rng.pick(&pieces)).collect();
+        let fragments = ["secret", "1", "/", "?", "#", "@", ":", "%", "&", "=", "(", ")", "]", ","];
+        let password: String = (0..=rng.below(5)).map(|_| *rng.pick(&fragments)).collect();
         let url = rng.pick(&forms).replace('*', &password);
         let visible = match url::source(&url, &TlsFiles::default()) {
             Ok(source) => format!("{} {:?}", source.name, source.arguments),

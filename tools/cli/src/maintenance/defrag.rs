@@ -21,7 +21,7 @@ const HELP: &str = "Sternpost defragments by itself, and serves reads and writes
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
 
 /// One long fsync of a large file is no reason to give a member up.
-const STALLED_LOOKS_MAX: u32 = 3;
+const STALLED_POLLS_MAX: u32 = 3;
 
 #[derive(Args)]
 #[command(after_help = HELP)]
@@ -99,15 +99,15 @@ fn report(name: &str, outcome: Result<(), CommandError>) -> u64 {
 /// Gives a member up whose disk stalls meanwhile, so that the others get their turn.
 async fn defragment_member(client: &Client, name: &str, notes: &mut SpaceNotes) -> Result<(), CommandError> {
     let stall = async {
-        let mut stalled_looks = 0;
+        let mut stalled_polls = 0;
         loop {
             tokio::time::sleep(DiskWait::STALL).await;
             let alarms =
                 client.ask::<_, AlarmResponse>("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default()).await;
             let refusal = alarms.err().filter(status::is_stalled);
-            stalled_looks = if refusal.is_some() { stalled_looks + 1 } else { 0 };
+            stalled_polls = if refusal.is_some() { stalled_polls + 1 } else { 0 };
             if let Some(refusal) = refusal
-                && stalled_looks == STALLED_LOOKS_MAX
+                && stalled_polls == STALLED_POLLS_MAX
             {
                 return refusal;
             }

@@ -41,15 +41,15 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
 }
 
 fn member(member: &pb::OverviewMember) -> Value {
-    let told = if member.version.is_empty() { None } else { Some(member) };
+    let reported = if member.version.is_empty() { None } else { Some(member) };
     json!({
         "id": format!("{:x}", member.id),
         "name": member.name,
         "role": role(member),
         "state": state(member),
         "urls": member.urls,
-        "version": told.map(|told| &told.version),
-        "revision": told.map(|told| told.revision),
-        "used_bytes": told.map(|told| told.used_bytes),
+        "version": reported.map(|reported| &reported.version),
+        "revision": reported.map(|reported| reported.revision),
+        "used_bytes": reported.map(|reported| reported.used_bytes),
     })
 }

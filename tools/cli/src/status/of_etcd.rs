@@ -31,7 +31,7 @@ pub(super) async fn overview(client: &Client, status: &StatusResponse) -> Result
                 None
             }
             Err(error) => Some(("does not answer", format!("The last call: {error}."))),
-            Ok(told) if told.leader == 0 && status.leader != 0 => {
+            Ok(reported) if reported.leader == 0 && status.leader != 0 => {
                 Some(("has no leader", "Check its link to the leader.".to_owned()))
             }
             Ok(_) => None,
@@ -69,16 +69,16 @@ fn of_store(status: &StatusResponse) -> Vec<pb::OverviewProblem> {
     problems
 }
 
-fn row(member: &Member, told: Option<&StatusResponse>, leader: u64) -> pb::OverviewMember {
+fn row(member: &Member, reported: Option<&StatusResponse>, leader: u64) -> pb::OverviewMember {
     let has_started = !member.name.is_empty();
-    let state = match told {
-        Some(told) if told.leader == 0 => State::Troubled,
+    let state = match reported {
+        Some(reported) if reported.leader == 0 => State::Troubled,
         Some(_) => State::Up,
         None if has_started => State::Down,
         None => State::Unstarted,
     };
 
-    let told = told.cloned().unwrap_or_default();
+    let reported = reported.cloned().unwrap_or_default();
     pb::OverviewMember {
         id: member.id,
         name: if has_started { member.name.clone() } else { format!("{:x}", member.id) },
@@ -86,8 +86,8 @@ fn row(member: &Member, told: Option<&StatusResponse>, leader: u64) -> pb::Overv
         is_leader: member.id == leader,
         is_learner: member.is_learner,
         state: state.into(),
-        version: told.version,
-        revision: told.header.unwrap_or_default().revision,
-        used_bytes: told.db_size_in_use.unsigned_abs(),
+        version: reported.version,
+        revision: reported.header.unwrap_or_default().revision,
+        used_bytes: reported.db_size_in_use.unsigned_abs(),
     }
 }

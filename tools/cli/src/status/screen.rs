@@ -127,13 +127,13 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
     let heading =
         ["MEMBER", "ID", "ROLE", "STATE", "VERSION", "REVISION", "IN USE", "URLS"].map(str::to_owned).to_vec();
     let row = |member: &pb::OverviewMember| {
-        let told = if member.version.is_empty() {
+        let reported = if member.version.is_empty() {
             ["-"; 3].map(str::to_owned)
         } else {
             [member.version.clone(), member.revision.to_string(), bytes(member.used_bytes)]
         };
         let known = [member.name.clone(), format!("{:x}", member.id), role(member).to_owned(), state(member)];
-        known.into_iter().chain(told).chain([member.urls.join(",")]).collect()
+        known.into_iter().chain(reported).chain([member.urls.join(",")]).collect()
     };
 
     let rows: Vec<Vec<String>> = [heading].into_iter().chain(members.iter().map(row)).collect();

@@ -12,11 +12,11 @@ pub(super) async fn once(client: &Client, request: &pb::TopRequest) -> Result<pb
     Ok(client::promptly(client.top(request)).await?)
 }
 
-/// Tries until the outage is too long. `tell` hears why it began.
+/// Tries until the outage is too long. `report` hears why it began.
 pub(super) async fn next(
     client: &mut Client,
     request: &pb::TopRequest,
-    mut tell: impl FnMut(&str),
+    mut report: impl FnMut(&str),
 ) -> Result<pb::TopResponse, CommandError> {
     loop {
         let attempt = async {
@@ -28,7 +28,7 @@ pub(super) async fn next(
                 client.end_outage();
                 return Ok(table);
             }
-            Err(error) => client.recover_telling(error, &mut tell).await?,
+            Err(error) => client.recover_and_report(error, &mut report).await?,
         }
     }
 }

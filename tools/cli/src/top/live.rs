@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tools_history_client::{pb, when};
 
 use super::feed;
-use super::render::{self, Room};
+use super::render::{self, Viewport};
 use super::terminal::{Terminal, typed_keys};
 use super::view::{self, GROUPINGS};
 use crate::client::Client;
@@ -96,13 +96,13 @@ async fn keep_drawing(
 
 fn draw(terminal: &Terminal, shown: &Shown) {
     // The footer takes the last line.
-    let room = Room { height: terminal.room.height.saturating_sub(1), ..terminal.room };
-    let width = room.width;
+    let viewport = Viewport { height: terminal.viewport.height.saturating_sub(1), ..terminal.viewport };
+    let width = viewport.width;
     let footer = match &shown.state {
         Ok(time) => format!("\x1b[2m{:.width$}\x1b[m", format!("{time}  {KEYS_HELP}")),
         Err(why) => format!("\x1b[1;31m{:.width$}\x1b[m", format!("out of date, trying again: {why}")),
     };
-    terminal.draw(&render::lines(&shown.table, &shown.request, room), &footer);
+    terminal.draw(&render::lines(&shown.table, &shown.request, viewport), &footer);
 }
 
 /// False if the key means nothing.

@@ -20,13 +20,13 @@ use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};
 use crate::console::print;
 use crate::error::{CommandError, note};
-use render::Room;
+use render::Viewport;
 use view::{GROUPINGS, ORDERS};
 
 /// The pause between two questions while `--once` waits for sizes.
 const COUNT_PAUSE: Duration = Duration::from_millis(200);
 /// `--once` takes older sizes if the server has not begun a new count within this time.
-const FRESH_SIZES_PATIENCE: Duration = Duration::from_secs(2);
+const FRESH_SIZES_TIMEOUT: Duration = Duration::from_secs(2);
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
@@ -99,7 +99,7 @@ pub(crate) fn run(args: &TopArgs) -> Result<(), CommandError> {
         let text = if is_json {
             escaped_json(&top_json(table), false)
         } else {
-            render::lines(table, &request, Room::UNLIMITED).join("\n")
+            render::lines(table, &request, Viewport::UNLIMITED).join("\n")
         };
         print(text)
     };
@@ -135,7 +135,7 @@ async fn settled_table(client: &Client, request: &pb::TopRequest) -> Result<pb::
     let wanted = table.revision;
     let mut has_told = false;
     loop {
-        let is_late = begun.elapsed() > FRESH_SIZES_PATIENCE;
+        let is_late = begun.elapsed() > FRESH_SIZES_TIMEOUT;
         let is_settled = match table.sizes {
             None => !table.is_counting,
             Some(sizes) => sizes.revision >= wanted || is_late && !table.is_counting,
@@ -146,7 +146,7 @@ async fn settled_table(client: &Client, request: &pb::TopRequest) -> Result<pb::
         if is_late && !std::mem::replace(&mut has_told, true) {
             eprintln!("sternpost: the server is counting sizes; --no-sizes does not wait");
         }
-        sleep(COUNT_PAUSE.max(begun.elapsed() / 10).min(FRESH_SIZES_PATIENCE)).await;
+        sleep(COUNT_PAUSE.max(begun.elapsed() / 10).min(FRESH_SIZES_TIMEOUT)).await;
         table = feed::once(client, request).await?;
     }
 }

@@ -8,7 +8,7 @@ use std::io::{IsTerminal, Read, Write, stdin, stdout};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 
-use super::render::Room;
+use super::render::Viewport;
 
 /// The second screen, no cursor, and no wrapping of long lines; and the way back.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
@@ -22,12 +22,12 @@ const KEYS_WAITING_MAX: usize = 16;
 pub(super) struct Terminal {
     /// Its earlier settings.
     settings: Option<Termios>,
-    pub(super) room: Room,
+    pub(super) viewport: Viewport,
 }
 
 impl Terminal {
     pub(super) fn take() -> Terminal {
-        let terminal = Terminal { settings: device().and_then(|device| tcgetattr(device).ok()), room: measure() };
+        let terminal = Terminal { settings: device().and_then(|device| tcgetattr(device).ok()), viewport: measure() };
 
         if let Some(mut settings) = terminal.settings.clone() {
             settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
@@ -43,14 +43,14 @@ impl Terminal {
     }
 
     pub(super) fn measure_again(&mut self) {
-        self.room = measure();
+        self.viewport = measure();
     }
 
     /// Replaces the screen. `footer` is its last line.
     pub(super) fn draw(&self, lines: &[String], footer: &str) {
-        let shown = lines.iter().take(self.room.height.saturating_sub(1));
+        let shown = lines.iter().take(self.viewport.height.saturating_sub(1));
         let body: String = shown.map(|line| format!("\x1b[K{line}\r\n")).collect();
-        send(&format!("\x1b[H{body}\x1b[J\x1b[{};1H{footer}", self.room.height));
+        send(&format!("\x1b[H{body}\x1b[J\x1b[{};1H{footer}", self.viewport.height));
     }
 }
 
@@ -79,15 +79,15 @@ fn send(text: &str) {
     drop(stdout().write_all(text.as_bytes()).and_then(|()| stdout().flush()));
 }
 
-fn measure() -> Room {
+fn measure() -> Viewport {
     let size = device().and_then(|device| tcgetwinsize(device).ok());
-    let length = |told: Option<u16>, variable, standard| {
+    let length = |reported: Option<u16>, variable, standard| {
         let given = std::env::var(variable).ok().and_then(|text| text.parse().ok());
-        told.into_iter().chain(given).find(|number| *number > 0).map_or(standard, usize::from)
+        reported.into_iter().chain(given).find(|number| *number > 0).map_or(standard, usize::from)
     };
 
     let height = length(size.map(|size| size.ws_row), "LINES", 24);
-    Room { height, width: length(size.map(|size| size.ws_col), "COLUMNS", 80), is_styled: true }
+    Viewport { height, width: length(size.map(|size| size.ws_col), "COLUMNS", 80), is_styled: true }
 }
 
 /// A terminal that refuses its settings still shows the picture.

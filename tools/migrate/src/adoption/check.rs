@@ -12,7 +12,7 @@ use super::etcd_member::EtcdMember;
 use super::finding::{Finding, Severity, Topic};
 use super::mount_point::mount_point_obstacle;
 use super::peer_check::check_peers;
-use super::{AdoptionFlags, holds_wal};
+use super::{AdoptionFlags, contains_wal};
 use crate::etcd_files::{DATABASE_FILE, WAL_FOLDER};
 use rpc_members::settings::{MemberSettings, NodeFlags};
 use rpc_members::start_error::StartError;
@@ -138,8 +138,8 @@ impl MigrationCheck<'_> {
     pub(super) fn second_wal(&self) -> Option<Finding> {
         let separate = self.adoption.wal_dir.as_deref()?;
         let inner = Entry::EtcdMember.path(self.dir).join(WAL_FOLDER);
-        let is_second = holds_wal(&RealFs, &inner)
-            && holds_wal(&RealFs, separate)
+        let is_second = contains_wal(&RealFs, &inner)
+            && contains_wal(&RealFs, separate)
             && inner.canonicalize().ok() != separate.canonicalize().ok();
 
         is_second.then(|| {

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use tracing::{error, info};
 
 use super::etcd_member::EtcdMember;
-use super::rule::{self, MemberStates, NextStep};
+use super::rule::{self, MemberStates, NextAction};
 use super::waiting_port::WaitingPort;
 use crate::etcd_files::EntryId;
 use rpc_members::protocol::{AdoptionState, Lane, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
@@ -74,27 +74,27 @@ impl<'a> Meeting<'a> {
             let states = Handle::current().block_on(self.states())?;
             self.port.report_reached(states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect());
 
-            let step = rule::next_step(self.etcd.log.member, self.etcd.log.last, &states);
-            let kind = std::mem::discriminant(&step);
-            let (mut awaited, pause) = match step {
-                NextStep::Supply => return Ok(Turn::Supply(states)),
-                NextStep::Copy(last) => return Ok(Turn::Copy(last)),
-                NextStep::Refuse(id) => return Err(self.left_out_by(id)),
-                NextStep::AwaitAnswers(silent) => {
+            let action = rule::next_action(self.etcd.log.member, self.etcd.log.last, &states);
+            let kind = std::mem::discriminant(&action);
+            let (mut awaited, pause) = match action {
+                NextAction::Supply => return Ok(Turn::Supply(states)),
+                NextAction::Copy(last) => return Ok(Turn::Copy(last)),
+                NextAction::Refuse(id) => return Err(self.left_out_by(id)),
+                NextAction::AwaitAnswers(silent) => {
                     let each = silent.iter().map(|(id, why)| format!("member {}: {why}", self.etcd.label(*id)));
                     (
                         format!("all members to run Sternpost; {}", each.collect::<Vec<_>>().join("; ")),
                         PAUSE_FOR_ANSWERS,
                     )
                 }
-                NextStep::AwaitSupplier(id) => {
+                NextAction::AwaitSupplier(id) => {
                     (format!("member {}, which supplies the state", self.etcd.label(id)), PAUSE_FOR_SUPPLIER)
                 }
-                NextStep::AwaitCall(id) => {
+                NextAction::AwaitCall(id) => {
                     let own = self.etcd.label(self.etcd.log.member);
                     (format!("member {} to reach this member, {own}", self.etcd.label(id)), PAUSE_FOR_SUPPLIER)
                 }
-                NextStep::AwaitRepair(id, flaw) => {
+                NextAction::AwaitRepair(id, flaw) => {
                     if Instant::now() >= self.retry_at {
                         self.port.report_flaw(None);
                     }
@@ -119,7 +119,7 @@ impl<'a> Meeting<'a> {
     }
 
     /// Leaves the turn to a member with an equal log. Without one, the turn comes back after a pause.
-    pub(super) fn step_back(&mut self, flaw: String) {
+    pub(super) fn yield_turn(&mut self, flaw: String) {
         error!("this member cannot supply the state: {flaw}");
         self.port.report_flaw(Some(flaw));
 
@@ -136,8 +136,8 @@ impl<'a> Meeting<'a> {
         let states = Handle::current().block_on(self.states())?;
 
         // The silence itself may have cost another member its call.
-        let step = rule::next_step(self.etcd.log.member, self.etcd.log.last, &states);
-        let is_supplier = matches!(step, NextStep::Supply | NextStep::AwaitCall(_));
+        let action = rule::next_action(self.etcd.log.member, self.etcd.log.last, &states);
+        let is_supplier = matches!(action, NextAction::Supply | NextAction::AwaitCall(_));
         self.port.set_silent(is_supplier);
         Ok(is_supplier)
     }

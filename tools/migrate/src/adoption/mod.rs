@@ -68,11 +68,11 @@ impl EtcdSource for AdoptionFlags {
     }
 
     fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {
-        self.wal_dir.as_ref().is_some_and(|dir| holds_wal(fs, dir))
+        self.wal_dir.as_ref().is_some_and(|dir| contains_wal(fs, dir))
     }
 
     fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError> {
-        Adoption::begin(opening, flags, self).map_err(not_adopted)?.carry_out()
+        Adoption::begin(opening, flags, self).map_err(not_adopted)?.execute()
     }
 
     fn database_missing(&self, dir: &Path) -> StartError {
@@ -84,12 +84,12 @@ impl EtcdSource for AdoptionFlags {
     }
 }
 
-fn holds_wal(fs: &dyn FileSystem, dir: &Path) -> bool {
+fn contains_wal(fs: &dyn FileSystem, dir: &Path) -> bool {
     fs.list(dir).is_ok_and(|names| names.iter().any(|name| name.ends_with(".wal")))
 }
 
 /// Logs the warnings, and refuses at the first obstacle.
-fn heed(findings: impl IntoIterator<Item = Finding>) -> Result<(), StartError> {
+fn enforce(findings: impl IntoIterator<Item = Finding>) -> Result<(), StartError> {
     for Finding { severity, text, .. } in findings {
         match severity {
             Severity::Fine => {}
@@ -106,7 +106,7 @@ struct Adoption<'a> {
     flags: &'a NodeFlags,
     check: MigrationCheck<'a>,
     etcd: EtcdMember,
-    workshop: Migration,
+    staging: Migration,
     /// etcd's log, unless it is in `member/wal`.
     wal_dir: Option<PathBuf>,
 }
@@ -120,33 +120,33 @@ impl<'a> Adoption<'a> {
         let check = MigrationCheck { dir: &opening.dir, flags, adoption, options: &opening.options };
         let wal_dir = adoption.wal_dir.as_deref();
 
-        let workshop = Migration::lock(&opening.environment.fs, &opening.dir)?;
-        if let Some(path) = workshop.obstacle() {
+        let staging = Migration::lock(&opening.environment.fs, &opening.dir)?;
+        if let Some(path) = staging.obstacle() {
             return Err(StartError::Refused(format!("the server needs the name {}; move that away", path.display())));
         }
-        heed(check.second_wal())?;
+        enforce(check.second_wal())?;
 
         let folder = Entry::EtcdMember.path(&opening.dir);
         let mut etcd = EtcdMember::read(&folder, wal_dir)?;
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
         if let Some(settings) = flags.member.as_ref().ok().filter(|settings| settings.force_new_cluster) {
-            heed(Handle::current().block_on(check_others_are_gone(&etcd, settings)))?;
+            enforce(Handle::current().block_on(check_others_are_gone(&etcd, settings)))?;
             etcd.remove_others();
         }
         opening.progress.set_migrating(true);
         opening.progress.set_has_colleagues(etcd.table.members.len() > 1);
-        Ok(Adoption { opening, flags, check, etcd, workshop, wal_dir })
+        Ok(Adoption { opening, flags, check, etcd, staging, wal_dir })
     }
 
-    fn carry_out(self) -> Result<(), StartError> {
+    fn execute(self) -> Result<(), StartError> {
         self.opening.state.metrics.peers.set_role(Role::Starting);
-        if let Err(error) = self.fill_workshop().and_then(|()| self.note_wal_dir()) {
+        if let Err(error) = self.fill_staging_dir().and_then(|()| self.record_wal_dir()) {
             // The first error says more than a second one.
-            drop(self.workshop.clear());
+            drop(self.staging.clear());
             return Err(not_adopted(error));
         }
-        let kept = self.workshop.take_over()?;
+        let kept = self.staging.take_over()?;
         info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
         self.opening.state.metrics.peers.set_role(Role::Leader);
         self.opening.progress.set_migrating(false);
@@ -154,7 +154,7 @@ impl<'a> Adoption<'a> {
         Ok(())
     }
 
-    fn fill_workshop(&self) -> Result<(), StartError> {
+    fn fill_staging_dir(&self) -> Result<(), StartError> {
         let flaw = self.check_first()?;
 
         let is_forced = self.flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster);
@@ -177,26 +177,25 @@ impl<'a> Adoption<'a> {
         let mut findings = self.check.of_files(&self.etcd, data.unwrap_or_default())?;
         let is_lack = |finding: &mut Finding| finding.topic == Topic::Space && finding.severity == Severity::Obstacle;
         let lack = findings.extract_if(.., is_lack).last();
-        heed(findings)?;
+        enforce(findings)?;
 
         let flaw = lack.map(|finding| finding.text).or(unreadable);
         Ok(flaw.inspect(|text| warn!("{text}")))
     }
 
     /// `hand-back` must know of the old log: etcd would apply it to the new database file.
-    fn note_wal_dir(&self) -> Result<(), StartError> {
+    fn record_wal_dir(&self) -> Result<(), StartError> {
         let Some(path) = &self.wal_dir else { return Ok(()) };
-        Ok(DirectoryNote(Entry::EtcdWalDir).write(self.workshop.path(), &format!("{}\n", path.display()))?)
+        Ok(DirectoryNote(Entry::EtcdWalDir).write(self.staging.path(), &format!("{}\n", path.display()))?)
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
     fn adopt_as_single_node(&self, witness: Witness) -> Result<(), StartError> {
         let replay = self.etcd.plan_replay(witness)?;
         self.import()?;
-        let (directory, state) =
-            MemberDirectory::lock_filled(self.workshop.path(), self.options(), self.environment())?;
+        let (directory, state) = MemberDirectory::lock_filled(self.staging.path(), self.options(), self.environment())?;
         directory.stay_single(successor_id(self.etcd.log.cluster, state), self.etcd.log.member)?;
-        self.table().members.values().try_for_each(|own| StoredRow::of(own).write_if_chosen(self.workshop.path()))?;
+        self.table().members.values().try_for_each(|own| StoredRow::of(own).write_if_chosen(self.staging.path()))?;
         self.replay(replay)
     }
 
@@ -211,19 +210,19 @@ impl<'a> Adoption<'a> {
             meeting.close();
         }
         let member = Seat { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
-        Ok(member.take(self.workshop.path(), self.options(), self.environment()).map(drop)?)
+        Ok(member.take(self.staging.path(), self.options(), self.environment()).map(drop)?)
     }
 
     fn adopt_together(&self, settings: &MemberSettings, flaw: Option<String>) -> Result<(), StartError> {
         // A memory limit or a probe may kill this member in every import, so an equal member goes first.
-        let flaw = flaw.or_else(|| self.workshop.path().exists().then(|| "its last try was interrupted".to_owned()));
+        let flaw = flaw.or_else(|| self.staging.path().exists().then(|| "its last try was interrupted".to_owned()));
         let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
 
         let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();
 
         let note = AdoptionNote { last, members: self.etcd.rows.clone() };
-        Ok(DirectoryNote(Entry::Adopted).write(self.workshop.path(), &note.text())?)
+        Ok(DirectoryNote(Entry::Adopted).write(self.staging.path(), &note.text())?)
     }
 
     /// Returns the last entry of etcd that the state has.
@@ -249,8 +248,8 @@ impl<'a> Adoption<'a> {
                         Ok(()) => is_filled = true,
                         Err(error) => {
                             // The next try reports what stays.
-                            drop(self.workshop.clear());
-                            meeting.step_back(cause_of(error));
+                            drop(self.staging.clear());
+                            meeting.yield_turn(cause_of(error));
                         }
                     }
                 }
@@ -261,10 +260,10 @@ impl<'a> Adoption<'a> {
     /// Fills the workshop from etcd's database file, unless the store would then lack the space to take puts.
     fn import(&self) -> Result<(), StartError> {
         self.opening.progress.enter(StartStage::Importing);
-        self.workshop.clear()?;
+        self.staging.clear()?;
         let mut file = SnapshotFile::open_database(&RealFs, &self.etcd.database, false)?;
         file.take_alarms();
-        let report = file.restore(self.workshop.path(), 0, &self.options(), self.environment())?;
+        let report = file.restore(self.staging.path(), 0, &self.options(), self.environment())?;
         info!(revision = %file.info().revision, keys = report.keys, "imported the database file of etcd");
 
         let data = DataSize { used_bytes: report.used_bytes, versions: report.versions };
@@ -275,7 +274,7 @@ impl<'a> Adoption<'a> {
     fn replay(&self, replay: Replay) -> Result<(), StartError> {
         let requests = replay.count();
         if requests > 0 {
-            let revision = replay.apply(self.workshop.path(), self.options(), self.environment())?;
+            let revision = replay.apply(self.staging.path(), self.options(), self.environment())?;
             info!(requests, %revision, "applied the requests that only etcd's write-ahead log had");
         }
         Ok(())
@@ -288,15 +287,15 @@ impl<'a> Adoption<'a> {
         self.import()?;
         self.replay(replay)?;
 
-        let mut directory = MemberDirectory::lock(self.workshop.path(), self.options(), self.environment())?;
+        let mut directory = MemberDirectory::lock(self.staging.path(), self.options(), self.environment())?;
         let flushed = directory.flushed()?.unwrap_or_default();
         Ok(self.become_member(&mut directory, flushed, table)?)
     }
 
     /// Fills the workshop with the state of a member that has taken over.
     fn copy(&self, settings: &MemberSettings) -> Result<(), StartError> {
-        self.workshop.clear()?;
-        let dir = self.workshop.path();
+        self.staging.clear()?;
+        let dir = self.staging.path();
         let mut directory = MemberDirectory::lock(dir, self.options(), self.environment())?;
         // The log begins behind the empty database file, as that of a member which is too far behind.
         self.become_member(&mut directory, Position(1), self.table())?;

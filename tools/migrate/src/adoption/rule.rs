@@ -20,7 +20,7 @@ pub(super) type MemberStates = BTreeMap<MemberId, Result<AdoptionState, String>>
 
 /// What a member does next.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum NextStep {
+pub(super) enum NextAction {
     Supply,
     /// Another member has taken over etcd's history up to this entry.
     Copy(EntryId),
@@ -35,7 +35,7 @@ pub(super) enum NextStep {
     AwaitRepair(MemberId, String),
 }
 
-pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates) -> NextStep {
+pub(super) fn next_action(own: MemberId, own_last: EntryId, states: &MemberStates) -> NextAction {
     let mut silent = Vec::new();
     let mut waiting = Vec::new();
     let mut taken = Vec::new();
@@ -50,19 +50,19 @@ pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates)
     if let Some((last, id)) = taken.into_iter().max() {
         // A member that is further may know that etcd has removed that one since.
         return match waiting.iter().find(|(_, has)| has.last > last) {
-            _ if last < own_last => NextStep::Refuse(id),
-            Some((further, _)) => NextStep::AwaitSupplier(*further),
-            None => NextStep::Copy(last),
+            _ if last < own_last => NextAction::Refuse(id),
+            Some((further, _)) => NextAction::AwaitSupplier(*further),
+            None => NextAction::Copy(last),
         };
     }
 
     let cut_off = waiting.iter().find(|(id, has)| *id != own && !has.reached.contains(&own)).map(|(id, _)| *id);
     let furthest = waiting.into_iter().max_by_key(|(id, has)| (has.last, has.flaw.is_none(), has.applied_index, *id));
     match furthest.filter(|_| silent.is_empty()) {
-        None => NextStep::AwaitAnswers(silent),
-        Some((id, EtcdStanding { flaw: Some(flaw), .. })) => NextStep::AwaitRepair(id, flaw.clone()),
-        Some((id, _)) if id == own => cut_off.map_or(NextStep::Supply, NextStep::AwaitCall),
-        Some((id, _)) => NextStep::AwaitSupplier(id),
+        None => NextAction::AwaitAnswers(silent),
+        Some((id, EtcdStanding { flaw: Some(flaw), .. })) => NextAction::AwaitRepair(id, flaw.clone()),
+        Some((id, _)) if id == own => cut_off.map_or(NextAction::Supply, NextAction::AwaitCall),
+        Some((id, _)) => NextAction::AwaitSupplier(id),
     }
 }
 
@@ -124,21 +124,21 @@ mod tests {
     fn the_furthest_log_supplies_the_state_once_all_have_answered() {
         let silent = || Err("silent".to_owned());
         for (second, third, expected) in [
-            (waiting(3, 19, 19), waiting(2, 90, 18), NextStep::Supply),
-            (waiting(3, 21, 10), waiting(3, 20, 20), NextStep::AwaitSupplier(MemberId(2))),
-            (waiting(3, 20, 16), waiting(4, 19, 9), NextStep::AwaitSupplier(MemberId(3))),
-            (waiting(3, 20, 16), waiting(3, 20, 14), NextStep::AwaitSupplier(MemberId(2))),
-            (waiting(3, 19, 19), silent(), NextStep::AwaitAnswers(vec![(MemberId(3), "silent".to_owned())])),
-            (flawed(3, 20), waiting(3, 1, 1), NextStep::Supply),
-            (flawed(3, 21), waiting(3, 1, 1), NextStep::AwaitRepair(MemberId(2), "flaw".to_owned())),
-            (waiting(3, 19, 19), cut_off(3, 19), NextStep::AwaitCall(MemberId(3))),
-            (silent(), taken(3, 20), NextStep::Copy(OWN_LAST)),
-            (taken(3, 19), silent(), NextStep::Refuse(MemberId(2))),
-            (taken(3, 20), waiting(4, 22, 22), NextStep::AwaitSupplier(MemberId(3))),
-            (taken(3, 20), taken(4, 22), NextStep::Copy(EntryId { term: 4, index: 22 })),
+            (waiting(3, 19, 19), waiting(2, 90, 18), NextAction::Supply),
+            (waiting(3, 21, 10), waiting(3, 20, 20), NextAction::AwaitSupplier(MemberId(2))),
+            (waiting(3, 20, 16), waiting(4, 19, 9), NextAction::AwaitSupplier(MemberId(3))),
+            (waiting(3, 20, 16), waiting(3, 20, 14), NextAction::AwaitSupplier(MemberId(2))),
+            (waiting(3, 19, 19), silent(), NextAction::AwaitAnswers(vec![(MemberId(3), "silent".to_owned())])),
+            (flawed(3, 20), waiting(3, 1, 1), NextAction::Supply),
+            (flawed(3, 21), waiting(3, 1, 1), NextAction::AwaitRepair(MemberId(2), "flaw".to_owned())),
+            (waiting(3, 19, 19), cut_off(3, 19), NextAction::AwaitCall(MemberId(3))),
+            (silent(), taken(3, 20), NextAction::Copy(OWN_LAST)),
+            (taken(3, 19), silent(), NextAction::Refuse(MemberId(2))),
+            (taken(3, 20), waiting(4, 22, 22), NextAction::AwaitSupplier(MemberId(3))),
+            (taken(3, 20), taken(4, 22), NextAction::Copy(EntryId { term: 4, index: 22 })),
         ] {
             let states = [(MemberId(1), waiting(3, 20, 15)), (MemberId(2), second), (MemberId(3), third)].into();
-            assert_eq!(next_step(MemberId(1), OWN_LAST, &states), expected, "{states:?}");
+            assert_eq!(next_action(MemberId(1), OWN_LAST, &states), expected, "{states:?}");
         }
     }
 }

@@ -14,7 +14,7 @@ use storage::fs::{FileSystem, RealFs};
 use storage::{Error, EtcdMembers, MemberId, SnapshotFile, SnapshotInfo, SnapshotStream};
 
 use super::EtcdMemberRow;
-use super::records::{self, ConfState, HardState, RaftSnapshot, SnapFile, SnapshotPlace, WalIds, WalSnapshot};
+use super::records::{self, ConfState, HardState, RaftSnapshot, SnapFile, SnapshotMetadata, WalIds, WalSnapshot};
 use super::wal::WalWriter;
 use super::{DATABASE_FILE, WAL_FOLDER};
 use rpc_members::settings::short_hash;
@@ -27,13 +27,13 @@ const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
 
 /// One member of an etcd that begins with our data.
 #[derive(Debug)]
-pub struct EtcdFounding {
+pub struct EtcdBootstrap {
     pub cluster: u64,
     pub member: MemberId,
     pub table: MemberTable,
 }
 
-impl EtcdFounding {
+impl EtcdBootstrap {
     /// Fills a new folder durably. Answers the content of its database file, and the id of etcd's cluster.
     ///
     /// That id follows from the state and the members. etcd takes equal logs for equal states, so members that stopped
@@ -43,8 +43,8 @@ impl EtcdFounding {
         let database = folder.join(DATABASE_FILE);
         let mut file = create(&database).map_err(failure)?;
         let mut stream = state.into_etcd_database(&self.members())?;
-        while let Some(piece) = stream.next_piece()? {
-            file.write_all(&piece).map_err(failure)?;
+        while let Some(chunk) = stream.next_piece()? {
+            file.write_all(&chunk).map_err(failure)?;
         }
         file.sync_all().map_err(failure)?;
         let checked = SnapshotFile::open_database(&RealFs, &database, false)?;
@@ -95,8 +95,8 @@ impl EtcdFounding {
         let members = json!({"Path": "/0/members", "Children": members.collect::<serde_json::Map<_, _>>()});
         let top = json!({"0": {"Path": "/0", "Children": {"members": members}}, "1": {"Path": "/1", "Children": {}}});
         let store = json!({"Root": {"Path": "/", "Children": top}, "CurrentVersion": 2});
-        let place = SnapshotPlace { members: Some(self.conf_state()), index: INDEX, term: TERM };
-        let snapshot = RaftSnapshot { store: store.to_string().into_bytes(), place: Some(place) }.encode_to_vec();
+        let metadata = SnapshotMetadata { members: Some(self.conf_state()), index: INDEX, term: TERM };
+        let snapshot = RaftSnapshot { store: store.to_string().into_bytes(), metadata: Some(metadata) }.encode_to_vec();
         SnapFile { checksum: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec()
     }
 }

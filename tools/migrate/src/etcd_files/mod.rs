@@ -10,7 +10,7 @@ mod tests;
 mod v2_store;
 mod wal;
 
-pub use folder::EtcdFounding;
+pub use folder::EtcdBootstrap;
 pub(super) use member_change::EtcdMemberChange;
 pub(super) use member_row::table_of;
 pub(super) use raft_members::RaftMembers;

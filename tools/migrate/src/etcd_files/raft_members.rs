@@ -36,7 +36,7 @@ struct ChangeLog {
 impl RaftMembers {
     /// `None` unless the files of the folder `member` and of its log tell the whole story up to the applied entry.
     pub(crate) fn read(folder: &Path, wal_dir: &Path, applied_index: u64) -> Option<RaftMembers> {
-        let snapshot = newest_snapshot(folder)?.place.unwrap_or_default();
+        let snapshot = newest_snapshot(folder)?.metadata.unwrap_or_default();
         let mut log = ChangeLog { changes: Vec::new(), snapshot_index: snapshot.index, covered: snapshot.index };
         visit_records(wal_dir, snapshot.index, |record| log.learn(record).ok_or_else(String::new)).ok()?;
         if log.covered < applied_index {
@@ -96,5 +96,5 @@ pub(super) fn newest_snapshot(folder: &Path) -> Option<RaftSnapshot> {
     };
     let file = SnapFile::decode(fs::read(newest).ok()?.as_slice()).ok()?;
     let snapshot = RaftSnapshot::decode(file.snapshot.as_slice()).ok()?;
-    (snapshot.place.is_some() && crc32c::crc32c(&file.snapshot) == file.checksum).then_some(snapshot)
+    (snapshot.metadata.is_some() && crc32c::crc32c(&file.snapshot) == file.checksum).then_some(snapshot)
 }

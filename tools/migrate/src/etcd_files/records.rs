@@ -145,11 +145,11 @@ pub(super) struct RaftSnapshot {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) store: Vec<u8>,
     #[prost(message, optional, tag = "2")]
-    pub(super) place: Option<SnapshotPlace>,
+    pub(super) metadata: Option<SnapshotMetadata>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct SnapshotPlace {
+pub(super) struct SnapshotMetadata {
     #[prost(message, optional, tag = "1")]
     pub(super) members: Option<ConfState>,
     #[prost(uint64, tag = "2")]

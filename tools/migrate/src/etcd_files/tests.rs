@@ -7,7 +7,7 @@ use storage::fs::sim::Prng;
 use storage::{Error, MemberId, StoppedEtcd};
 
 use super::records::{
-    self, ConfChange, ConfState, HardState, RaftEntry, RaftSnapshot, SnapFile, SnapshotPlace, WalIds, WalSnapshot,
+    self, ConfChange, ConfState, HardState, RaftEntry, RaftSnapshot, SnapFile, SnapshotMetadata, WalIds, WalSnapshot,
 };
 use super::wal::{WalEnding, WalWriter};
 use super::{RaftMembers, V2Request, V2Store, table_of};
@@ -120,8 +120,8 @@ fn members(snapshot: &[u64], changes: &[(u64, i32, u64)], applied_index: u64) ->
     let snap = folder.path().join("snap");
     std::fs::create_dir(&snap).unwrap();
     let state = ConfState { voters: snapshot.to_vec(), learners: Vec::new() };
-    let place = Some(SnapshotPlace { members: Some(state), index: 1, term: 1 });
-    let snapshot = RaftSnapshot { store: Vec::new(), place }.encode_to_vec();
+    let metadata = Some(SnapshotMetadata { members: Some(state), index: 1, term: 1 });
+    let snapshot = RaftSnapshot { store: Vec::new(), metadata }.encode_to_vec();
     let file = SnapFile { checksum: crc32c::crc32c(&snapshot), snapshot };
     std::fs::write(snap.join("1-1.snap"), file.encode_to_vec()).unwrap();
     let mut writer = WalWriter::default();

@@ -48,15 +48,15 @@ enum StoreChange {
 impl V2Store {
     /// Reads etcd's folder `member` and its log. Changes of members count up to the applied entry, requests to the end.
     pub(crate) fn read(folder: &Path, wal_dir: &Path, applied_index: u64) -> Result<V2Store, Error> {
-        let damage = |reason: &str| Error::corrupt(format!("the newest .snap file in {}", folder.display()), reason);
-        let snapshot = newest_snapshot(folder).ok_or_else(|| damage("it is unreadable, or fails its checksum"))?;
+        let corrupt = |reason: &str| Error::corrupt(format!("the newest .snap file in {}", folder.display()), reason);
+        let snapshot = newest_snapshot(folder).ok_or_else(|| corrupt("it is unreadable, or fails its checksum"))?;
         let mut store = V2Store::default();
         if !snapshot.store.is_empty() {
             let saved = serde_json::from_slice::<SavedStore>(&snapshot.store);
-            store.load(saved.map_err(|error| damage(&error.to_string()))?.root);
+            store.load(saved.map_err(|error| corrupt(&error.to_string()))?.root);
         }
 
-        for (index, change) in changes_after(wal_dir, snapshot.place.unwrap_or_default().index)? {
+        for (index, change) in changes_after(wal_dir, snapshot.metadata.unwrap_or_default().index)? {
             match change {
                 StoreChange::Request(request) => store.apply(index, &request),
                 StoreChange::Member(change) if index <= applied_index => store.change_member(&change),

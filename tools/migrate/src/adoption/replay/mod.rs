@@ -205,7 +205,7 @@ impl<'a> Replay<'a> {
 
     fn apply_one(&mut self, keyspace: &Keyspace, request: LoggedRequest) -> Result<Verdict, Error> {
         let LoggedRequest { caller, action, .. } = request;
-        let by_rights = EtcdRights::new(keyspace, &keyspace.access(), &caller, self.release).judge(&action)?;
+        let by_rights = EtcdRights::new(keyspace, &keyspace.access(), &caller, self.release).authorize(&action)?;
         let by_alarms = self.alarms.iter().map(|alarm| verdict::under_alarm(alarm.kind, &action));
         let verdict = by_alarms.fold(by_rights, Verdict::max);
         if verdict != Verdict::Allowed {

@@ -64,7 +64,7 @@ impl<'a> EtcdRights<'a> {
     }
 
     /// A change of users and roles is judged when it is applied.
-    pub(super) fn judge(&self, action: &Action) -> Result<Verdict, Error> {
+    pub(super) fn authorize(&self, action: &Action) -> Result<Verdict, Error> {
         if self.rights.as_ref().is_ok_and(Rights::is_unlimited) {
             return Ok(Verdict::Allowed);
         }
