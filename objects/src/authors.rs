@@ -13,7 +13,7 @@ const SELECTOR_SHAPES_MAX: usize = 16;
 /// The number of an entry of `managedFields`, and its set of fields at some path.
 type Claim<'a> = (usize, &'a Map<String, Value>);
 
-/// The claims on one path. A comparison takes them along, so that it reads each part of `managedFields` once.
+/// The claims on one path. A comparison passes them down as it descends, so it reads each part of `managedFields` once.
 #[derive(Default)]
 pub(crate) struct PathClaims<'a> {
     claims: Vec<Claim<'a>>,
@@ -77,7 +77,7 @@ impl<'a> InnerClaims<'a> {
         has_capacity.then(|| self.items.entry(names).or_default().entry(values).or_default())
     }
 
-    /// Removes the claims on one part. Of two items that a selector means, the first gets them.
+    /// Removes and returns the claims on one field or item. If a selector matches two items, the first gets the claims.
     pub(crate) fn take(&mut self, segment: &PathSegment<'_>) -> PathClaims<'a> {
         let claims = match segment {
             PathSegment::Field(name) => self.fields.remove(*name).unwrap_or_default(),

@@ -11,7 +11,7 @@ use crate::long_numbers::{stored_string, unmarked};
 use crate::text::{escaped_json, escaped_line, escaped_text};
 use crate::value::ReadableValue;
 
-/// These only repeat other changes, and are shown only if there are none.
+/// Changes of these fields only repeat other changes, so they are shown only if nothing else changed.
 const DERIVED_FIELDS: [&str; 2] =
     ["metadata.generation", "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration"];
 /// The bytes in memory of a changed field, without its path and its values.
@@ -28,16 +28,17 @@ pub struct FieldChange {
     pub new: Option<Value>,
 }
 
-/// The difference between two versions.
+/// The diff of two versions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ValueChanges {
-    /// Never `managedFields`. Of too many fields, the last entry has the number, and the length and hash of both versions.
+    /// The changed fields, never `managedFields`. If there are too many, the last entry has the number of the rest, and
+    /// the length and hash of both versions.
     pub fields: Vec<FieldChange>,
     /// The field managers that own the changed fields: names of tools, with their subresource.
     pub authors: Vec<String>,
 }
 
-/// A step into a value: a field, or an item of a list with its label.
+/// One segment of a path into a value: a field, or an item of a list with its label.
 pub(crate) enum PathSegment<'a> {
     Field(&'a str),
     Item(String, &'a Value),
@@ -173,7 +174,8 @@ fn inner_pairs<'a>(
 
 type LabelledPair<'a> = (String, [Option<&'a Value>; 2]);
 
-/// Pairs items by a field. `None` unless all have their own text there, and keep their order: order can matter.
+/// Pairs the items of two lists by a field. `None` unless that field is a unique string in each item and the items keep
+/// their order, because order can matter.
 fn labels<'a>(old: &'a [Value], new: &'a [Value], field: &str) -> Option<Vec<LabelledPair<'a>>> {
     let mut indexes = BTreeMap::<&str, [Option<usize>; 2]>::new();
     for (side, items) in [old, new].into_iter().enumerate() {

@@ -17,7 +17,7 @@ const DEFLATE: u8 = 1;
 /// An apiserver compresses no larger object, and inflates none.
 const INFLATED_BYTES_MAX: usize = 1472 << 10;
 
-/// The body of a frame whose checksum holds.
+/// The body of a frame whose checksum is correct.
 enum FrameBody<'a> {
     Stored(&'a [u8]),
     Deflated { len: usize, stream: &'a [u8] },
@@ -42,8 +42,8 @@ impl FrameBody<'_> {
     }
 }
 
-/// The content of a frame, or any other value as it is. `None` for a frame that is damaged, too large or of an
-/// unknown algorithm.
+/// The content of a frame, or any other value as it is. `None` for a frame that is corrupt, too large or of an unknown
+/// algorithm.
 pub(crate) fn unframed(stored: &[u8]) -> Option<Cow<'_, [u8]>> {
     if !stored.starts_with(FRAME_MAGIC) {
         return Some(Cow::Borrowed(stored));

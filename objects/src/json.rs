@@ -20,7 +20,7 @@ pub(crate) fn tree_bytes(text: &[u8]) -> usize {
             (b':', false) if std::mem::take(&mut is_new_map) => bytes += MAP_BYTES + MEMBER_BYTES,
             (b':', false) => bytes += MEMBER_BYTES - ITEM_BYTES,
             (b',', false) => bytes += ITEM_BYTES,
-            // A list begins with room for several items.
+            // A list begins with capacity for several items.
             (b'[', false) => bytes += 2 * ITEM_BYTES,
             _ => {}
         }

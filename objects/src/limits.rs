@@ -20,7 +20,7 @@ pub(crate) const DIFF_LINES_MAX: usize = 100_000;
 /// The indentation of one document. A document that needs more is printed on one line.
 const INDENTATION_BYTES_MAX: usize = 8 << 20;
 
-/// The bytes that a piece of work may still allocate.
+/// The bytes that one task may still allocate.
 pub(crate) struct Allowance {
     pub(crate) left: usize,
     pub(crate) was_exceeded: bool,
@@ -35,7 +35,7 @@ impl Allowance {
         Allowance::new(allowed_tree_bytes(stored.len()))
     }
 
-    /// `None`, and nothing is spent, if less is left.
+    /// Subtracts `bytes` from the allowance. If less is left, returns `None` and subtracts nothing.
     pub(crate) fn spend(&mut self, bytes: usize) -> Option<()> {
         self.was_exceeded |= bytes > self.left;
         self.left = self.left.checked_sub(bytes)?;

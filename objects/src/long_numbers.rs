@@ -1,7 +1,8 @@
 //! Keeps every digit of the JSON numbers that a tree would round.
 //!
-//! A tree holds a number in 64 bits. So a longer one enters the tree as a string with a mark in front, and whatever prints
-//! a tree removes mark and quotes. The mark is random for each process, so no stored string can pass for a number.
+//! A tree stores a number in 64 bits. So a longer one enters the tree as a string with a mark in front, and whatever
+//! prints a tree removes mark and quotes. The mark is random for each process, so no stored string can pass for a
+//! number.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
@@ -45,7 +46,7 @@ pub(crate) fn marked<'a>(json: &'a [u8], allowance: &mut Allowance) -> Option<Co
     Some(Cow::Owned(out))
 }
 
-/// The places of the numbers outside of strings.
+/// The byte ranges of the numbers outside of strings.
 fn numbers(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut letters = json.iter().enumerate().peekable();
     let mut in_string = false;

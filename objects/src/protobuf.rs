@@ -6,7 +6,7 @@ use crate::limits::Allowance;
 
 /// The first bytes of a Kubernetes object in protobuf. A `runtime.Unknown` follows.
 pub(crate) const MAGIC: &[u8] = b"k8s\0";
-/// The field of `runtime.Unknown` that holds the object.
+/// The field of `runtime.Unknown` that contains the object.
 pub(crate) const OBJECT: u32 = 2;
 
 /// One field. A missing field equals the default.

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 #[derive(Debug)]
 pub(crate) struct SchemaField {
     pub(crate) number: u32,
-    /// The name in JSON; empty if the field's own fields stand in its place.
+    /// The name in JSON; empty for an embedded message, whose fields appear in its parent.
     pub(crate) name: &'static str,
     pub(crate) omits_empty: bool,
     pub(crate) omits_zero: bool,

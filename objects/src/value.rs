@@ -58,7 +58,7 @@ impl ReadableValue {
             return ReadableValue::Object(object);
         }
         let Some(text) = str::from_utf8(stored).ok().filter(|_| !allowance.was_exceeded) else {
-            // An undo must know an object for one, also if it cannot edit it.
+            // An undo must recognize a Kubernetes object even if it cannot edit it.
             if let Some(object) =
                 stored.starts_with(b"{").then(|| outline::object(&String::from_utf8_lossy(stored))).flatten()
             {

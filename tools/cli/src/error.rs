@@ -17,7 +17,7 @@ const CLOSED_PIPE: u8 = 141;
 /// Why a command did not finish.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
-    /// A line with the cause and the next step, by which nothing decides.
+    /// A line with the cause and the remedy. No code decides by this text.
     #[error("{0}")]
     Failed(String),
     /// The same for a wrong name or password, which no retry mends.
@@ -29,7 +29,7 @@ pub(crate) enum CommandError {
     /// The flags do not fit together.
     #[error("{0}; see --help")]
     Usage(String),
-    /// A call failed. `Client::explain` adds the endpoint and the next step.
+    /// A call failed. `Client::explain` adds the endpoint and the remedy.
     #[error("{0}")]
     Call(ClientError),
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! Holds a database file of etcd against etcd's write-ahead log, for the commands that read such a file.
+//! Compares a database file of etcd with etcd's WAL, for the commands that read such a file.
 
 use std::path::{Path, PathBuf};
 

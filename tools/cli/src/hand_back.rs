@@ -20,7 +20,7 @@ use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 use super::{export, verify};
 use crate::error::CommandError;
 
-/// In etcd's `--wal-dir`: the log that was there before.
+/// In etcd's `--wal-dir`: the WAL that was there before.
 const KEPT_LOG: &str = "before-hand-back";
 /// For etcd's files beside the database file, and for the members in it.
 const SPARE_BYTES: u64 = 1 << 20;
@@ -64,7 +64,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
     let wal_dir = wal_dir(args, &source)?;
     let with_next_step = |error| verify::with_next_step(&error, &source);
     let own = OwnData::lock(&source, single_row(args, &source)?).map_err(with_next_step)?;
-    // No server may start before the files are moved, and `own` lets go sooner.
+    // No server may start before the files are moved, and `own` releases its lock before then.
     let _locked = RealFs.lock(&Entry::Lock.path(&source), "");
 
     hand_back.clear().map_err(failure)?;
@@ -87,7 +87,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
     Ok(format!("handed back {summary} seconds={:.1}", begun.elapsed().as_secs_f64()))
 }
 
-/// The flag is required if the adopted etcd had it: etcd would apply its old log to the new database file.
+/// The flag is required if the adopted etcd had it: etcd would apply its old WAL to the new database file.
 fn wal_dir<'a>(args: &'a HandBackArgs, source: &Path) -> Result<Option<&'a PathBuf>, CommandError> {
     let recorded = DirectoryNote(Entry::EtcdWalDir).read(source)?;
     match (args.wal_dir.as_ref(), recorded) {
@@ -101,7 +101,8 @@ fn wal_dir<'a>(args: &'a HandBackArgs, source: &Path) -> Result<Option<&'a PathB
     }
 }
 
-/// Sets the files of the old log aside, and moves those of the new one there. The folders may be on different volumes.
+/// Sets the files of etcd's old WAL aside, and moves those of the new WAL there. The folders may be on different
+/// volumes.
 fn replace_log(wal_dir: &Path, new_log: &Path) -> io::Result<()> {
     let kept = free_name(&RealFs, wal_dir, KEPT_LOG);
     for entry in fs::read_dir(wal_dir)?.collect::<io::Result<Vec<_>>>()? {
@@ -167,7 +168,7 @@ impl OwnData {
         Ok(OwnData { state: stopped.snapshot(), bootstrap: EtcdBootstrap { cluster, member, table }, log })
     }
 
-    /// Writes etcd's folder into the staging_dir, and answers the figures for the summary.
+    /// Writes etcd's folder into the staging directory, and returns the figures for the summary.
     fn write(self, staging_dir: &Path, snapshot: Option<&PathBuf>) -> Result<String, Error> {
         let OwnData { state: own_state, bootstrap, log } = self;
         let state = match snapshot {
@@ -193,7 +194,7 @@ impl OwnData {
     }
 }
 
-/// Refuses to begin a database file that would not fit into `target`, which need not exist.
+/// Refuses to begin a database file that would not fit on the volume of `target`, which need not exist.
 fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
     let needed = file_bytes + SPARE_BYTES;
     match target.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
@@ -223,7 +224,9 @@ fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<S
     SnapshotStream::of_directory(scratch, &environment)
 }
 
-/// A file of the user as whom etcd will run. The image that stands in for etcd's runs as root, whoever that is.
+/// The metadata of a file that belongs to the user as whom etcd will run: etcd's kept folder, or else the file
+/// `identity`. The image that stands in for etcd's runs as root, so if root owns `identity`, the data directory counts
+/// instead.
 fn owned_by_etcd(dir: &Path, source: &Path) -> io::Result<fs::Metadata> {
     let identity = fs::metadata(Entry::Identity.path(source))?;
     match fs::metadata(Entry::EtcdKept.path(dir)) {
@@ -233,7 +236,7 @@ fn owned_by_etcd(dir: &Path, source: &Path) -> io::Result<fs::Metadata> {
     }
 }
 
-/// Gives a tree to the owner of another file.
+/// Changes the owner of a directory tree to that of another file.
 fn chown_tree(path: &Path, owned: &fs::Metadata) -> io::Result<()> {
     lchown(path, Some(owned.uid()), Some(owned.gid()))?;
     if path.is_dir() { fs::read_dir(path)?.try_for_each(|entry| chown_tree(&entry?.path(), owned)) } else { Ok(()) }

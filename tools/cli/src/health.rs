@@ -1,4 +1,4 @@
-//! `sternpost health`: asks running servers for their page `/health`, where no other client is at hand.
+//! `sternpost health`: asks running servers for `/health`, where no other client is installed.
 
 use clap::Args;
 use futures_util::future::join_all;

@@ -1,4 +1,4 @@
-//! `sternpost import`: a new data directory with all that a snapshot of an etcd, or the table of a kine, holds.
+//! `sternpost import`: a new data directory with all that a snapshot of an etcd, or the table of a kine, contains.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;

@@ -158,8 +158,8 @@ impl ParsedCommand {
     }
 }
 
-/// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
-/// server's.
+/// Runs the command that the arguments begin with; they exclude the program's name. `None` if they name no command, and
+/// so are the server's flags.
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
     Some(match command_line::parse(arguments)? {
         Ok(command) => command.run().map_or_else(CommandError::report, |()| ExitCode::SUCCESS),

@@ -1,6 +1,6 @@
 //! etcdutl's flags that make a restored directory a member's, for every command that restores.
 //!
-//! A command has `MemberFlags`, calls `seat` before it writes anything, and calls `finish` after its import.
+//! A command has `MemberFlags`, calls `member_entry` before it writes anything, and calls `finish` after its import.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -48,7 +48,8 @@ impl MemberFlags {
     }
 }
 
-/// Makes a directory that was just filled the member's. Answers its ids for the summary line, with a space in front.
+/// Turns a directory that was just filled into the member's. Returns its ids for the summary line, with a space in
+/// front.
 pub(super) fn finish(member: &Seat, dir: &Path) -> Result<String, CommandError> {
     match member.take(dir, Options::for_directory(&RealFs, dir), &Environment::system()) {
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),

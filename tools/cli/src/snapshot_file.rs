@@ -10,7 +10,7 @@ use crate::error::CommandError;
 /// Appends bytes to the file.
 pub(super) type AppendBytes<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), CommandError>;
 
-/// Lets `fill` write a temporary file, syncs and checks that file, and renames it to `file`.
+/// Lets `fill` write a temporary file, fsyncs and checks that file, and renames it to `file`.
 pub(super) fn write(
     file: &Path,
     fill: impl FnOnce(AppendBytes<'_>) -> Result<(), CommandError>,

@@ -10,7 +10,7 @@ pub enum Stop {
     Print(String),
     /// The command line cannot be understood; exit code 2.
     Usage(String),
-    /// The settings are understood and cannot be carried out; exit code 1.
+    /// The settings are understood and cannot be applied; exit code 1.
     Refused(String),
 }
 
@@ -20,7 +20,7 @@ impl Stop {
         Stop::Usage(format!("sternpost: {line}; see --help"))
     }
 
-    /// The settings cannot be carried out.
+    /// The settings cannot be applied.
     pub fn refused(line: impl std::fmt::Display) -> Stop {
         Stop::Refused(format!("sternpost: {line}"))
     }

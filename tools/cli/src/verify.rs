@@ -1,4 +1,4 @@
-//! `sternpost verify`: checks a closed data directory for damage, and can salvage the intact data.
+//! `sternpost verify`: checks a closed data directory for corruption, and can salvage the intact data.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -27,7 +27,7 @@ pub(super) struct VerifyArgs {
     dir: PathBuf,
 }
 
-/// Returns the summary line. Errors: the first damage in the log and the first in the database file.
+/// Returns the summary line. Errors: the first corruption in the WAL and the first in the database file.
 pub(super) fn run(args: &VerifyArgs) -> Result<String, CommandError> {
     let dir = &args.dir;
     match &args.salvage {
@@ -58,7 +58,7 @@ fn verify(dir: &Path) -> Result<String, CommandError> {
     Err(format!("{}; {} ({line})", corruption.join("; "), next_step(dir)).into())
 }
 
-/// The text of an error, and for damage also what to do about it.
+/// The text of an error, and for corruption also what to do about it.
 pub(super) fn with_next_step(error: &Error, dir: &Path) -> CommandError {
     match error {
         Error::Corrupt { .. } | Error::LogMismatch { .. } => format!("{error}; {}", next_step(dir)).into(),

@@ -1,4 +1,4 @@
-//! Withholds a Service whose cluster IP or node port another Service holds, and a Node whose pod range is taken.
+//! Withholds a Service whose cluster IP or node port another Service uses, and a Node whose pod range is taken.
 //!
 //! Kubernetes allocates them for a new object, and an undo bypasses that.
 
@@ -57,7 +57,7 @@ fn addresses(stored: Option<&Bytes>) -> Vec<UniqueAddress> {
 /// A Service or Node that the plan writes.
 struct PlannedAddressUser {
     key: Bytes,
-    /// The addresses that it has now, and those after the step.
+    /// The addresses that it has now, and those after the action.
     present: Vec<UniqueAddress>,
     planned: Vec<UniqueAddress>,
 }
@@ -132,7 +132,7 @@ async fn withhold_in(
 }
 
 impl UndoPlan {
-    /// Fails if a Service that was written since the plan holds an address that one of the `next` steps gains.
+    /// Fails if a Service that was written since the plan uses an address that one of the `next` actions gains.
     pub(super) async fn check_addresses_again(
         &self,
         client: &ApiClient,
@@ -200,7 +200,7 @@ impl PlannedAddressUser {
     }
 }
 
-/// The living Services outside the plan that hold one of its addresses.
+/// The living Services outside the plan that use one of its addresses.
 async fn other_address_users(
     folder: &str,
     client: &ApiClient,
@@ -222,8 +222,8 @@ async fn other_address_users(
     Ok(address_users)
 }
 
-/// The Services that cannot be written, each with an address and the key of its holder. A withheld Service keeps the
-/// addresses that the plan would have freed, so the search repeats until it finds no further one.
+/// The Services that cannot be written, each with an address and the key of the Service that uses it. A withheld
+/// Service keeps the addresses that the plan would have freed, so the search repeats until it finds no further one.
 fn clashes(
     services: &[PlannedAddressUser],
     others: &HashMap<UniqueAddress, Bytes>,

@@ -30,7 +30,7 @@ pub(super) enum WriteKind {
     Edit,
     /// It cannot be read, and may have begun a deletion.
     OpaqueEdit,
-    /// Helm notes in a release's record that it is still at work.
+    /// Helm writes into a release's record that it is still at work.
     Progress,
     Deletion,
 }

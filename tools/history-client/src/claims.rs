@@ -1,4 +1,4 @@
-//! Looks after the volume claims that a plan does not write itself.
+//! Warns of the volume claims that were deleted since the undone change, and that the plan does not restore.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -11,7 +11,7 @@ use super::relations::{CLAIMS, ObjectFacts};
 use super::selection::with_prefix;
 use super::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
 
-/// The claims in the namespaces of the workloads and custom resources among some steps.
+/// The claims in the namespaces of the workloads and custom resources among some actions.
 fn nearby<'a>(scope: &UndoScope, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<pb::Keys> {
     let registry = &scope.selection.registry;
     let namespaces: BTreeSet<&str> = actions

@@ -306,7 +306,7 @@ impl BackwardWalk<'_> {
             && let Some(request) = self.request.take()
         {
             let page = match self.client.versions(request.clone()).await?.all().await {
-                // The walk has passed the floor.
+                // The walk has passed the oldest retained revision.
                 Err(refusal) if request.limit > 1 && status::floor_in(&refusal).is_some() => Vec::new(),
                 page => page?,
             };

@@ -13,7 +13,7 @@ use super::relations::{CLAIMS, ObjectFacts, OwnerLink, VOLUMES};
 use super::selection::containing;
 use super::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope};
 
-/// Other people's data may hang on these.
+/// Other people's data may depend on objects of these types.
 pub(super) const PROTECTED: [&str; 4] = [NAMESPACES, DEFINITIONS, VOLUMES, CLAIMS];
 
 /// The owners of protected objects, and their owners in turn.
@@ -54,7 +54,7 @@ impl DataOwners {
     async fn find(client: &ApiClient, scope: &UndoScope, common: &str) -> Result<DataOwners, Status> {
         let registry = &scope.selection.registry;
         let mut by_name = HashMap::<String, Vec<Bytes>>::new();
-        // Each key with the link that may mean it.
+        // Each key, with the `ownerReference` that may refer to it.
         let mut waiting = Vec::<(Bytes, Option<OwnerLink>)>::new();
         let mut living = client.living(containing(registry, common), scope.now).await?;
         while let Some(found) = living.next().await? {

@@ -51,9 +51,9 @@ struct PastVersion {
 
 /// The outcome for one object.
 enum Finding {
-    /// The step's own version is the one to restore, or no earlier one is kept.
+    /// The action's own version is the one to restore, or no earlier one is kept.
     Sound,
-    /// It stays too, with this warning.
+    /// The action keeps its version too, but gets this warning.
     Doubtful(String),
     Earlier(DeletionStart),
 }
@@ -159,7 +159,7 @@ async fn find(
     let mut versions = last_versions(client, scope, action, kept_upto).await?;
     let folder = scope.selection.registry.folder(&action.key);
     let count = match teardown {
-        // However long a finalizer has held it.
+        // This applies however long a finalizer has blocked the deletion.
         Some(_) if action.facts.is_opaque => versions.len().saturating_sub(1),
         _ => writes_of_deletion(&versions, deletions, has_status(folder)),
     };
@@ -173,7 +173,7 @@ async fn find(
     Ok(version.and_then(|change| change.after).map_or(Finding::Sound, earlier))
 }
 
-/// An opaque write between a rest and the deletion may be an edit, or the start of a slow deletion.
+/// An opaque write between a long pause and the deletion may be an edit, or the start of a slow deletion.
 fn doubt_about(action: &KeyAction, versions: &[PastVersion]) -> Option<String> {
     let [last, replaced, ..] = versions else { return None };
     let seconds = action.deleted?.time_ms.saturating_sub(last.moment.time_ms) / 1000;
@@ -187,7 +187,7 @@ fn doubt_about(action: &KeyAction, versions: &[PastVersion]) -> Option<String> {
     })
 }
 
-/// The versions of the step's life, newest first, down to one that cannot belong to its deletion.
+/// The versions of the action's life, newest first, down to one that cannot belong to its deletion.
 async fn last_versions(
     client: &ApiClient,
     scope: &UndoScope,
@@ -258,8 +258,8 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
     };
     let pause_max = if has_status { PAUSE_MS } else { LEAD_MS };
     let oldest = (opening..writes.len()).find(|nth| pause_before(*nth) > pause_max).unwrap_or(writes.len());
-    // For an object that never came to rest, the longest pause parts its making from its deletion. Its first write
-    // belongs to the making, unless it is the only one.
+    // If the writes to an object never paused for long, the longest pause separates its creation from its deletion. Its
+    // first write belongs to the creation, unless it is the only write.
     let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
     let oldest = match never_rested && !has_status {
         true => (opening..oldest - 1).rev().max_by_key(|nth| pause_before(*nth)).unwrap_or(opening),

@@ -87,7 +87,7 @@ struct DeletionTally<'a> {
 }
 
 impl Deletions {
-    /// Both revisions are included. A `from` of 0 means the floor.
+    /// Both revisions are included. A `from` of 0 means the oldest retained revision.
     pub async fn find(
         client: &ApiClient,
         selection: &KeySelection,

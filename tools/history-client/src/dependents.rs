@@ -16,7 +16,7 @@ use super::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope,
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
 const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
 
-/// Adds steps or warnings.
+/// Adds actions or warnings.
 pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     if scope.kind != UndoKind::Changes {
         return add_unselected(client, scope, plan, Vec::new()).await;

@@ -41,7 +41,7 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// The prefix above the first of some keys, if that key holds an object.
+    /// The prefix above the first of some keys, if that key stores an object.
     pub async fn registry_above(&self, keys: pb::Keys) -> Result<Option<KubeRegistry>, Status> {
         let Some(key) = self.first_known(keys).await? else { return Ok(None) };
         let last = self.back_from(key.clone(), 0).next().await?.and_then(|change| change.after.or(change.before));

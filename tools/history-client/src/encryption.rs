@@ -22,9 +22,9 @@ type Encryption = Option<EncryptionKey>;
 /// What the values of one resource show.
 #[derive(Default)]
 struct ResourceKeys {
-    /// Those of the values that the undo would write.
+    /// The encryption keys of the values that the undo would write.
     planned: BTreeSet<Encryption>,
-    /// Those of the living values that were read.
+    /// The encryption keys of the living values that were read.
     living: BTreeSet<Encryption>,
     /// The revision and the key of the newest write that is known.
     newest: (i64, Encryption),

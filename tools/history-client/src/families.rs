@@ -66,7 +66,7 @@ pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
     /// The creation of the first object, if it is opaque: an owner is older than its dependents.
     created: i64,
-    /// The place of the first object.
+    /// The index of the first object.
     nth: usize,
 }
 
@@ -77,8 +77,8 @@ struct Contents {
     has_workload: bool,
 }
 
-/// Sorts steps that follow their owners already. Each joins the stage and family of its last owner: a controller that saw
-/// the owner alone would make the object anew.
+/// Sorts actions that follow their owners already. Each joins the stage and family of its last owner: a controller that
+/// saw the owner alone would make the object anew.
 pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
     advance_owners(actions);
 

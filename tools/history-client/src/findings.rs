@@ -25,7 +25,7 @@ impl KeyFinding {
     }
 }
 
-/// A copy, because a key of an answer holds its whole message in memory.
+/// Copies the bytes, because a key from a reply keeps its whole message in memory.
 pub(super) fn detached(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
@@ -73,7 +73,7 @@ async fn each_difference(
     Ok(())
 }
 
-/// The keys that existed at the moment and were written since, but that a gap hides from the differences.
+/// The keys that existed at the moment and were written since, but that a gap hides from the `Differences` call.
 async fn hidden_keys(
     client: &ApiClient,
     scope: &UndoScope,

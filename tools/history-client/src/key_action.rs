@@ -1,4 +1,4 @@
-//! The plan of an undo, as data.
+//! The plan of an undo as data: one action for each key that it writes.
 
 use bytes::Bytes;
 
@@ -25,9 +25,9 @@ pub struct UndoPlan {
     pub spared_new: usize,
     /// The objects that differ only in the bookkeeping of controllers.
     pub same_in_substance: usize,
-    /// The steps that are written.
+    /// The number of actions that are written already.
     pub written: usize,
-    /// The next steps, if their transaction got no clear answer. The server may still commit it.
+    /// The number of the next actions whose transaction got no clear answer. The server may still commit it.
     pub in_doubt: usize,
     /// The keys that the server refused for their size.
     pub too_large: Vec<Bytes>,
@@ -35,11 +35,11 @@ pub struct UndoPlan {
     pub made_again: Vec<Bytes>,
     /// The revision that the plan goes back to.
     pub(super) to: i64,
-    /// The types in which no step may take the address of another object.
+    /// The types in which no action may take the address of another object.
     pub(super) checked_address_users: Vec<CheckedAddressUsers>,
 }
 
-/// One write.
+/// One planned write: a put or a deletion of a key.
 #[derive(Debug)]
 pub struct KeyAction {
     pub key: Bytes,
@@ -48,34 +48,34 @@ pub struct KeyAction {
     pub(super) facts: ObjectFacts,
     /// The revision at which the key had the value.
     pub(super) as_of: i64,
-    /// The same before the skipped writes. Unlike `mod_revision`, it lies within the history.
+    /// Like `as_of`, but before the skipped writes. Unlike `mod_revision`, it lies within the kept history.
     pub(super) valid_at: i64,
     /// The revision that had written the value.
     pub(super) mod_revision: i64,
-    /// The deletion that the step reverses, if the undo goes by deletions.
+    /// The deletion that the action reverses, if the undo goes by deletions.
     pub(super) deleted: Option<pb::Moment>,
-    /// The changes that the step reverses, if the undo goes by changes.
+    /// The changes that the action reverses, if the undo goes by changes.
     pub(super) reverses: Option<RevisionSet>,
     /// The writes after the value that belong to its deletion.
     pub(super) skipped_writes: usize,
     /// The highest generation of the value and of those writes.
     pub(super) highest_generation: i64,
-    /// The revision of the step's transaction, once it is written.
+    /// The revision of the action's transaction, once it is written.
     pub(super) written_at: i64,
     /// The `mod_revision` that the key must still have; 0 if it must be missing.
     pub(super) guard: i64,
-    /// The step replaces a terminating object, or an opaque one.
+    /// The action replaces a terminating object, or an opaque one.
     pub(super) stops_deletion: bool,
-    /// The `create_revision` of the deleted or terminating key that the step brings back.
+    /// The `create_revision` of the deleted or terminating key that the action brings back.
     pub(super) revives: Option<i64>,
-    /// The uid that the object has after the step.
+    /// The uid that the object has after the action.
     pub(super) uid: String,
     pub(super) stage: UndoStage,
     /// An owner and its dependents.
     pub(super) family: ActionGroup<FamilyRank>,
     /// Within a family, a workload and the data that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
-    /// The value that the step replaces.
+    /// The value that the action replaces.
     pub(super) replaced: Option<Bytes>,
     /// Set until the object has its owners, if its first write lacks them.
     pub(super) late_owners: Option<LateOwners>,
@@ -96,7 +96,7 @@ pub(super) enum UndoStage {
 }
 
 impl KeyAction {
-    /// True if the step writes or deletes a Kubernetes object.
+    /// True if the action writes or deletes a Kubernetes object.
     pub(super) fn is_object(&self, registry: &KubeRegistry) -> bool {
         match &self.value {
             Some(_) => self.facts.is_of_apiserver(),

@@ -1,4 +1,4 @@
-//! Says where a key belongs, in the words of a user: namespace, type and name.
+//! Splits a key into the parts that a user knows: namespace, type and name.
 
 use objects::escaped_line;
 use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};

@@ -1,4 +1,4 @@
-//! Spells the steps of a plan as kubectl commands, which pass admission control and Kubernetes' audit log.
+//! Spells the actions of a plan as kubectl commands, which pass admission control and Kubernetes' audit log.
 //!
 //! A patch tests each value that it replaces, so it fails if that field has changed since.
 
@@ -18,7 +18,7 @@ use super::{KubeRegistry, quoted};
 /// Linux allows an argument 128 KiB. A longer patch goes through a pipe.
 const ARGUMENT_BYTES_MAX: usize = 100 << 10;
 
-/// Why a step has no command.
+/// Why an action has no command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoCommand {
     #[error("it is no readable Kubernetes object")]

@@ -32,7 +32,8 @@ pub enum LastChangeKind {
     Deletion,
     /// The key was created, and not edited since.
     Creation,
-    /// The same after an earlier life that is kept. With the revision at which its deletion began.
+    /// The key was created again after an earlier life that is kept, and not edited since. Contains the revision at
+    /// which the earlier deletion began.
     Replacement(i64),
     /// The key got its earlier life back, and was not edited since.
     Restoration,

@@ -101,7 +101,7 @@ impl DeletionScan<'_> {
         LastDeletion { revision, verdict, data_facts: None, terminating: None }
     }
 
-    /// Also notes the object's life, for its dependents.
+    /// Classifies one deletion. Also records the object's lifetime, for its dependents.
     fn classify(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
         let folder = self.selection.registry.folder(key);
         let facts = ObjectFacts::in_folder(folder, &last.value);

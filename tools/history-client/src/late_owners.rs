@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: usize = 20;
 /// The workloads that `late_rollouts` does not protect.
 const WORKLOADS: [&str; 2] = ["cronjobs", "statefulsets"];
 
-/// The owners that a step adds after its first write.
+/// The owners that an action adds after its first write.
 #[derive(Debug)]
 pub(super) struct LateOwners {
     /// The value of the first write.
@@ -37,7 +37,7 @@ pub(super) struct LateOwners {
     pub(super) delay: Duration,
 }
 
-/// Marks the steps. An owner that lives counts too: an earlier undo may have restored it.
+/// Marks the actions. An owner that lives counts too: an earlier undo may have restored it.
 pub(super) fn mark(selection: &KeySelection, actions: &mut [KeyAction]) {
     let written = || actions.iter().filter(|action| action.value.is_some());
     let owners: HashSet<String> = written().flat_map(|action| action.facts.owner_uids()).map(str::to_owned).collect();

@@ -118,7 +118,7 @@ fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Byte
 }
 
 impl UndoPlan {
-    /// Drops the rollouts among the next `count` steps that exist by now. False if there are none.
+    /// Drops the rollouts among the next `count` actions that exist by now. False if there are none.
     pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
         let mut keys: Vec<(Bytes, i64)> = Vec::new();
         for action in self.actions.iter().skip(self.written).take(count) {

@@ -46,7 +46,7 @@ pub enum LeftOutReason {
     ClaimMadeAgain(Option<String>),
     /// The write would change the binding of a claim or a volume.
     Rebound,
-    /// With the namespace and name of the Service that holds the address.
+    /// With the namespace and name of the Service that uses the address.
     AddressTaken(UniqueAddress, String),
     RetiredKey(EncryptionKey),
     Plaintext,
@@ -192,7 +192,7 @@ impl LeftOutReason {
 }
 
 impl UndoPlan {
-    /// A line for each key that the request covers, but that cannot be judged or written without harm.
+    /// A line for each key that the request covers, but that cannot be checked or written without harm.
     pub fn withheld_keys(&self) -> impl Iterator<Item = String> {
         self.left_out.iter().filter(|(_, why)| why.is_withheld()).map(line_of_key)
     }

@@ -1,4 +1,4 @@
-//! Reads the history of a keyspace that this process has opened.
+//! Reads the kept history of a keyspace that this process has opened.
 
 use std::sync::Arc;
 use std::time::Duration;

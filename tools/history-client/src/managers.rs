@@ -17,7 +17,7 @@ use super::relations::{items, text};
 pub(super) const UNDO_MANAGER: &str = "sternpost-undo";
 pub(super) const MANAGERS: &str = "/metadata/managedFields";
 
-/// The living entries, without the fields that an edit gave them, and with those that it took.
+/// The living entries, without the fields that an edit added to them, and with the fields that it removed from them.
 pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|list| {
         let identity = |entry| ["/operation", "/manager", "/subresource", "/apiVersion"].map(|path| text(entry, path));

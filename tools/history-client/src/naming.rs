@@ -21,7 +21,7 @@ pub struct TypedName<'a> {
     pub name: Option<&'a str>,
     pub namespace: Option<&'a str>,
     pub all_namespaces: bool,
-    /// A name without a history stands for its likeliest key: files may still hold its values.
+    /// A name without a history stands for its likeliest key: files may still contain its values.
     pub may_have_vanished: bool,
 }
 

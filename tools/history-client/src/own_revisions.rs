@@ -27,7 +27,7 @@ impl UndoPlan {
     }
 }
 
-/// The steps that share their revision with another of their type. Those in doubt share the revision 0.
+/// The actions that share their revision with another of their type. Those in doubt share the revision 0.
 fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<&'a KeyAction> {
     let mut sharing = HashMap::<(i64, &str), Vec<&KeyAction>>::new();
     for action in actions {

@@ -1,4 +1,4 @@
-//! Plans an undo: turns the verdict on each key into a step, and runs the passes that concern several keys.
+//! Plans an undo: turns the verdict on each key into an action, and runs the passes that concern several keys.
 
 use std::collections::HashSet;
 
@@ -78,7 +78,7 @@ impl UndoPlan {
         Ok(())
     }
 
-    /// Drops steps. It needs their final versions.
+    /// Drops the actions that could do harm. It needs their final versions.
     async fn withhold_harm(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         if !scope.force {
             // It comes first: the next passes ask which keys are written, and do not need each other.
@@ -119,7 +119,7 @@ impl UndoPlan {
         });
     }
 
-    /// It needs the final set of steps. Its passes do not need each other.
+    /// Adds the warnings. It needs the final set of actions. Its passes do not need each other.
     async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         relations::warn_of_volumes(client, scope, self).await?;
         claims::name_missing(client, scope, self).await?;
@@ -130,7 +130,8 @@ impl UndoPlan {
         Ok(())
     }
 
-    /// The sort needs the order of `leave_orphans_out` and the stages of `defer`. `mark` copies the signed values.
+    /// Orders the actions and completes their values. The sort needs the order of `leave_orphans_out` and the stages of
+    /// `defer`. `mark` copies the signed values.
     fn prepare_writes(&mut self, scope: &UndoScope) {
         families::sort(&scope.selection.registry, &mut self.actions);
         for action in self.actions.iter_mut().filter(|action| action.facts.is_object) {
@@ -139,7 +140,7 @@ impl UndoPlan {
         late_owners::mark(&scope.selection, &mut self.actions);
     }
 
-    /// Drops the steps that meet an objection, with their warnings.
+    /// Drops each action for which `objection` returns a reason, and its warnings.
     pub(super) fn leave_out(&mut self, objection: impl Fn(&KeyAction) -> Option<LeftOutReason>) {
         let refused: Vec<_> =
             self.actions.iter().filter_map(|action| Some((action.key.clone(), objection(action)?))).collect();
@@ -159,7 +160,7 @@ impl UndoPlan {
         }
     }
 
-    /// Judges the objects that come back by the version that is written, which may be earlier than `scope.to`.
+    /// Checks each object that comes back against the version that is written, which may be earlier than `scope.to`.
     fn review_revived(&mut self, scope: &UndoScope) {
         self.actions.retain(|action| {
             let folder = scope.selection.registry.folder(&action.key);
@@ -305,7 +306,7 @@ impl KeyAction {
             .any(|value| is_secret(&self.key, Some(&ReadableValue::of(value))))
     }
 
-    /// The step's line in a plan.
+    /// The action's line in a plan.
     pub fn line(&self) -> String {
         let key = escaped_line(&self.key);
         let skipped = match self.skipped_writes {
@@ -331,7 +332,7 @@ impl KeyAction {
         self.value.is_none()
     }
 
-    /// True if the step overwrites a Kubernetes object.
+    /// True if the action overwrites a Kubernetes object.
     pub fn replaces_object(&self) -> bool {
         self.facts.is_object && self.guard != 0
     }

@@ -1,4 +1,4 @@
-//! Carries planned steps over what others have written since the plan.
+//! Rebases planned actions onto what others have written since the plan was made.
 //!
 //! A bad edit keeps its controller busy, so the object rarely rests while the user reads the plan.
 
@@ -12,7 +12,7 @@ use super::update::ObjectUpdate;
 use super::{ApiClient, ChangeStory, ClientError, UndoPlan, managers, pb};
 
 impl UndoPlan {
-    /// Renews the next `count` steps. Returns the first key with a conflict, escaped.
+    /// Rebases the next `count` actions. Returns the first key with a conflict, escaped.
     pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, ClientError> {
         for action in self.actions.iter_mut().skip(self.written).take(count) {
             let living = client.get(action.key.clone(), 0).await?.unwrap_or_default();

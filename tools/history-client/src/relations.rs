@@ -42,7 +42,7 @@ pub(super) fn contains_data(folder: &str) -> bool {
     [CLAIMS, VOLUMES, "secrets"].contains(&folder)
 }
 
-/// False for the types that only hold data: they have neither a status nor a generation.
+/// False for the types that only contain data: they have neither a status nor a generation.
 pub(super) fn has_status(folder: &str) -> bool {
     !["secrets", "configmaps"].contains(&folder)
 }
@@ -105,7 +105,7 @@ impl ObjectFacts {
         ObjectFacts::in_folder("", stored)
     }
 
-    /// Like `of`, for a key with this folder of the registry. There, all but objects and JSON is sealed.
+    /// Like `of`, for a key with this folder of the registry. There, everything but objects and JSON is opaque.
     pub(super) fn in_folder(folder: &str, stored: &[u8]) -> ObjectFacts {
         ObjectFacts::of_readable(folder, stored, &ReadableValue::of(stored))
     }
@@ -166,7 +166,7 @@ impl ObjectFacts {
         (contains_data(folder) || has_other_data) && !self.has_uid_of(new)
     }
 
-    /// True for a sealed object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
+    /// True for an opaque object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
     pub(super) fn may_be_routine(&self, folder: &str) -> bool {
         self.is_opaque && (is_made_again(folder) || folder == "jobs")
     }
@@ -403,7 +403,7 @@ pub(super) async fn warn_of_volumes(
 
 impl UndoScope {
     /// The last revision at which the selection was whole, if it is deleted and `to` misses its life. `None` also for
-    /// a sealed namespace or definition, whose last version is from the end of its deletion.
+    /// an opaque namespace or definition, whose last version is from the end of its deletion.
     pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, ClientError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);

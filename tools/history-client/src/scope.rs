@@ -17,7 +17,7 @@ pub struct UndoScope {
     /// Also delete keys that did not exist.
     pub delete_new: bool,
     pub dependents: Dependents,
-    /// Also write what may harm a running cluster, or cannot be judged.
+    /// Also write what may harm a running cluster, or cannot be checked.
     pub force: bool,
 }
 
@@ -32,11 +32,11 @@ pub enum UndoKind {
     Deletions,
 }
 
-/// What an undo does about them.
+/// What an undo does about the dependents that were deleted with a restored object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dependents {
     Restore,
-    /// Warns of those that hold data.
+    /// Warns of those that contain data.
     Warn,
     /// Does not look for them, which reads a whole namespace.
     Unchecked,

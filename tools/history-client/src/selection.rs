@@ -185,9 +185,9 @@ impl KeySelection {
     }
 }
 
-/// What a resolved moment says about the extent of the history.
+/// What a resolved moment says about the extent of the kept history.
 pub trait HistoryExtent {
-    /// The note for a moment that lay before the history, and was answered with its beginning.
+    /// The note for a moment that lay before the kept history, and was answered with its beginning.
     fn oldest_retained_note(&self, asked: when::When) -> Option<String>;
 
     /// Drops the gaps that hide no deletion.

@@ -29,7 +29,7 @@ use super::{ApiClient, pb};
 
 type Changes = BoxStream<'static, Result<pb::Change, Status>>;
 
-/// The two sources of one history.
+/// The two sources of versions: a backup and a server.
 pub struct Splice {
     past: ApiClient,
     /// The backup's last revision, and its time.
@@ -125,7 +125,7 @@ impl Splice {
             parts.push(changes(&self.past, PATH, pb::VersionsRequest { upto, ..request.clone() }).await?);
         }
         if reaches_present {
-            // From the server's floor, whatever that is.
+            // From the server's oldest retained revision, whatever that is.
             let first = request.from.max(end + 1);
             let present = self.live.resolve(pb::ResolveRequest::default()).await?;
             let from = first.max(present.quiet_floor.or(present.floor).unwrap_or_default().revision);
@@ -154,7 +154,7 @@ impl Splice {
     }
 }
 
-/// The keys at one revision, with a look at the next one.
+/// The keys at one revision, as a stream whose next key can be peeked.
 struct RangeSide {
     next: Option<pb::Change>,
     rest: ChangeReader,

@@ -1,4 +1,4 @@
-//! Tells a change: what happened to the key, by which tool, and to which fields.
+//! Describes a change: what happened to the key, by which tool, and to which fields.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};

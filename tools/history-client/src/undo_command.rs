@@ -125,8 +125,8 @@ impl SuggestedUndo {
 }
 
 impl SuggestedRetry {
-    /// Undoes the latest deletion of the step's object, with its contents or dependents. Those of an opaque object are
-    /// unknown: under its name, the undo would withhold every opaque object nearby, and fail.
+    /// Undoes the latest deletion of the action's object, with its contents or dependents. Those of an opaque object
+    /// are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
     pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
         let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
         let target = if action.facts.is_opaque && !is_container {
@@ -137,7 +137,7 @@ impl SuggestedRetry {
         Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
     }
 
-    /// Gives the step's key alone the step's version again.
+    /// Gives the action's key alone the action's version again.
     pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
         if action.reverses.is_some() && action.replaces_object() {
             return Some(SuggestedRetry {

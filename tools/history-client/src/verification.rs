@@ -1,4 +1,4 @@
-//! Watches the objects that an undo has written, and finds those that Kubernetes has not let stand.
+//! Watches the objects that an undo has written, and finds those that Kubernetes has deleted or changed again.
 //!
 //! No rule of a plan knows every controller, so this check has the last word.
 
@@ -35,7 +35,7 @@ enum RelapseKind {
     Rewritten,
 }
 
-/// A key whose undo has not held. It prints as one line.
+/// A key whose undo did not last. It prints as one line.
 #[derive(Debug)]
 pub struct Relapse {
     key: Bytes,
@@ -146,7 +146,7 @@ impl<'a> UndoCheck<'a> {
         own_revisions::repeat_shared(client, self.registry, &actions, progress).await
     }
 
-    /// Follows `rewrite`. Returns the objects that have not held.
+    /// Follows `rewrite`. Returns the objects whose undo did not last.
     pub async fn watch(mut self, client: &ApiClient) -> Result<Vec<Relapse>, ClientError> {
         let began = Instant::now();
         let mut end = began + self.time();

@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: usize = 20;
 pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
-    /// Writes the steps until a transaction fails. Returns the revision of the last one.
+    /// Writes the actions until a transaction fails. Returns the revision of the last one.
     pub async fn write(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         self.write_with_progress(client, |_| {}).await
     }
@@ -49,7 +49,7 @@ impl UndoPlan {
         let mut attempts = 0;
         let mut paused_at = None;
         while self.written < self.actions.len() {
-            // A dropped step moves the later pauses. A retry does not pause again: its guards would be stale by then.
+            // A dropped action moves the later pauses. A retry does not pause again: its guards would be stale by then.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
                 tokio::time::sleep(HEAD_START).await;
@@ -112,7 +112,7 @@ impl UndoPlan {
         .into())
     }
 
-    /// The numbers of written steps after which Kubernetes gets its head start, in order.
+    /// The numbers of written actions after which Kubernetes gets its head start, in order.
     fn pauses(&self) -> Vec<usize> {
         let definitions = self.actions.partition_point(|action| action.stage == UndoStage::Definition);
         let containers = self.actions.partition_point(|action| action.stage < UndoStage::Content);
@@ -127,7 +127,7 @@ impl UndoPlan {
         pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
     }
 
-    /// Notes that the next step cannot be written, and drops it. False if later steps need it.
+    /// Records that the next action cannot be written, and drops it. False if later actions need it.
     fn skip_too_large(&mut self) -> bool {
         let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
         self.too_large.push(action.key.clone());
@@ -140,7 +140,8 @@ impl UndoPlan {
     }
 }
 
-/// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.
+/// The first actions that fit into one transaction. Actions that belong together are split only if they alone are too
+/// many.
 fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
     let mut bytes = 0;
     let fits = |action: &&KeyAction| {

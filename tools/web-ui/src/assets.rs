@@ -1,4 +1,4 @@
-//! The files of the page, which are compiled into the program as they are written.
+//! The files of the web UI, which are compiled into the program as they are written.
 
 pub(super) struct Asset {
     path: &'static str,

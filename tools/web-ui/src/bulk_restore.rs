@@ -15,9 +15,9 @@ use super::restore_outcome::{LINES_MAX, commands, outcome, shortened, shortfalls
 use super::values::brief_fields;
 use super::work::WorkPermit;
 
-/// A step names this many of the fields that it changes.
+/// An action names this many of the fields that it changes.
 const FIELDS_MAX: usize = 8;
-/// The memory of a step, without its key and its values.
+/// The memory of an action, without its key and its values.
 const ACTION_BYTES: usize = 2 << 10;
 
 #[derive(Deserialize)]
@@ -53,7 +53,7 @@ impl NamespaceRestore {
             force: false,
         };
         if scope.to == 0 {
-            // Without a deletion there is no moment to go back to. The page then offers the namespace's changes.
+            // Without a deletion there is no moment to go back to. The web UI then offers the namespace's changes.
             let Some(whole) = scope.before_deletion(&client).await? else { return Ok(json!({"to": null})) };
             scope.to = whole;
         }
@@ -167,7 +167,8 @@ async fn reserve_for_plan(
         };
         while let Some(change) = differences.next().await? {
             revives_object |= change.after.is_none() && scope.selection.kube_registry().parse(&change.key).is_some();
-            // The value of an edited object is kept twice. The values of other namespaces share pieces with those of the plan.
+            // The value of an edited object is kept twice. The values of other namespaces share chunks with those of
+            // the plan.
             kept_bytes += ACTION_BYTES + 2 * prost::Message::encoded_len(&change);
             for side in change.before.iter().chain(&change.after).filter(|_| scope.selection.has(&change.key)) {
                 work_bytes = work_bytes.max(permit.memory_for(&side.value).ok_or_else(too_large)?);
@@ -185,7 +186,7 @@ async fn reserve_for_plan(
         let mut versions = client.versions(request).await?;
         while let Some(change) = versions.next().await? {
             for side in change.before.iter().chain(&change.after) {
-                // A merge holds three versions and its result.
+                // A merge needs the memory of three versions and its result.
                 work_bytes = work_bytes.max(2 * permit.memory_for(&side.value).ok_or_else(too_large)?);
             }
         }

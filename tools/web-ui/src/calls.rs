@@ -1,4 +1,4 @@
-//! The calls of the page, as JSON. A key travels as base64, beside its escaped text.
+//! The calls of the web UI, as JSON. A key travels as base64, beside its escaped text.
 
 use rpc_auth::Credentials;
 use rpc_net::memory::MemoryAccount;
@@ -126,7 +126,7 @@ impl CallContext<'_> {
         Ok((store, UiUser::find(&self.server.node, &self.credentials)?))
     }
 
-    /// The parts of a scope that the user may read, and a turn to survey them.
+    /// The parts of a scope that the user may read, and a permit to scan them.
     async fn begin_scan(&self, scope: KeyScope) -> Result<(Vec<KeySelection>, WorkPermit), Status> {
         let (_, ui_user) = self.admit().await?;
         Ok((ui_user.readable_parts(scope.selection(self.server.registry.get())), self.scan_permit().await?))

@@ -62,7 +62,7 @@ pub(super) async fn latest(
     permit.run_waiting(search).await?
 }
 
-/// Returns true if it has not reached the beginning of the history.
+/// Returns true if it has not reached the beginning of the kept history.
 async fn add_rows(
     client: &ApiClient,
     permit: &WorkPermit,

@@ -71,7 +71,7 @@ pub(super) async fn deletions(
     whole: bool,
 ) -> Result<Value, ClientError> {
     let _reserved = permit.reserve(DELETIONS_BYTES)?;
-    // With keys, the answer reaches below the revision at which busy keys have lost their history.
+    // With keys, the answer reaches below the revision at which busy keys have lost their kept history.
     let resolve = |when, part: Option<&KeySelection>| {
         let keys = part.map(|part| part.keys.clone());
         client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor: true, keys })

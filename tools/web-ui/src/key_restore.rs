@@ -55,7 +55,7 @@ pub(super) async fn restore(
         later = later_changes(&client, &permit, &key, to, now).await?;
     }
 
-    // A merge holds three versions and its result.
+    // A merge needs the memory of three versions and its result.
     let reserved = permit.reserve(if is_edit { 2 * needed } else { needed })?;
     let dependents = Dependents::Unchecked;
     let scope = UndoScope {

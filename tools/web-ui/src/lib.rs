@@ -1,4 +1,4 @@
-//! The page of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
+//! The web UI of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
@@ -47,19 +47,19 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// The memory of a call that waits, without its request.
 const CALL_BYTES: usize = 16 << 10;
 
-/// Allows the page's own files, and no other source. No answer to a call can pass for a script or a style.
+/// Allows the web UI's own files, and no other source. No answer to a call can pass for a script or a style.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// The flags of the page.
+/// The flags of the web UI.
 #[derive(Clone, Debug)]
 pub struct UiSettings {
-    /// The names under which the page answers. Any port will do, so that a tunnel works.
+    /// The names under which the web UI answers. Any port will do, so that a tunnel works.
     pub hosts: Vec<String>,
     pub may_write: bool,
 }
 
-/// What all calls of the page share.
+/// What all calls of the web UI share.
 struct UiServer {
     grpc: Grpc,
     node: Node,
@@ -69,7 +69,7 @@ struct UiServer {
     registry: registry::RegistryCache,
 }
 
-/// The routes of the page. Samples for its charts are taken until `stop` turns true.
+/// The routes of the web UI. Samples for its charts are taken until `stop` turns true.
 pub fn start(
     grpc: Grpc,
     node: Node,

@@ -106,7 +106,7 @@ impl NameSearch {
                         return Ok(pb::LevelResponse { names, next: hit.key });
                     }
                     let living = u64::from(hit.after.is_some());
-                    // A copy, so that the hit does not keep its whole piece in memory.
+                    // A copy, so that the hit does not keep its whole chunk in memory.
                     let path = Bytes::copy_from_slice(&hit.key);
                     names.push(pb::Name { path, living, deleted: 1 - living, ..pb::Name::default() });
                 }
@@ -206,7 +206,7 @@ fn type_of<'a>(registry: &KubeRegistry, path: &'a [u8]) -> &'a [u8] {
     folder.get(..folder_len(folder).saturating_sub(1)).unwrap_or(folder)
 }
 
-/// The names of a namespace at any time since the floor, without counts.
+/// The names of a namespace at any time since the oldest retained revision, without counts.
 async fn folders_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Result<Vec<pb::Name>, ClientError> {
     let mut folders = Vec::<pb::Name>::new();
     for part in parts {
@@ -232,7 +232,7 @@ async fn folders_of_namespace(client: &ApiClient, parts: &[KeySelection]) -> Res
     Ok(folders)
 }
 
-/// Adds up the names that belong to a place.
+/// Adds up the names that belong to a folder, or to the key of the namespace.
 async fn counted(
     client: &ApiClient,
     mut request: pb::LevelRequest,

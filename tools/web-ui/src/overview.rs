@@ -1,4 +1,4 @@
-//! The state of the cluster and the extent of the history, as the page gets them.
+//! The state of the cluster and the extent of the kept history, as the web UI gets them.
 
 use objects::escaped_line;
 use rpc_members::{Attendee, Presence};

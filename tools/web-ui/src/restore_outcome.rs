@@ -48,7 +48,7 @@ pub(super) fn shortfalls(plan: &UndoPlan) -> Vec<String> {
     capped(lost.chain(plan.withheld_keys().map(|line| format!("withheld {line}"))))
 }
 
-/// Each in backticks, which the page shows as code.
+/// Each in backticks, which the web UI shows as code.
 pub(super) fn commands(retries: &[SuggestedRetry]) -> Vec<String> {
     capped(retries.iter().map(|retry| format!("`{}`", retry.command_line_with(""))))
 }

@@ -1,4 +1,4 @@
-//! The last hour of requests, sync time and space, for the charts. The samples live in memory only.
+//! The last hour of requests, fsync time and space, for the charts. The samples live in memory only.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ struct TrendSample {
     /// Per second: the ranges that this member read, and the puts and deletions that it applied.
     reads: f64,
     writes: f64,
-    /// The mean time of a sync of the log; `None` if there was no sync.
+    /// The mean time of an fsync of the WAL; `None` if there was no fsync.
     sync_ms: Option<f64>,
     /// The bytes that count against the quota, and those of old versions in the database file.
     used: u64,

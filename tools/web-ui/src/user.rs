@@ -1,6 +1,6 @@
 //! The user behind a call, and the keys that this user may read.
 //!
-//! The page uses them only to ask for no more than is allowed. The gate still judges every read.
+//! The web UI uses these keys only to ask for no more than is allowed. The gate still authorizes every read.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use tools_history_client::{KeySelection, KubeRegistry, pb};
 
 use super::json_forms::KeyId;
 
-/// The page follows this many separate ranges of a user. A prefix that the user types reaches the others.
+/// The web UI follows this many separate ranges of a user. A prefix that the user types reaches the others.
 const SPANS_MAX: usize = 100;
 
 /// The keys that a view is about.

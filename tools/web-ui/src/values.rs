@@ -163,7 +163,7 @@ impl ShownValue {
     }
 }
 
-/// How the versions of a key are told.
+/// How the versions of a key are shown.
 #[derive(Clone, Copy)]
 pub(super) struct VersionStyle {
     /// Without the values of fields.
@@ -206,7 +206,7 @@ pub(super) async fn versions(
     let mut next = None;
     while let Some(mut change) = reader.next().await? {
         if page.is_full() {
-            // The next version itself may lie below the floor.
+            // The next version itself may lie below the oldest retained revision.
             next = last.map(|last| last.revision - 1);
             break;
         }

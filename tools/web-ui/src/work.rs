@@ -1,4 +1,4 @@
-//! Bounds the page's work: few calls at once, each charged to the memory budget, and answers that can be reclaimed.
+//! Bounds the web UI's work: few calls at once, each charged to the memory budget, and answers that can be reclaimed.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -16,19 +16,20 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// The calls that read keys and values at the same time. Further calls wait.
+/// Limits the calls that read keys and values at the same time. Further calls wait.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
-/// The same for surveys, which may pass every name in the store. They have their own turns, so that no value waits for them.
+/// The same for scans, which may pass every name in the store. They have their own permits, so that no read of a value
+/// waits for a scan.
 static SCAN_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// A larger value is shown as length and hash.
 const VALUE_BYTES_MAX: usize = 4 << 20;
-/// An answer leaves its account in pieces of this size.
+/// An answer is sent in chunks of this size.
 const CHUNK_BYTES: usize = 8 << 10;
-/// An answer of which the client reads nothing for so long breaks off.
+/// An answer breaks off if the client reads nothing of it for this long.
 const READER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The turn of one call. Its work keeps the turn to the end, also if the client has left.
+/// The permit of one call to work. The work keeps the permit until it ends, even if the client has left.
 #[derive(Clone)]
 pub(super) struct WorkPermit {
     budget: Arc<MemoryBudget>,
@@ -36,12 +37,12 @@ pub(super) struct WorkPermit {
 }
 
 impl WorkPermit {
-    /// Waits for a turn. Errors: the budget reclaimed the call's account meanwhile.
+    /// Waits for a permit. Errors: the budget reclaimed the call's account meanwhile.
     pub(super) async fn wait(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<WorkPermit, Status> {
         WorkPermit::among(&READ_PERMITS, budget, call).await
     }
 
-    /// Like `wait`, for a survey.
+    /// Like `wait`, for a scan.
     pub(super) async fn wait_for_scan(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<WorkPermit, Status> {
         WorkPermit::among(&SCAN_PERMITS, budget, call).await
     }
@@ -55,7 +56,7 @@ impl WorkPermit {
         Ok(WorkPermit { budget: Arc::clone(budget), permit: Arc::new(permit) })
     }
 
-    /// The memory for work on a value; `None` if the page cannot afford two such values.
+    /// The memory for work on a value; `None` if the value is too long, or the budget is too small for two such values.
     pub(super) fn memory_for(&self, value: &[u8]) -> Option<usize> {
         let (budget_bytes, _) = self.budget.bytes();
         (value.len() <= VALUE_BYTES_MAX).then(|| memory_needed(value)).filter(|bytes| *bytes <= budget_bytes / 5 * 2)
@@ -120,7 +121,7 @@ pub(super) async fn unless_reclaimed<T>(memory: &MemoryAccount, wait: impl Futur
     }
 }
 
-/// A body that is charged until it is sent, and that breaks off if the budget needs its memory. A task holds the text,
+/// A body that is charged until it is sent, and that breaks off if the budget needs its memory. A task owns the text,
 /// because nobody polls the body of a client that does not read.
 pub(super) fn charged_body(text: String, memory: MemoryAccount) -> Result<Body, Status> {
     if text.len() <= CHUNK_BYTES {

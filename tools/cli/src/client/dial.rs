@@ -30,7 +30,7 @@ use crate::error::CommandError;
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the next attempt to reach a server that may be starting.
 const START_PAUSE: Duration = Duration::from_millis(20);
-/// The longest page that is read, in bytes.
+/// The longest body of an HTTP response that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4096;
 /// The preface of HTTP/2, and empty settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -39,10 +39,10 @@ const GRPC: &str = "application/grpc";
 const EMPTY_MESSAGE: &[u8] = &[0; 5];
 const NO_GRPC: &str = "the server does not speak gRPC: check that --endpoints names its client port";
 
-/// What a connection with TLS goes by.
+/// The TLS settings of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
-    /// Authorities, one of which must have issued the server's certificate.
+    /// The CAs, one of which must have issued the server's certificate.
     pub(super) cacert: Option<PathBuf>,
     /// Our own certificate and its key, for servers that ask for one.
     pub(super) own: Option<(PathBuf, PathBuf)>,
@@ -52,7 +52,7 @@ trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
-/// An endpoint, and the way to it.
+/// An endpoint, and how to connect to it.
 #[derive(Clone)]
 pub(crate) struct Target {
     /// The endpoint as the user wrote it.
@@ -68,17 +68,17 @@ pub(crate) struct Target {
     start_deadline: Instant,
 }
 
-/// A page, and the connection that brought it.
+/// The first HTTP response, and the connection on which it arrived.
 pub(crate) struct FirstAnswer {
     pub(super) channel: Channel,
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
-    /// Empty if the page is too long or incomplete.
+    /// Empty if the body is too long or incomplete.
     pub(crate) body: Bytes,
 }
 
 impl FirstAnswer {
-    /// False if a member says that it has none, or that it is still starting, in its answer to `Target::probe`.
+    /// False if the member's answer to `Target::probe` says that it has no leader, or is still starting.
     pub(super) fn has_leader(&self) -> bool {
         let lacks_one = |said: Status| status::is_leaderless(&said) || status::is_not_ready(&said);
         !status::failure_in(&self.headers).is_some_and(lacks_one)
@@ -128,12 +128,13 @@ impl Target {
         })
     }
 
-    /// From now on and for so long, a refused connection is tried again.
+    /// Makes the target retry a refused connection until `timeout` has passed.
     pub(super) fn wait_for_start(&mut self, timeout: Duration) {
         self.start_deadline = Instant::now() + timeout;
     }
 
-    /// Connects and asks for a page. Any answer shows that the server has accepted us. The error is one line.
+    /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us. The error is one
+    /// line.
     pub(crate) async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, String> {
         self.send(http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }

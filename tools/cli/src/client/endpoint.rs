@@ -126,7 +126,7 @@ async fn choose(targets: Vec<Target>) -> Result<(Channel, ChosenEndpoint), Comma
     Ok(chosen)
 }
 
-/// Its status would tell too, but may need a login.
+/// Probes whether the endpoint is a learner of etcd. Its status would say so too, but may need a login.
 async fn is_learner_of_etcd(channel: Channel) -> bool {
     let client = ApiClient::new(channel);
     let call = client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
@@ -134,7 +134,8 @@ async fn is_learner_of_etcd(channel: Channel) -> bool {
     answer.is_err_and(|refusal| status::is_learner_refusal(&refusal))
 }
 
-/// A member that hangs would get its `HEAD_START` once more, and a short lease might expire meanwhile.
+/// Moves the failed endpoint to the end. Otherwise a member that hangs would get its `HEAD_START` once more, and a
+/// short lease might expire meanwhile.
 fn try_last(targets: &mut [Target], failed: Option<&str>) {
     if let Some(at) = targets.iter().position(|target| Some(target.name.as_str()) == failed) {
         targets.rotate_left(at + 1);
@@ -142,7 +143,7 @@ fn try_last(targets: &mut [Target], failed: Option<&str>) {
 }
 
 impl ChosenEndpoint {
-    /// One line with the cause of a failure, and the next step if there is one.
+    /// One line with the cause of a failure, and the remedy if there is one.
     pub(super) fn explain(&self, error: &ClientError) -> String {
         let endpoint = &self.name;
         let ClientError::Refused(refusal) = error else { return error.to_string() };

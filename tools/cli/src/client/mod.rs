@@ -171,7 +171,7 @@ impl Client {
         &self.endpoint.name
     }
 
-    /// The warning for data that a member has given without a majority.
+    /// The warning for data that a member has served without a quorum.
     pub(crate) fn staleness(&self) -> Option<String> {
         if self.endpoint.has_leader {
             return None;
@@ -184,7 +184,7 @@ impl Client {
         advice::with_flags(text, &self.connection.repeated())
     }
 
-    /// Adds the endpoint and the next step to a failed call, and the connection's flags to any advised command.
+    /// Adds the endpoint and the remedy to a failed call, and the connection's flags to any advised command.
     pub(crate) fn explain(&self, error: impl Into<CommandError>) -> CommandError {
         match error.into() {
             CommandError::Call(error) => CommandError::Failed(self.advise(&self.endpoint.explain(&error))),
@@ -212,7 +212,7 @@ impl Client {
         self.recover_and_report(error.into(), |why| note(format_args!("{why}; trying again"))).await
     }
 
-    /// Like `recover`. `report` hears why an outage has begun.
+    /// Like `recover`. `report` gets the cause when an outage begins.
     pub(crate) async fn recover_and_report(
         &mut self,
         error: CommandError,
@@ -277,7 +277,7 @@ impl Client {
         }
     }
 
-    /// True if there was one.
+    /// Ends the outage. True if there was one.
     pub(crate) fn end_outage(&mut self) -> bool {
         self.outage_begun.take().is_some()
     }

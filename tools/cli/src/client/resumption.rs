@@ -44,7 +44,7 @@ impl Resumption {
         is_new
     }
 
-    /// Notes that all changes up to a revision have arrived.
+    /// Records that all changes up to a revision have arrived.
     pub(crate) fn complete(&mut self, revision: i64) {
         if revision >= self.revision {
             self.revision = revision.saturating_add(1);

@@ -1,4 +1,4 @@
-//! The arguments that the commands of the history share: the keys, the place of the past, and how values print.
+//! The arguments that the commands on kept history share: the keys, the source of old versions, and how values print.
 
 use clap::Args;
 use tools_history_client::{

@@ -1,6 +1,6 @@
 //! `sternpost history --follow`: prints each new change.
 //!
-//! It asks the history again and again. A watch would lack the times, and would end at each compaction that it lags behind.
+//! It polls the History service. A watch would lack the times, and would end at each compaction that it lags behind.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Up to this many new revisions, the server reads the changes of all keys in place of the selection's whole index.
 const IN_ORDER_REVISIONS_MAX: i64 = 100_000;
 
-/// Prints the changes behind a revision until the process is ended. `day` is the date of the last line.
+/// Prints the changes after a revision until the process is ended. `day` is the date of the last line.
 pub(super) async fn follow(
     mut inquiry: HistoryRun<'_>,
     behind: i64,
@@ -40,7 +40,7 @@ pub(super) async fn follow(
     }
 }
 
-/// The first revision of the history, if the read began below it.
+/// The oldest retained revision, if the read was refused because it began below it.
 fn oldest_retained_in(error: &CommandError) -> Option<i64> {
     let CommandError::Call(ClientError::Refused(refusal)) = error else { return None };
     Some(status::floor_in(refusal)?.revision)

@@ -1,4 +1,4 @@
-//! Lets a command finish a step before a signal ends it.
+//! Lets a command finish what it must before a signal ends it.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

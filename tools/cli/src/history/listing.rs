@@ -123,7 +123,7 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
         if !follows && !inquiry.selection.is_whole_store() {
             inquiry.check_known(&resolved).await?;
         }
-        // Without --since the list begins with the version that each key had at the floor.
+        // Without --since the list begins with the version that each key had at the oldest retained revision.
         let mut from = if args.since.is_some() { since.revision + 1 } else { 0 };
         if follows && from == 0 && inquiry.selection.is_whole_store() && args.limit.is_none() {
             since = now;
@@ -178,7 +178,7 @@ struct ListedChanges {
     first: Option<i64>,
     /// The changes that it has passed over.
     hidden: u64,
-    /// Up to this revision, changes lie before the history or are listed only in part.
+    /// Up to this revision, changes lie before the kept history or are listed only in part.
     undoable_after: i64,
     /// The later changes: their first revision, their number, and the last batches.
     first_undoable: Option<i64>,
@@ -236,7 +236,7 @@ impl HistoryRun<'_> {
                     listed.undoable_after = listed.undoable_after.max(story.revision());
                     break;
                 }
-                // A story holds decoded values, which are far larger than the stored ones.
+                // A story contains decoded values, which are far larger than the stored ones.
                 Some(story) if limit.is_some() => newest.push(story.change),
                 Some(story) => {
                     listed.add(&story);

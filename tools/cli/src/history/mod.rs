@@ -1,4 +1,4 @@
-//! The commands that read and undo history.
+//! The commands that read kept history and undo changes.
 
 mod arguments;
 mod deleted;
@@ -30,7 +30,7 @@ struct HistoryRequest<'a> {
     server: &'a ServerFlags,
     /// `None` for a command that cannot read a backup.
     backup: Option<&'a WithSources<PastFlags>>,
-    /// The only moment that may lie below the floor.
+    /// The only moment that may lie below the oldest retained revision.
     since: Option<When>,
     /// The other moments that the command reads.
     moments: Vec<When>,
@@ -162,7 +162,8 @@ impl<'a> HistoryRequest<'a> {
         self.backup.is_some_and(|flags| flags.backup.is_some())
     }
 
-    /// Without them, a pasted command would go to another server, or lack the past that a backup has.
+    /// The typed flags that a suggested command must repeat. Without them it would go to another server, or lack the
+    /// old versions of a backup.
     fn repeated_flags(&self) -> String {
         self.server.repeated() + &spelt(self.backup.into_iter().flat_map(|flags| flags.typed()))
     }
@@ -174,7 +175,7 @@ impl HistoryRun<'_> {
         self.resolve_bounded(flag, when, false).await
     }
 
-    /// Resolves `--since`, which may lie below the floor, or be missing.
+    /// Resolves `--since`, which may lie below the oldest retained revision, or be missing.
     async fn resolve_since(&self) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
         self.resolve_bounded("since", self.question.since.unwrap_or(When::Revision(0)), true).await
     }
@@ -196,7 +197,7 @@ impl HistoryRun<'_> {
         self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await
     }
 
-    /// The note for a `--since` that lies before the history.
+    /// The note for a `--since` that lies before the kept history.
     fn oldest_retained_note(&self, resolved: &pb::ResolveResponse) -> Option<String> {
         resolved.oldest_retained_note(self.question.since?)
     }
@@ -215,7 +216,7 @@ impl HistoryRun<'_> {
         Ok(())
     }
 
-    /// Names the flag and the nearest revision if the refused moment lies outside the history.
+    /// Names the flag and the nearest revision if the refused moment lies outside the kept history.
     async fn explain_moment(&self, flag: &str, when: When, refusal: Status) -> CommandError {
         if status::floor_in(&refusal).is_some() {
             let has_backup = self.question.reads_backup();

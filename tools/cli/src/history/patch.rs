@@ -7,7 +7,7 @@ use super::HistoryRun;
 use crate::console::{counted, print};
 use crate::error::{CommandError, note};
 
-/// Returns the line of the failure if a step has no command.
+/// Prints the commands. Returns the line of the failure if an action has no command.
 pub(super) fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<Option<String>, CommandError> {
     if !inquiry.question.view.show_secrets && plan.actions.iter().any(|action| !action.deletes() && action.is_secret())
     {

@@ -253,7 +253,7 @@ async fn rewrite(inquiry: &HistoryRun<'_>, check: &UndoCheck<'_>, signals: &mut 
     outcome.map_err(|error| inquiry.client.explain(error).to_string())
 }
 
-/// Watches the written objects, and prints those that have not held. Returns the line of that failure.
+/// Watches the written objects, and prints those whose undo did not last. Returns the line of that failure.
 async fn verify(inquiry: &HistoryRun<'_>, plan: &UndoPlan, check: UndoCheck<'_>) -> Option<String> {
     let objects = counted(check.objects() as u64, "object");
     let seconds = check.time().as_secs();
@@ -348,7 +348,8 @@ async fn write(
     Err(plan.with_restart_advice(&inquiry.selection, failure).into())
 }
 
-/// Why the plan is less than the user has asked for. `oldest_retained` is set if the period begins before the history.
+/// Why the plan is less than the user has asked for. `oldest_retained` is set if the period begins before the kept
+/// history.
 fn shortfall(
     inquiry: &HistoryRun<'_>,
     scope: &UndoScope,

@@ -1,4 +1,4 @@
-//! `sternpost del`: deletes a key or a range, at once or in pieces, and names the undo.
+//! `sternpost del`: deletes a key or a range, at once or in batches, and names the undo.
 
 use std::io::{IsTerminal, stdin};
 
@@ -19,7 +19,7 @@ use crate::console::{confirm, counted};
 use crate::error::{CommandError, note};
 use crate::progress::ProgressLine;
 
-/// The keys of one piece are listed in one reply.
+/// The keys of one batch are listed in one reply.
 const BATCH_KEYS_MAX: i64 = 100_000;
 /// A dry run names this many keys.
 const NAMED_KEYS_MAX: i64 = 10;
@@ -61,7 +61,7 @@ struct DeletedKeys {
     count: i64,
     first_revision: Option<i64>,
     last_revision: Option<i64>,
-    /// The revision of the first list of keys. A piece whose answer is lost was deleted after it.
+    /// The revision of the first list of keys. A batch whose answer is lost was deleted after it.
     listed_at: Option<i64>,
     previous: Vec<KeyValue>,
 }
@@ -200,7 +200,7 @@ async fn delete(
     Ok(())
 }
 
-/// Each piece is listed at the current revision, so a compaction does not disturb a long run.
+/// Each batch is listed at the current revision, so a compaction does not disturb a long run.
 async fn delete_in_batches(
     client: &Client,
     mut rest: WireRange,

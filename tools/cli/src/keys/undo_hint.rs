@@ -1,7 +1,8 @@
 //! Finds the undo that restores exactly the keys that `del --prefix` has deleted.
 //!
-//! One request deletes all keys that the prefix had a revision earlier. `undo --to` that revision restores those, and no
-//! key that is deleted later. The same holds for a deletion in pieces, unless others wrote below the prefix meanwhile.
+//! One request deletes all keys that the prefix had a revision earlier. `undo --to` that revision restores those, and
+//! no key that is deleted later. The same holds for a deletion in batches, unless others wrote below the prefix
+//! meanwhile.
 
 use objects::escaped_line;
 use tonic::Status;

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use super::query::Dialect;
 
-/// It has no `Debug`, because `variables` may hold a password.
+/// It has no `Debug`, because `variables` may contain a password.
 pub(super) struct Source {
     /// The name in messages. It never has a password.
     pub(super) name: String,
@@ -14,7 +14,7 @@ pub(super) struct Source {
     /// Other users can see a command line, so it never has a password.
     pub(super) arguments: Vec<OsString>,
     pub(super) variables: Vec<(&'static str, OsString)>,
-    /// The next step if the table cannot be read.
+    /// The remedy if the table cannot be read.
     pub(super) advice: &'static str,
     /// Printed after the import.
     pub(super) warning: Option<String>,

@@ -76,8 +76,8 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
 const NEXT_ON_ETCD: &str =
     "the store was full; on etcd, now run `sternpost defrag --cluster` and `sternpost alarm disarm`";
 
-/// True for an etcd, which tells no `space`, if the messages advise its defragmentation next. etcd deletes in the
-/// background, and a defragmentation frees only what is deleted by then.
+/// True if the server is an etcd (it reports no `space`) and the messages will advise a defragmentation. etcd deletes
+/// in the background, and a defragmentation frees only what is deleted by then.
 fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> bool {
     space.is_none() && (lacks_space(store) || is_nearly_full(store))
 }

@@ -20,7 +20,8 @@ use crate::go_text;
 const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd blocks them.
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
 
-/// One long fsync of a large file is no reason to give a member up.
+/// A member is skipped after this many polls in a row that find it stalled. One long fsync of a large file is not
+/// enough.
 const STALLED_POLLS_MAX: u32 = 3;
 
 #[derive(Args)]
@@ -96,7 +97,7 @@ fn report(name: &str, outcome: Result<(), CommandError>) -> u64 {
     1
 }
 
-/// Gives a member up whose disk stalls meanwhile, so that the others get their turn.
+/// Defragments one member. Stops waiting if its disk stalls, so that the others get their turn.
 async fn defragment_member(client: &Client, name: &str, notes: &mut SpaceNotes) -> Result<(), CommandError> {
     let stall = async {
         let mut stalled_polls = 0;
@@ -131,7 +132,7 @@ async fn defragment(client: &Client, name: &str, notes: &mut SpaceNotes) -> Resu
     Ok(())
 }
 
-/// The notes that were printed. Members hold the same data, so each note is printed once.
+/// The notes that were printed. Members store the same data, so each note is printed once.
 #[derive(Default)]
 struct SpaceNotes {
     old_revisions: bool,

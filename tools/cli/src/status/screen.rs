@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::columns::{self, Align};
 use crate::maintenance::{history_advice, is_notable};
 
-/// The verdict, the facts, the members, and the next steps.
+/// The verdict, the facts, the members, and the advice.
 pub(super) fn lines(report: &StoreReport, client: &Client) -> Vec<String> {
     let overview = &report.overview;
     let mut lines = vec![format!("{} is {}", client.name(), report.verdict())];

@@ -12,7 +12,7 @@ pub(super) async fn once(client: &Client, request: &pb::TopRequest) -> Result<pb
     Ok(client::promptly(client.top(request)).await?)
 }
 
-/// Tries until the outage is too long. `report` hears why it began.
+/// Tries until the outage is too long. `report` gets the cause when the outage begins.
 pub(super) async fn next(
     client: &mut Client,
     request: &pb::TopRequest,

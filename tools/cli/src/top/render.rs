@@ -18,7 +18,7 @@ const WIDE_MIN: usize = 100;
 /// Each list of keys has an empty line and a heading.
 const LIST_FRAME_LINES: usize = 2;
 
-/// The space for the lines.
+/// The size of the screen area that the lines must fit into.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     pub(super) width: usize,

@@ -105,7 +105,7 @@ impl<'a> Meeting<'a> {
                 awaited = format!("{awaited}; an obstacle on this member: {flaw}");
             }
 
-            // The reasons change by chance, so they alone make no new line.
+            // The reasons vary by chance, so a new reason alone is not logged.
             let silent: Vec<_> = states.iter().filter(|(_, state)| state.is_err()).map(|(id, _)| *id).collect();
             let situation = (kind, silent);
             if logged.as_ref().is_none_or(|(before, at)| *before != situation || at.elapsed() >= REMINDER_INTERVAL) {
@@ -118,7 +118,8 @@ impl<'a> Meeting<'a> {
         }
     }
 
-    /// Leaves the turn to a member with an equal log. Without one, the turn comes back after a pause.
+    /// Reports this member's flaw, so that a member with an equal log supplies the state. Without such a member, this
+    /// one tries again after a pause.
     pub(super) fn yield_turn(&mut self, flaw: String) {
         error!("this member cannot supply the state: {flaw}");
         self.port.report_flaw(Some(flaw));

@@ -257,7 +257,7 @@ impl<'a> Adoption<'a> {
         }
     }
 
-    /// Fills the workshop from etcd's database file, unless the store would then lack the space to take puts.
+    /// Fills the staging directory from etcd's database file, unless the store would then lack the space to take puts.
     fn import(&self) -> Result<(), StartError> {
         self.opening.progress.enter(StartStage::Importing);
         self.staging.clear()?;
@@ -280,7 +280,7 @@ impl<'a> Adoption<'a> {
         Ok(())
     }
 
-    /// Fills the workshop with the first state of the cluster.
+    /// Fills the staging directory with the first state of the cluster.
     fn supply(&self, witness: Witness) -> Result<(), StartError> {
         let mut replay = self.etcd.plan_replay(witness)?;
         let table = replay.change_members(self.table(), self.etcd.log.member)?;
@@ -292,7 +292,7 @@ impl<'a> Adoption<'a> {
         Ok(self.become_member(&mut directory, flushed, table)?)
     }
 
-    /// Fills the workshop with the state of a member that has taken over.
+    /// Fills the staging directory with the state of a member that has taken over.
     fn copy(&self, settings: &MemberSettings) -> Result<(), StartError> {
         self.staging.clear()?;
         let dir = self.staging.path();
@@ -339,7 +339,7 @@ fn not_adopted(error: StartError) -> StartError {
     StartError::Refused(format!("etcd's data is unchanged, and not adopted: {}", cause_of(error)))
 }
 
-/// The usual advice after damage and departures concerns a directory of ours, so it does not apply.
+/// The usual advice after corruption or the removal of a member concerns a Sternpost directory, so it does not apply.
 fn cause_of(error: StartError) -> String {
     match error {
         StartError::Storage(Error::NoSpace) => "the volume has no room for a second copy; enlarge it".to_owned(),

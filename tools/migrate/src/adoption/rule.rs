@@ -1,8 +1,9 @@
 //! Decides which member of an etcd supplies the state.
 //!
-//! It is the one whose log is furthest by raft's order, and it applies all of that log. Every acknowledged write is
-//! there. The highest `consistent_index` would not do, nor would the highest commit: a killed etcd has stored neither
-//! for the last writes that it acknowledged. Of several equal logs, one whose member has not failed supplies.
+//! The supplier is the member whose Raft log is furthest, by Raft's order, and it applies all of that log. Every
+//! acknowledged write is there. The highest `consistent_index` would not do, nor would the highest commit: a killed
+//! etcd has stored neither for the last writes that it acknowledged. Among members with equal logs, one that has not
+//! failed supplies.
 //!
 //! It needs the answer of every member: a silent one may have migrated already, and a second supplier would bootstrap
 //! a second cluster.
@@ -22,7 +23,7 @@ pub(super) type MemberStates = BTreeMap<MemberId, Result<AdoptionState, String>>
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextAction {
     Supply,
-    /// Another member has taken over etcd's history up to this entry.
+    /// Another member has taken over etcd's Raft log up to this entry.
     Copy(EntryId),
     /// Another member has taken over without entries that this one has: etcd has run on since.
     Refuse(MemberId),

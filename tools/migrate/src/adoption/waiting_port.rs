@@ -83,7 +83,8 @@ impl PeerHandler for WaitingMember {
 impl WaitingMember {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         match question {
-            // An empty directory would found a cluster with etcd's ids, but without its data. The refusal ends that start.
+            // An empty directory would bootstrap a cluster with etcd's ids, but without its data. The refusal ends that
+            // start.
             PeerQuestion::Members if greeting.cluster != 0 => PeerAnswer::Refused(PeerRefusal::OtherCluster),
             PeerQuestion::Adoption if greeting.cluster != self.cluster => {
                 PeerAnswer::Refused(PeerRefusal::OtherCluster)

@@ -20,7 +20,7 @@ use super::{DATABASE_FILE, WAL_FOLDER};
 use rpc_members::settings::short_hash;
 use rpc_members::start::restored::successor_id;
 
-/// The place of the snapshot in etcd's log.
+/// The term and index of the snapshot in etcd's log.
 const TERM: u64 = 1;
 const INDEX: u64 = 1;
 const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
@@ -34,7 +34,7 @@ pub struct EtcdBootstrap {
 }
 
 impl EtcdBootstrap {
-    /// Fills a new folder durably. Answers the content of its database file, and the id of etcd's cluster.
+    /// Fills a new folder durably. Returns the content of its database file, and the id of etcd's cluster.
     ///
     /// That id follows from the state and the members. etcd takes equal logs for equal states, so members that stopped
     /// with different writes or tables must refuse each other.

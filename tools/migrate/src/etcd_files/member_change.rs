@@ -7,7 +7,7 @@ use storage::MemberId;
 
 use super::records::{self, ConfChange, RaftEntry};
 
-/// etcd has logged it before it judged it.
+/// etcd logs this before it checks it, so etcd may have refused it.
 #[derive(Debug)]
 pub(crate) struct EtcdMemberChange {
     member: MemberId,

@@ -1,4 +1,4 @@
-//! The files in etcd's folder `member`, beside its database file: read for an adoption, written for the way back.
+//! The files in etcd's folder `member`, beside its database file: read for an adoption, written for a hand-back.
 
 mod folder;
 mod member_change;

@@ -1,4 +1,4 @@
-//! The reader of etcd's log, on random logs and on damaged ones.
+//! The reader of etcd's log, on random logs and on corrupt ones.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 

@@ -119,7 +119,7 @@ impl WalEnding {
     }
 }
 
-/// Visits the records of the files that have entries after an index. An error of `visit` is reported as damage.
+/// Visits the records of the files that have entries after an index. An error of `visit` is reported as corruption.
 pub(super) fn visit_records(
     dir: &Path,
     after: u64,

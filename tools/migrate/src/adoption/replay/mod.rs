@@ -9,7 +9,7 @@
 //!
 //! - A change of members takes effect. A removal or an update of the supplier itself stops the migration.
 //! - A CORRUPT alarm is raised.
-//! - A request that etcd's patch releases judge differently stops the migration.
+//! - A request that etcd's patch releases authorize differently stops the migration.
 
 mod request;
 #[cfg(test)]
@@ -172,7 +172,7 @@ impl<'a> Replay<'a> {
         Ok(table)
     }
 
-    /// Applies the requests to the single node in `dir`, and answers its revision.
+    /// Applies the requests to the single node in `dir`, and returns its revision.
     pub(super) fn apply(
         mut self,
         dir: &Path,

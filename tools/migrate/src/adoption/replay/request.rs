@@ -11,7 +11,7 @@ use storage::{Alarm, DeleteRange, Error, LeaseId, Put, Txn};
 use super::Doubt;
 use crate::etcd_files::{EntryId, RaftEntry, RaftRequest, RequestKind, V2Request};
 
-/// etcd has logged it before it judged it.
+/// etcd logs this before it checks it, so etcd may have refused it.
 #[derive(Debug)]
 pub(super) struct LoggedRequest {
     pub(super) entry: EntryId,

@@ -1,4 +1,4 @@
-//! Judges a logged request by etcd's permissions and its alarms. Our own rules are stricter.
+//! Checks a logged request against etcd's permissions and its alarms. Our own rules are stricter.
 //!
 //! Patch releases of etcd have added checks within transactions, and its files name only the minor release.
 
@@ -10,7 +10,7 @@ use super::request::Action;
 /// From this release on, etcd checks the permissions for all parts of a transaction.
 const THOROUGH_SINCE: (u64, u64) = (3, 7);
 
-/// What etcd does with a request. That of a whole is the greatest of its parts.
+/// What etcd does with a request. The verdict on a transaction is the greatest of the verdicts on its parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Allowed,
@@ -48,7 +48,7 @@ fn without_space(action: &Action) -> Verdict {
 pub(super) struct EtcdRights<'a> {
     keyspace: &'a Keyspace,
     rights: Judged<Rights<'a>>,
-    /// The most that follows from a check which early releases lack.
+    /// The strictest verdict that a check can give if early releases lack that check.
     late_check: Verdict,
 }
 
@@ -63,7 +63,7 @@ impl<'a> EtcdRights<'a> {
         EtcdRights { keyspace, rights: access.rights(caller), late_check }
     }
 
-    /// A change of users and roles is judged when it is applied.
+    /// A change of users and roles is authorized when it is applied.
     pub(super) fn authorize(&self, action: &Action) -> Result<Verdict, Error> {
         if self.rights.as_ref().is_ok_and(Rights::is_unlimited) {
             return Ok(Verdict::Allowed);
