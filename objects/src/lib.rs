@@ -1,5 +1,15 @@
-//! Stored values as people read them: Kubernetes objects, JSON and text. No value is an error, and none takes
-//! memory or time without bound.
+//! Stored values as people read them: Kubernetes objects, JSON and text.
+//!
+//! - [`ReadableValue`] decodes a value, and prints it as JSON, YAML or text. It knows the types of Kubernetes, also
+//!   in protobuf.
+//! - [`ValueChanges`] is the diff of two versions: the changed fields, and the tools that changed them.
+//! - [`edited`] and the functions beside it prepare an old Kubernetes object for being stored again, in its own
+//!   encoding.
+//!
+//! Any bytes can be read: a value that is not understood becomes its length and hash. The memory and the time for one
+//! value are bounded.
+//!
+//! The crate works on values alone. It knows no keys, and opens no sockets.
 
 mod authors;
 mod changes;

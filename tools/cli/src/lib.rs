@@ -1,4 +1,24 @@
-//! The commands beside the server: the first word of a command line that is no client's flag may name one.
+//! The commands of the program, such as `get`, `status` and `undo`.
+//!
+//! The server's crate passes the command line to [`run`] first. If its first word after any client flags names a
+//! command, that command runs. Otherwise the line is the server's, and the server starts.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `command_line.rs` | the parsing of a line as etcdctl does it |
+//! | `client/` | the client that the commands share: it chooses an endpoint, logs in and reconnects |
+//! | `error.rs` | the failures of all commands, and their exit codes |
+//! | `keys/` | `put`, `get`, `del` and `watch` |
+//! | `status/`, `top/` | `status` and `top` |
+//! | `maintenance/` | `compact`, `defrag` and `alarm` |
+//! | `history/` | `history`, `show`, `diff`, `undo` and `forget`, built on `tools/history-client` |
+//! | `backup/` | `backup`, and the reading of old versions from a backup |
+//! | `import.rs`, `kine/` | the import of an etcd snapshot or of kine's table into a new data directory |
+//! | `hand_back.rs` | the way back to etcd; `tools/migrate` writes etcd's files for it |
+//!
+//! Each other command has a file of its name. The doc comments of the argument types are the help text.
+//!
+//! The crate is internal to Sternpost, and has no stable API.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -1,4 +1,29 @@
-//! A client of the history, for the commands and the page: times, names of objects, deletions, and plans that undo changes.
+//! The client of the kept history, which the commands and the web UI share. It also plans and writes an undo.
+//!
+//! An undo is built from ordinary reads and transactions, as any client could build it. [`ApiClient`] makes the calls,
+//! over a connection or within the process, so the caller's permissions apply.
+//!
+//! # Reading
+//!
+//! - `when.rs` parses points in time, and `naming.rs` finds the keys that kubectl's words mean.
+//! - `user_changes.rs` decides which changes are listed: those of people and their tools, and not of controllers.
+//! - `splice.rs` joins the old versions of a backup with the present of a server.
+//!
+//! # The path of an undo
+//!
+//! 1. An [`UndoScope`] says which keys to restore, and to which state.
+//! 2. `findings.rs` finds the wanted and the living version of each key. To undo single edits of an object,
+//!    `merge.rs` reverses them field by field.
+//! 3. `verdict.rs` decides about one key: write it, or leave it out. Each write becomes a `KeyAction` of the
+//!    [`UndoPlan`], and `left_out.rs` lists the reasons to leave a key out.
+//! 4. `plan.rs` orders the passes that concern several keys. They add dependents, withhold what could harm a cluster,
+//!    add warnings, and sort owners before their dependents.
+//! 5. `writing.rs` writes the plan in transactions. Each write is guarded by the key's `mod_revision`.
+//! 6. [`UndoCheck`] watches whether Kubernetes deletes or changes the written objects again.
+//!
+//! An object is *opaque* if it cannot be read, for example because it is encrypted.
+//!
+//! The crate is internal to Sternpost, and has no stable API.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -1,4 +1,15 @@
-//! The web UI of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
+//! The web UI, which the server offers at `--listen-ui-urls`.
+//!
+//! The files for the browser are in `page/`. They have no build step: `assets.rs` compiles them into the program as
+//! they are written.
+//!
+//! The browser posts JSON to `/api`, and `calls.rs` lists those calls. They reach the keys through a gRPC client within
+//! the process, with the browser's token and certificate. So they pass the same gate as any client's calls, and RBAC
+//! applies. `tools/history-client` plans each undo, as it does for `sternpost undo`.
+//!
+//! `work.rs` limits the calls that read keys at the same time, and charges them to the server's memory budget.
+//!
+//! The crate is internal to Sternpost, and has no stable API.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

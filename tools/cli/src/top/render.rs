@@ -20,15 +20,15 @@ const LIST_FRAME_LINES: usize = 2;
 
 /// The size of the screen area that the lines must fit into.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct Viewport {
     pub(super) width: usize,
     pub(super) height: usize,
     /// Headings get the escape sequences of a terminal.
     pub(super) is_styled: bool,
 }
 
-impl Room {
-    pub(super) const UNLIMITED: Room = Room { width: usize::MAX, height: usize::MAX, is_styled: false };
+impl Viewport {
+    pub(super) const UNLIMITED: Viewport = Viewport { width: usize::MAX, height: usize::MAX, is_styled: false };
 
     /// The keys that each of so many lists shows.
     fn listed_keys(self, lists: usize) -> usize {
@@ -45,18 +45,18 @@ impl Room {
     }
 }
 
-pub(super) fn lines(table: &pb::TopResponse, request: &pb::TopRequest, room: Room) -> Vec<String> {
+pub(super) fn lines(table: &pb::TopResponse, request: &pb::TopRequest, viewport: Viewport) -> Vec<String> {
     let head = [vec![title(table, request)], notes(table), vec![String::new()]].concat();
-    let keys_max = room.listed_keys(if table.contended.is_empty() { 2 } else { 3 });
+    let keys_max = viewport.listed_keys(if table.contended.is_empty() { 2 } else { 3 });
     let lists = [
-        contended(first(&table.contended, keys_max), room),
-        hottest(first(&table.hottest, keys_max), room),
-        largest(first(&table.largest, keys_max), room),
+        contended(first(&table.contended, keys_max), viewport),
+        hottest(first(&table.hottest, keys_max), viewport),
+        largest(first(&table.largest, keys_max), viewport),
     ]
     .concat();
     // The heading and the total take two more lines.
-    let rows_max = room.height.saturating_sub(head.len() + lists.len() + 2).max(1);
-    [head, groups(table, request, room, rows_max), lists].concat()
+    let rows_max = viewport.height.saturating_sub(head.len() + lists.len() + 2).max(1);
+    [head, groups(table, request, viewport, rows_max), lists].concat()
 }
 
 fn first<T>(rows: &[T], count: usize) -> &[T] {
@@ -105,9 +105,9 @@ fn notes(table: &pb::TopResponse) -> Vec<String> {
         .collect()
 }
 
-fn groups(table: &pb::TopResponse, request: &pb::TopRequest, room: Room, rows_max: usize) -> Vec<String> {
+fn groups(table: &pb::TopResponse, request: &pb::TopRequest, viewport: Viewport, rows_max: usize) -> Vec<String> {
     let mut columns = view::columns(request);
-    if room.width < WIDE_MIN && columns.len() == ORDERS.len() && request.order() != TopOrder::WrittenBytes {
+    if viewport.width < WIDE_MIN && columns.len() == ORDERS.len() && request.order() != TopOrder::WrittenBytes {
         columns.retain(|column| column.value != TopOrder::WrittenBytes);
     }
     if table.contended.is_empty() && request.order() != TopOrder::Conflicts {
@@ -125,7 +125,7 @@ fn groups(table: &pb::TopResponse, request: &pb::TopRequest, room: Room, rows_ma
         columns.iter().map(|column| cell(row, column.value)).chain([escaped_line(&row.name)]).collect()
     };
     let rows = [heading].into_iter().chain(shown.iter().chain([&total]).map(row)).collect();
-    room.lines(&[vec![Align::Right; columns.len()], vec![Align::Left]].concat(), rows)
+    viewport.lines(&[vec![Align::Right; columns.len()], vec![Align::Left]].concat(), rows)
 }
 
 fn more_groups(table: &pb::TopResponse, shown: u64) -> String {
@@ -160,27 +160,27 @@ fn cell(row: &pb::TopRow, column: TopOrder) -> String {
     }
 }
 
-fn contended(keys: &[pb::HotKey], room: Room) -> Vec<String> {
+fn contended(keys: &[pb::HotKey], viewport: Viewport) -> Vec<String> {
     let rows = keys.iter().map(|hot| vec![rate(hot.conflicts), rate(hot.writes), key_text(&hot.key, hot.is_prefix)]);
-    key_list(&["CONFLICTS/s", "WRITES/s", "MOST CONTENDED KEYS"], rows, room)
+    key_list(&["CONFLICTS/s", "WRITES/s", "MOST CONTENDED KEYS"], rows, viewport)
 }
 
-fn hottest(keys: &[pb::HotKey], room: Room) -> Vec<String> {
+fn hottest(keys: &[pb::HotKey], viewport: Viewport) -> Vec<String> {
     let rows = keys.iter().map(|hot| vec![rate(hot.writes), rate(hot.reads), key_text(&hot.key, hot.is_prefix)]);
-    key_list(&["WRITES/s", "READS/s", "HOTTEST KEYS"], rows, room)
+    key_list(&["WRITES/s", "READS/s", "HOTTEST KEYS"], rows, viewport)
 }
 
-fn largest(keys: &[pb::LargeKey], room: Room) -> Vec<String> {
+fn largest(keys: &[pb::LargeKey], viewport: Viewport) -> Vec<String> {
     let rows = keys.iter().map(|large| vec![bytes(large.bytes as f64), key_text(&large.key, large.is_prefix)]);
-    key_list(&["   BYTES", "LARGEST KEYS"], rows, room)
+    key_list(&["   BYTES", "LARGEST KEYS"], rows, viewport)
 }
 
 /// An empty line, a heading and the rows; nothing if there is no row.
-fn key_list(heading: &[&str], rows: impl Iterator<Item = Vec<String>>, room: Room) -> Vec<String> {
+fn key_list(heading: &[&str], rows: impl Iterator<Item = Vec<String>>, viewport: Viewport) -> Vec<String> {
     let aligns = [vec![Align::Right; heading.len() - 1], vec![Align::Left]].concat();
     let heading = heading.iter().map(ToString::to_string).collect();
     let rows: Vec<_> = [heading].into_iter().chain(rows).collect();
-    if rows.len() == 1 { Vec::new() } else { [vec![String::new()], room.lines(&aligns, rows)].concat() }
+    if rows.len() == 1 { Vec::new() } else { [vec![String::new()], viewport.lines(&aligns, rows)].concat() }
 }
 
 fn key_text(key: &[u8], is_prefix: bool) -> String {
@@ -214,14 +214,14 @@ mod tests {
             ..Default::default()
         };
         for height in 5..80 {
-            let lines = lines(&table, &pb::TopRequest::default(), Room { width: 90, height, is_styled: false });
+            let lines = lines(&table, &pb::TopRequest::default(), Viewport { width: 90, height, is_styled: false });
             assert!(lines.len() <= height && lines.iter().all(|line| line.len() <= 90), "{lines:#?}");
             assert!(lines.iter().any(|line| line.ends_with("/0/")) && lines.iter().any(|line| line.contains("(total")));
             assert_eq!(lines.iter().any(|line| line.contains("HOTTEST")), height >= 15, "{height}");
 
             let contended = pb::TopResponse { contended: table.hottest.clone(), ..table.clone() };
             let lines =
-                super::lines(&contended, &pb::TopRequest::default(), Room { width: 90, height, is_styled: false });
+                super::lines(&contended, &pb::TopRequest::default(), Viewport { width: 90, height, is_styled: false });
             assert!(lines.len() <= height && lines.iter().all(|line| line.len() <= 90), "{lines:#?}");
             assert_eq!(lines.iter().any(|line| line.contains("CONTENDED")), height >= 18, "{height}");
         }
