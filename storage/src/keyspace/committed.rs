@@ -7,11 +7,12 @@ use crate::api::permit::ReadPermit;
 use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::Revision;
+use crate::apply::Reply;
 use crate::apply::command::Command;
 use crate::apply::deferred_reads::{DeferredReads, Settled};
-use crate::apply::{Reply, overlap};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
 /// A request that was carried out. Its answer may lack ranges and previous versions, which `read` adds.
 ///
@@ -115,22 +116,4 @@ impl Keyspace {
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }
-}
-
-/// The checks of a transaction that need no state. Errors: `TooManyOps` if it is nested too deep, `DuplicateKey`.
-pub(super) fn check(txn: &Txn) -> Result<(), Error> {
-    txn.check_nesting()?;
-    overlap::check(txn)
-}
-
-pub(super) fn pick_put(reply: Reply) -> Option<PutReply> {
-    if let Reply::Put(put) = reply { Some(put) } else { None }
-}
-
-pub(super) fn pick_deleted(reply: Reply) -> Option<DeleteRangeReply> {
-    if let Reply::DeleteRange(deleted) = reply { Some(deleted) } else { None }
-}
-
-pub(super) fn pick_txn(reply: Reply) -> Option<TxnReply> {
-    if let Reply::Txn(txn) = reply { Some(txn) } else { None }
 }

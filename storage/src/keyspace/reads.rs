@@ -1,5 +1,8 @@
 //! The read API: whole ranges, incremental listings and read-only transactions.
 
+use std::sync::Arc;
+
+use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::permit::{ReadPermit, ToTheEnd};
 use crate::api::reply::{OpReply, RangeReply, TxnReply};
@@ -116,6 +119,36 @@ impl Keyspace {
     pub fn count_keys(&self) -> Result<i64, Error> {
         let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
         Ok(self.while_open(|| self.select_unmetered(&request, &ToTheEnd))?.count)
+    }
+
+    /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
+    /// Errors: the error that ended the keyspace; `Stopped` if it is closed.
+    #[doc(hidden)]
+    pub fn barrier(&self) -> Result<(), Error> {
+        if self.inner.shared.sequencer.is_shared() {
+            return self.caught_up().wait();
+        }
+        // Without its directory the keyspace still has every write, and may be their last copy.
+        match self.inner.shared.failure() {
+            Some(failure) if self.server().directory_loss().is_none() => Err(failure),
+            _ => self.check_open(),
+        }
+    }
+
+    /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call
+    /// (one revision at least); empty when there are no more. Versions that compaction made unreachable may come along
+    /// while they are stored. For hashing and export. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    #[doc(hidden)]
+    pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+        self.while_open(|| self.inner.shared.view().sources.changes(from, upto, max_bytes))
+    }
+
+    /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions
+    /// included. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    #[doc(hidden)]
+    pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
+        let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
+        Ok(found.map(|found| found.revision_pair()))
     }
 
     fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {

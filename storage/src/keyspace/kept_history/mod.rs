@@ -2,3 +2,4 @@
 
 mod history_policy;
 pub(crate) mod history_view;
+mod times;

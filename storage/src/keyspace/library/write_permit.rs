@@ -8,8 +8,8 @@ use crate::api::request::{DeleteRange, Put, Txn};
 use crate::apply::command::Command;
 use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
-use crate::keyspace::committed::{check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::pending::Pending;
+use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
 /// A place in the queue for one write; see [`Keyspace::reserve`]. Dropping it frees the place.
 #[derive(Debug)]

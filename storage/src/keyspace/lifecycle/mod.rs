@@ -1,6 +1,8 @@
 //! Opening a keyspace, replaying its WAL, and the threads that watch over it while it is open.
 
 pub(crate) mod builder;
+mod close;
+mod constructors;
 pub(crate) mod formats;
 pub(crate) mod log_end;
 pub(crate) mod monitor;

@@ -3,5 +3,7 @@
 pub(crate) mod auto_compaction;
 mod compression;
 mod corruption;
+mod database_file;
 pub(crate) mod erasure;
+mod status;
 mod upkeep;

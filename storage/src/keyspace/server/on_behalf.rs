@@ -12,9 +12,10 @@ use crate::apply::command::Command;
 use crate::apply::deferred_reads::Settled;
 use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
-use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
+use crate::keyspace::committed::Committed;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
+use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
 /// One write for a caller. Each method is that of [`Keyspace`], and may be refused as well.
 #[derive(Debug)]

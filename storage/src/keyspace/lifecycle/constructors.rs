@@ -1,0 +1,80 @@
+//! The calls that open a keyspace. `open.rs` does their work.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use crate::api::env::{Clock, SystemClock};
+use crate::api::error::Error;
+use crate::api::options::{Environment, Options};
+use crate::apply::command::COMMAND_BYTES_MAX;
+use crate::data_dir::Contents;
+use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
+use crate::keyspace::library::key_turns::KeyTurns;
+use crate::keyspace::lifecycle::open::{self, Opened};
+use crate::keyspace::lifecycle::stalls;
+use crate::keyspace::lifecycle::timers::Timers;
+use crate::keyspace::{HeldParts, Keyspace, KeyspaceInner, KeyspaceOwner};
+use crate::log::Log;
+
+impl Keyspace {
+    /// Opens the keyspace in `dir`, creating it if `dir` is missing or holds the data of no store.
+    /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart. No kept history is dropped before
+    /// the first write or [`Keyspace::keep_history`].
+    ///
+    /// Errors, with nothing touched: `Io` if the directory is open already, foreign, unreadable or of a newer
+    /// format; `Corrupt`, `LogMismatch` if it is damaged.
+    pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
+        let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
+        Ok(Keyspace::new(opened, &environment))
+    }
+
+    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a
+    /// creation there never ended. Changes nothing. Errors: `Io`, `Corrupt`.
+    #[doc(hidden)]
+    pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
+        Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
+    }
+
+    /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
+    /// `open`.
+    #[doc(hidden)]
+    pub fn open_with_log(
+        dir: &Path,
+        options: Options,
+        environment: Environment,
+        log: Box<dyn Log>,
+    ) -> Result<Keyspace, Error> {
+        let opened = open::open_with_log(dir, &options, &environment, log)?;
+        Ok(Keyspace::new(opened, &environment))
+    }
+
+    pub(in crate::keyspace) fn new(opened: Opened, environment: &Environment) -> Keyspace {
+        let Opened { shared, hub, directory, threads, report } = opened;
+        let timers = Timers::new(shared.clock.clone());
+        stalls::start_watchdog(&shared, &timers);
+        let (pause_clock, turn_timers) = if shared.clock.is_fixed() {
+            let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+            (Arc::clone(&clock), Timers::new(clock))
+        } else {
+            (Arc::clone(&shared.clock), Arc::clone(&timers))
+        };
+        let inner = Arc::new(KeyspaceInner {
+            turns: KeyTurns::new(turn_timers),
+            timers,
+            pause_clock,
+            write_permits: AtomicUsize::new(0),
+            shared,
+            hub,
+            entropy: environment.entropy.clone(),
+            identity: directory.identity,
+            opened: report,
+            command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
+            held: Mutex::new(HeldParts { threads, compactor: None, directory }),
+            is_closed: AtomicBool::new(false),
+            refusals_at_close: OnceLock::new(),
+            auto_compaction: Mutex::default(),
+        });
+        Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
+    }
+}

@@ -1,0 +1,50 @@
+//! Flushing changes to the database file, and defragmenting that file.
+
+use std::sync::atomic::Ordering;
+
+use crate::api::error::Error;
+use crate::api::reply::Shrunk;
+use crate::keyspace::Keyspace;
+use crate::keyspace::pending::Pending;
+
+impl Keyspace {
+    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log
+    /// frees the disk space that it keeps for later. Errors: `NoSpace`; the error that ended the keyspace.
+    pub fn flush(&self) -> Result<(), Error> {
+        let shared = &self.inner.shared;
+        let target = shared.request_flush();
+        shared.wait_for_base(|head| {
+            if head.sources.base.applied().position >= target {
+                return Some(Ok(()));
+            }
+            shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
+        })
+    }
+
+    /// Copies the live data to a new, smaller database file, and resolves when that is done. Reads and writes go on
+    /// meanwhile. The copy begins after acknowledged changes are flushed and compacted versions are deleted. If a
+    /// rewrite is running already, its result is the answer.
+    ///
+    /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
+    pub fn defragment(&self) -> Pending<Shrunk> {
+        let shared = &self.inner.shared;
+        let asked = shared.defragmentations.add(shared.published().position);
+        shared.request_flush();
+        shared.nudge();
+        shared.refuse_maintenance_if_over();
+        Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
+    }
+
+    /// The free bytes of the volume, including the ballast. Errors: `Io`.
+    #[doc(hidden)]
+    pub fn free_bytes(&self) -> Result<u64, Error> {
+        self.inner.shared.base().free_bytes()
+    }
+
+    /// Makes [`Options::recent_bytes`] an upper limit. Below it, the changes in memory take 25 % of the live data, and at
+    /// least the standard size. The setting is not stored.
+    #[doc(hidden)]
+    pub fn size_recent_by_data(&self) {
+        self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,38 @@
+//! The status of a keyspace, and its alarms.
+
+use crate::api::reply::{Alarm, Status};
+use crate::api::types::Revision;
+use crate::apply::Reply;
+use crate::apply::command::Command;
+use crate::keyspace::Keyspace;
+use crate::keyspace::pending::Pending;
+
+impl Keyspace {
+    /// The current state.
+    pub fn status(&self) -> Status {
+        let head = self.inner.shared.published();
+        Status {
+            revision: head.revision,
+            compacted: head.compacted,
+            swept: head.retention.visited(),
+            applied: head.position,
+            digest: head.digest,
+            size_bytes: head.disk.sizes().base_bytes + head.disk.sizes().log_bytes,
+            used_bytes: head.used_bytes(),
+            base_bytes: head.disk.sizes().base_bytes,
+            base_bytes_if_rewritten: head.disk.sizes().base_bytes_if_rewritten,
+            member: self.inner.identity.member,
+            cluster: self.inner.identity.cluster,
+            alarms: self.with_corruption(head.alarms.clone()),
+            opened: self.inner.opened.clone(),
+        }
+    }
+
+    /// Raises (`true`) or clears an alarm. Replies with the store's revision and whether the alarm was or is raised.
+    #[doc(hidden)]
+    pub fn set_alarm(&self, alarm: Alarm, raised: bool) -> Pending<(Revision, bool)> {
+        let done =
+            |reply| if let Reply::Done(revision, concerned) = reply { Some((revision, concerned)) } else { None };
+        self.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
+    }
+}

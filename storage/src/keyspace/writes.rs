@@ -1,0 +1,123 @@
+//! Put, delete and transaction, and how a command is submitted to the committer.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tokio::sync::oneshot;
+
+use crate::api::error::Error;
+use crate::api::permit::ToTheEnd;
+use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
+use crate::api::request::{DeleteRange, Put, Txn};
+use crate::apply::command::{Command, LARGE_COMMAND_BYTES_MAX};
+use crate::apply::deferred_reads::Settled;
+use crate::apply::{Reply, overlap};
+use crate::engine::queue::{Call, QueueSlot, Queued};
+use crate::engine::watchdog::CommandLength;
+use crate::keyspace::Keyspace;
+use crate::keyspace::committed::Committed;
+use crate::keyspace::pending::Pending;
+
+impl Keyspace {
+    /// Writes a key. Errors: `KeyNotFound`, `LeaseNotFound`, `NoSpace`.
+    pub fn put(&self, put: Put) -> Pending<PutReply> {
+        self.send(Command::Put(put), pick_put)
+    }
+
+    /// Deletes a range. Errors: `TooManyOps` if its keys do not fit into [memory](crate::KeyspaceBuilder::deletion_bytes).
+    pub fn delete_range(&self, delete: DeleteRange) -> Pending<DeleteRangeReply> {
+        self.send(Command::DeleteRange(delete), pick_deleted)
+    }
+
+    /// Runs a transaction that may write. Errors: those of its operations, `DuplicateKey`, `TooManyOps` if it is nested
+    /// too deep; nothing is applied then.
+    pub fn txn(&self, txn: Txn) -> Pending<TxnReply> {
+        match check(&txn) {
+            Ok(()) => self.send(Command::Txn(txn, None), pick_txn),
+            Err(error) => Pending::new(std::future::ready(Err(error))),
+        }
+    }
+
+    /// Raises the limit for one write from [`COMMAND_BYTES_MAX`](crate::apply::command::COMMAND_BYTES_MAX) to
+    /// `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
+    /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
+    #[doc(hidden)]
+    pub fn allow_commands_up_to(&self, bytes: usize) {
+        self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
+    }
+
+    /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
+    pub(crate) fn send<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<T> {
+        self.send_to(QueueSlot::IfFree, command, pick)
+    }
+
+    pub(super) fn send_to<T: Send + 'static>(
+        &self,
+        place: QueueSlot,
+        command: Command,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<T> {
+        match self.submit_to(place, command, usize::MAX) {
+            Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick)?.read(&ToTheEnd) }),
+            Err(error) => Pending::new(std::future::ready(Err(error))),
+        }
+    }
+
+    pub(super) fn submit(
+        &self,
+        command: Command,
+        effort_max: usize,
+    ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
+        self.submit_to(QueueSlot::IfFree, command, effort_max)
+    }
+
+    /// Queues a command. The future fails with `OutcomeUnknown` at the timeout, or if the committer ends while it writes.
+    fn submit_to(
+        &self,
+        place: QueueSlot,
+        command: Command,
+        effort_max: usize,
+    ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
+        let shared = &self.inner.shared;
+        if let Some(error) = shared.over() {
+            return Err(self.server().directory_loss().unwrap_or(if error.is_final() {
+                Error::Stopped
+            } else {
+                error
+            }));
+        }
+        let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
+        let (reply, receiver) = oneshot::channel();
+        let call = Call::new(shared.clock.monotonic());
+        let length = if command.deletes_many() { CommandLength::Unbounded } else { CommandLength::Short };
+        let called = Some(call.clone());
+        shared.queue.push_to(place, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
+
+        let timeouts = (!shared.sequencer.is_shared()).then(|| Arc::clone(&shared.write_timeouts));
+        Ok(async move {
+            let settled = match timeouts {
+                Some(timeouts) => timeouts.limit(&call, length, receiver).await?,
+                None => receiver.await,
+            };
+            settled.map_err(|_| Error::OutcomeUnknown)
+        })
+    }
+}
+
+/// The checks of a transaction that need no state. Errors: `TooManyOps` if it is nested too deep, `DuplicateKey`.
+pub(super) fn check(txn: &Txn) -> Result<(), Error> {
+    txn.check_nesting()?;
+    overlap::check(txn)
+}
+
+pub(super) fn pick_put(reply: Reply) -> Option<PutReply> {
+    if let Reply::Put(put) = reply { Some(put) } else { None }
+}
+
+pub(super) fn pick_deleted(reply: Reply) -> Option<DeleteRangeReply> {
+    if let Reply::DeleteRange(deleted) = reply { Some(deleted) } else { None }
+}
+
+pub(super) fn pick_txn(reply: Reply) -> Option<TxnReply> {
+    if let Reply::Txn(txn) = reply { Some(txn) } else { None }
+}
