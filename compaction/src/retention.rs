@@ -52,38 +52,6 @@ impl Retention {
         Retention { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
     }
 
-    /// How often `sample` wants to be called; `None` if never.
-    pub fn interval(&self) -> Option<Duration> {
-        match self.policy {
-            Policy::KeepAll => None,
-            Policy::Age(period) => Some(period.min(HOUR) / SAMPLES),
-            Policy::Revisions(_) => Some(BY_NUMBER),
-        }
-    }
-
-    /// Records the current revision. Returns the revision to compact to, if a compaction is due.
-    pub fn sample(&mut self, now: Duration, current: Revision) -> Option<Revision> {
-        let target = self.expired(now, current, None);
-        (now >= self.next && target > self.done && target.0 > 0).then_some(target)
-    }
-
-    /// Records that `revision` is compacted, by the proposal or earlier, and schedules the next round. Do not call this
-    /// after a failure: the next sample then proposes again.
-    pub fn compacted(&mut self, revision: Revision, now: Duration) {
-        self.done = self.done.max(revision);
-        self.next = now
-            + match self.policy {
-                Policy::Age(period) => period.min(HOUR),
-                Policy::KeepAll | Policy::Revisions(_) => Duration::ZERO,
-            };
-    }
-
-    /// The interval at which the store's own compactor calls `expired`, and compacts; `None` if never.
-    #[doc(hidden)]
-    pub fn round(&self) -> Option<Duration> {
-        self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
-    }
-
     /// Records the current revision, and returns the newest one that is beyond the retention, or 0.
     ///
     /// `dated` is that revision by the stored dates, which survive a restart. The samples count too, because dates never
@@ -98,6 +66,39 @@ impl Retention {
                 self.ages.reached_before(period).max(dated.unwrap_or_default())
             }
         }
+    }
+
+    /// The interval at which the store's own compactor calls `expired`, and compacts; `None` if never.
+    #[doc(hidden)]
+    pub fn round(&self) -> Option<Duration> {
+        self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
+    }
+
+    /// How often `sample` wants to be called; `None` if never.
+    pub fn interval(&self) -> Option<Duration> {
+        match self.policy {
+            Policy::KeepAll => None,
+            Policy::Age(period) => Some(period.min(HOUR) / SAMPLES),
+            Policy::Revisions(_) => Some(BY_NUMBER),
+        }
+    }
+
+    /// Records the current revision. Returns the revision to compact to, if a compaction is due.
+    pub fn sample(&mut self, now: Duration, current: Revision) -> Option<Revision> {
+        let target = self.expired(now, current, None);
+        let is_due = now >= self.next && target > self.done && target.0 > 0;
+        if is_due { Some(target) } else { None }
+    }
+
+    /// Records that `revision` is compacted, by the proposal or earlier, and schedules the next round. Do not call this
+    /// after a failure: the next sample then proposes again.
+    pub fn compacted(&mut self, revision: Revision, now: Duration) {
+        self.done = self.done.max(revision);
+        let pause = match self.policy {
+            Policy::Age(period) => period.min(HOUR),
+            Policy::KeepAll | Policy::Revisions(_) => Duration::ZERO,
+        };
+        self.next = now + pause;
     }
 }
 

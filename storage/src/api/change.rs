@@ -41,6 +41,11 @@ impl Change {
         matches!(self.kind, ChangeKind::Tombstone)
     }
 
+    /// True for a put of a key that did not exist. Such a change has no previous version.
+    pub(crate) fn creates_key(&self) -> bool {
+        matches!(self.kind, ChangeKind::Put { create, .. } if create == self.at.main)
+    }
+
     /// The key as readers see it after this change; `None` for a deletion.
     pub fn key_value(&self) -> Option<KeyValue> {
         match &self.kind {

@@ -155,8 +155,12 @@ impl fmt::Display for Error {
                 write!(f, "a read was refused {size} more bytes of memory, or its caller is gone")
             }
             Error::RequestTooLarge { size, limit } => write!(f, "request of {size} bytes, {limit} allowed"),
-            Error::Compacted { asked, floor } if asked == floor => write!(f, "revision {asked} is compacted already"),
-            Error::Compacted { asked, floor } => write!(f, "revision {asked} is below the compacted revision {floor}"),
+            Error::Compacted { asked, floor: compacted } if asked == compacted => {
+                write!(f, "revision {asked} is compacted already")
+            }
+            Error::Compacted { asked, floor: compacted } => {
+                write!(f, "revision {asked} is below the compacted revision {compacted}")
+            }
             Error::Future { asked, current } => write!(f, "revision {asked} is above the current revision {current}"),
             Error::LeaseNotFound(id) => write!(f, "lease {id} does not exist"),
             Error::LeaseExists(id) => write!(f, "lease {id} exists already"),

@@ -40,17 +40,19 @@ impl Keyspace {
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
         self.flush()?;
+
         let shared = &self.inner.shared;
         shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
         let swept = shared.wait_for_base(|head| {
             let revision = revision.min(head.compacted);
             let is_settled = !head.retention.sweep_is_due() && !head.retention_is_due(shared.clock.monotonic());
-            let swept = head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled);
-            if swept {
-                Some(Ok(()))
-            } else {
-                shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
+            if head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled) {
+                return Some(Ok(()));
             }
+            if let Some(error) = shared.over() {
+                return Some(Err(error));
+            }
+            if head.disk.is_commit_blocked() { Some(Err(Error::NoSpace)) } else { None }
         });
         shared.sweep_waiters.fetch_sub(1, Ordering::Relaxed);
         swept

@@ -31,15 +31,16 @@ impl Keyspace {
     ) -> Pending<T> {
         let id = id.filter(|id| id.0 != 0);
         let ttl = ttl_seconds.max(1);
-        let first = send(self, Command::LeaseGrant(id.unwrap_or_else(|| self.invent()), ttl));
+        let first = send(self, Command::LeaseGrant(id.unwrap_or_else(|| self.random_lease_id()), ttl));
         if id.is_some() {
             return first;
         }
+
         let keyspace = self.unowned();
         Pending::new(async move {
             let mut outcome = first.await;
             while matches!(outcome, Err(Error::LeaseExists(_))) {
-                outcome = send(&keyspace, Command::LeaseGrant(keyspace.invent(), ttl)).await;
+                outcome = send(&keyspace, Command::LeaseGrant(keyspace.random_lease_id(), ttl)).await;
             }
             outcome
         })
@@ -59,31 +60,29 @@ impl Keyspace {
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.unowned();
         Pending::new(async move {
+            let shared = &keyspace.inner.shared;
             loop {
-                if let Some(error) = keyspace.inner.shared.over() {
+                if let Some(error) = shared.over() {
                     return Err(error);
                 }
-                if keyspace.inner.shared.sequencer.is_shared() {
+                if shared.sequencer.is_shared() {
                     keyspace.confirm_leadership(id).await?;
-                    if !keyspace.keeps_time() {
-                        return Err(Error::OutcomeUnknown);
-                    }
                 }
-                match keyspace.inner.shared.lease_clock.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
+
+                match shared.lease_clock.keep_alive(id, shared.clock.monotonic()) {
                     KeepAlive::Unknown => return Ok(None),
                     KeepAlive::Ended => return Err(Error::Stopped),
                     KeepAlive::Renewed(ttl) => {
-                        keyspace.inner.shared.meters.leases_renewed.add(1);
+                        shared.meters.leases_renewed.add(1);
                         return Ok(Some(ttl));
                     }
                     KeepAlive::MustLog(ttl) => {
                         let (_, found) = keyspace.send(Command::LeaseRenew(id), done).await?;
-                        keyspace.inner.shared.meters.leases_renewed.add(u64::from(found));
+                        shared.meters.leases_renewed.add(u64::from(found));
                         return Ok(found.then_some(ttl));
                     }
                     KeepAlive::Expiring(outcome) => {
                         keyspace.poke();
-                        let shared = &keyspace.inner.shared;
                         let call = Call::new(shared.clock.monotonic());
                         let outcome = shared.write_timeouts.limit(&call, CommandLength::Unbounded, outcome).await?;
                         // If the lease survives, another renewal overtook the expiry, so retry.
@@ -96,6 +95,23 @@ impl Keyspace {
         })
     }
 
+    /// A lease's time and, if asked for, its keys; `None` if there is no such lease. Blocks on the disk.
+    pub fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
+        self.check_open()?;
+        let shared = &self.inner.shared;
+        let view = shared.view();
+        let Some((granted_ttl, left_ms)) = shared.lease_clock.time_to_live(id, shared.clock.monotonic()) else {
+            return Ok(None);
+        };
+        let keys = if keys { self.while_open(|| view.sources.lease_keys(id))? } else { Vec::new() };
+        Ok(Some(LeaseTimeToLive { revision: view.current, ttl: left_ms / 1000, granted_ttl, keys }))
+    }
+
+    /// The ids of all leases, earliest deadline first.
+    pub fn leases(&self) -> Vec<LeaseId> {
+        self.inner.shared.lease_clock.ids()
+    }
+
     /// Confirms the quorum before a renewal. A later term begins after the call, and gives the lease its whole TTL.
     /// Waits for `apply` only at the start of a term, and for a lease that is unknown or overdue.
     async fn confirm_leadership(&self, id: LeaseId) -> Result<(), Error> {
@@ -103,10 +119,12 @@ impl Keyspace {
         // The waits must not count against the lease.
         let is_living = shared.lease_clock.extend(id, shared.clock.monotonic());
 
-        match shared.sequencer.read_barrier().await? {
-            Some(committed) if !is_living || !self.keeps_time() => shared.applied_up_to(committed).await,
-            _ => Ok(()),
+        if let Some(committed) = shared.sequencer.read_barrier().await?
+            && (!is_living || !self.keeps_time())
+        {
+            shared.applied_up_to(committed).await?;
         }
+        if self.keeps_time() { Ok(()) } else { Err(Error::OutcomeUnknown) }
     }
 
     /// Renews a living lease without asking the quorum, and answers its TTL. The caller must know that no later term
@@ -139,35 +157,18 @@ impl Keyspace {
     pub fn checkpoint_leases(&self) -> Pending<()> {
         let shared = &self.inner.shared;
         let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());
-        let own_term = standing.filter(|standing| standing.leader == Some(shared.volume.member));
-
-        match own_term.filter(|_| shared.lease_clock.wants_checkpoint()) {
-            Some(standing) => {
-                self.send(Command::LeaseExpire(CHECKPOINT, Position(standing.term)), |reply| done(reply).map(drop))
-            }
-            None => Pending::new(async { Ok(()) }),
+        if let Some(standing) = standing
+            && standing.leader == Some(shared.volume.member)
+            && shared.lease_clock.wants_checkpoint()
+        {
+            let checkpoint = Command::LeaseExpire(CHECKPOINT, Position(standing.term));
+            return self.send(checkpoint, |reply| done(reply).map(drop));
         }
-    }
-
-    /// A lease's time and, if asked for, its keys; `None` if there is no such lease. Blocks on the disk.
-    pub fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
-        self.check_open()?;
-        let shared = &self.inner.shared;
-        let view = shared.view();
-        let Some((granted_ttl, left_ms)) = shared.lease_clock.time_to_live(id, shared.clock.monotonic()) else {
-            return Ok(None);
-        };
-        let keys = if keys { self.while_open(|| view.sources.lease_keys(id))? } else { Vec::new() };
-        Ok(Some(LeaseTimeToLive { revision: view.current, ttl: left_ms / 1000, granted_ttl, keys }))
-    }
-
-    /// The ids of all leases, earliest deadline first.
-    pub fn leases(&self) -> Vec<LeaseId> {
-        self.inner.shared.lease_clock.ids()
+        Pending::new(async { Ok(()) })
     }
 
     /// A positive id that nobody can guess.
-    fn invent(&self) -> LeaseId {
+    fn random_lease_id(&self) -> LeaseId {
         loop {
             let id = i64::try_from(self.inner.entropy.next_u64() >> 1).unwrap_or(0);
             if id != 0 {

@@ -9,13 +9,66 @@ use crate::api::reply::{OpReply, RangeReply, TxnReply};
 use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{place, read_only};
-use crate::engine::shared::View;
+use crate::engine::shared::{Shared, View};
 use crate::keyspace::Keyspace;
 use crate::keyspace::server::listing::Listing;
 use crate::read::range::{RangeReader, Selected};
 use crate::read::tally::Question;
 
 impl Keyspace {
+    /// Reads a range; blocks on the disk. Errors: `Compacted`, `Future`.
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
+        self.range_with(request, &ToTheEnd)
+    }
+
+    /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
+    /// `permit`.
+    #[doc(hidden)]
+    pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
+        self.while_open(|| self.select(request, permit)?.into_reply(permit))
+    }
+
+    /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`.
+    #[doc(hidden)]
+    pub fn list(&self, request: &RangeRequest) -> Result<Listing, Error> {
+        self.list_with(request, &ToTheEnd)
+    }
+
+    /// Reads a range like `list`, as long as `permit` lets it go on. Errors: `Compacted`, `Future`, those of `permit`.
+    #[doc(hidden)]
+    pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
+        self.while_open(|| self.select(request, permit)).map(Listing::new)
+    }
+
+    fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
+        failpoint!(Read, Err);
+        self.inner.shared.meters.ranges.add(1);
+        self.select_unmetered(request, permit)
+    }
+
+    fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
+        let (view, question) = self.inner.shared.view_for(request)?;
+        let known = question.as_ref().and_then(Question::known);
+        let selected = RangeReader { known, ..self.reader(&view, request.at, permit) }.select(request);
+
+        if let Some(question) = &question {
+            self.inner.shared.settle(question, selected.as_ref().ok().map(|selected| selected.count));
+        }
+        selected
+    }
+
+    pub(super) fn reader<'a>(&'a self, view: &'a View, at: At, permit: &'a dyn ReadPermit) -> RangeReader<'a> {
+        RangeReader {
+            sources: &view.sources,
+            at: place(at, RevisionPair::last_of(view.current)),
+            current: view.current,
+            counts: Some(&self.inner.shared.counts),
+            known: None,
+            permit,
+        }
+    }
+
     /// Runs a read-only transaction (`Txn::is_read_only`) without logging it. Blocks on the disk. Errors: `Compacted`,
     /// `Future`.
     ///
@@ -57,60 +110,23 @@ impl Keyspace {
     ) -> Result<(Revision, bool), Error> {
         assert!(txn.is_read_only(), "a transaction of only reads was expected");
         self.check_open()?;
+
         let shared = &self.inner.shared;
-        // Counts belong to the view, so they are asked for before the branch is known.
-        let (view, mut questions) = {
-            let mut head = shared.published();
-            let ops = txn.success.iter().chain(&txn.failure);
-            let reads = ops.filter_map(|op| if let Op::Range(read) = op { Some(read) } else { None });
-            let questions: Vec<_> = reads.filter_map(|read| Some((read, head.ask_count(read)?, None))).collect();
-            (head.view(), questions)
-        };
+        let (view, mut counts) = TxnCounts::ask(shared, txn);
         let mut ranges = 0;
         let succeeded =
             read_only(&self.reader(&view, At::Latest, permit), view.compacted, txn, &mut |reader, request| {
-                let asked =
-                    questions.iter_mut().find(|(read, ..)| (&read.range, read.at) == (&request.range, request.at));
-                let asked = asked.filter(|_| request.counts_unread_keys());
-                let known = asked.as_ref().and_then(|(_, question, _)| question.known());
-                let selected = RangeReader { known, ..*reader }.select(request)?;
-                if let Some((.., counted)) = asked {
-                    *counted = Some(selected.count);
-                }
+                let selected = counts.select(reader, request)?;
                 ranges += 1;
                 each(selected)
             });
-        questions.iter().for_each(|(_, question, counted)| shared.settle(question, *counted));
+        counts.settle(shared);
+
         self.check_open()?;
         let succeeded = succeeded?;
         self.inner.shared.meters.ranges.add(ranges);
         self.inner.shared.meters.txns.add(u64::from(ranges > 1));
         Ok((view.current, succeeded))
-    }
-
-    /// Reads a range; blocks on the disk. Errors: `Compacted`, `Future`.
-    pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
-        self.range_with(request, &ToTheEnd)
-    }
-
-    /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
-    /// `permit`.
-    #[doc(hidden)]
-    pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        self.while_open(|| self.select(request, permit)?.into_reply(permit))
-    }
-
-    /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
-    /// `Future`.
-    #[doc(hidden)]
-    pub fn list(&self, request: &RangeRequest) -> Result<Listing, Error> {
-        self.list_with(request, &ToTheEnd)
-    }
-
-    /// Reads a range like `list`, as long as `permit` lets it go on. Errors: `Compacted`, `Future`, those of `permit`.
-    #[doc(hidden)]
-    pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
-        self.while_open(|| self.select(request, permit)).map(Listing::new)
     }
 
     /// The number of keys. The first call blocks on the disk to read them all; the count is then kept up to date. It is no range in the
@@ -150,31 +166,48 @@ impl Keyspace {
         let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
         Ok(found.map(|found| found.revision_pair()))
     }
+}
 
-    fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
-        failpoint!(Read, Err);
-        self.inner.shared.meters.ranges.add(1);
-        self.select_unmetered(request, permit)
-    }
+/// The cached key counts for the ranges of a read-only transaction; see `read/tally.rs`. Each entry has a request, the
+/// cache's answer, and the count that the read has found.
+struct TxnCounts<'a>(Vec<(&'a RangeRequest, Question, Option<i64>)>);
 
-    fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
-        let (view, question) = self.inner.shared.view_for(request)?;
-        let known = question.as_ref().and_then(Question::known);
-        let selected = RangeReader { known, ..self.reader(&view, request.at, permit) }.select(request);
-        if let Some(question) = &question {
-            self.inner.shared.settle(question, selected.as_ref().ok().map(|selected| selected.count));
+impl<'a> TxnCounts<'a> {
+    /// Takes a view, and asks the cache under the same lock, because a count is valid for one view only. The branch is
+    /// not known yet, so it asks for the ranges of both.
+    fn ask(shared: &Shared, txn: &'a Txn) -> (View, TxnCounts<'a>) {
+        let mut head = shared.published();
+        let mut counts = Vec::new();
+        for op in txn.success.iter().chain(&txn.failure) {
+            if let Op::Range(read) = op
+                && let Some(question) = head.ask_count(read)
+            {
+                counts.push((read, question, None));
+            }
         }
-        selected
+        (head.view(), TxnCounts(counts))
     }
 
-    pub(super) fn reader<'a>(&'a self, view: &'a View, at: At, permit: &'a dyn ReadPermit) -> RangeReader<'a> {
-        RangeReader {
-            sources: &view.sources,
-            at: place(at, RevisionPair::last_of(view.current)),
-            current: view.current,
-            counts: Some(&self.inner.shared.counts),
-            known: None,
-            permit,
+    /// Selects the keys of one range, with the cached count if there is one.
+    fn select(&mut self, reader: &RangeReader<'_>, request: &RangeRequest) -> Result<Selected, Error> {
+        let asked = if request.counts_unread_keys() {
+            self.0.iter_mut().find(|(read, ..)| (&read.range, read.at) == (&request.range, request.at))
+        } else {
+            None
+        };
+
+        let known = asked.as_ref().and_then(|(_, question, _)| question.known());
+        let selected = RangeReader { known, ..*reader }.select(request)?;
+        if let Some((.., counted)) = asked {
+            *counted = Some(selected.count);
+        }
+        Ok(selected)
+    }
+
+    /// Reports to the cache what was counted. Every question must be settled, even after an error.
+    fn settle(&self, shared: &Shared) {
+        for (_, question, counted) in &self.0 {
+            shared.settle(question, *counted);
         }
     }
 }

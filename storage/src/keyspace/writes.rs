@@ -38,14 +38,6 @@ impl Keyspace {
         }
     }
 
-    /// Raises the limit for one write from [`COMMAND_BYTES_MAX`](crate::apply::command::COMMAND_BYTES_MAX) to
-    /// `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
-    /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
-    #[doc(hidden)]
-    pub fn allow_commands_up_to(&self, bytes: usize) {
-        self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
-    }
-
     /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
     pub(crate) fn send<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<T> {
         self.send_to(QueueSlot::IfFree, command, pick)
@@ -53,11 +45,11 @@ impl Keyspace {
 
     pub(super) fn send_to<T: Send + 'static>(
         &self,
-        place: QueueSlot,
+        slot: QueueSlot,
         command: Command,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<T> {
-        match self.submit_to(place, command, usize::MAX) {
+        match self.submit_to(slot, command, usize::MAX) {
             Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick)?.read(&ToTheEnd) }),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
@@ -74,26 +66,23 @@ impl Keyspace {
     /// Queues a command. The future fails with `OutcomeUnknown` at the timeout, or if the committer ends while it writes.
     fn submit_to(
         &self,
-        place: QueueSlot,
+        slot: QueueSlot,
         command: Command,
         effort_max: usize,
     ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
-            return Err(self.server().directory_loss().unwrap_or(if error.is_final() {
-                Error::Stopped
-            } else {
-                error
-            }));
+            return Err(self.refusal_after(error));
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
+
         let (reply, receiver) = oneshot::channel();
         let call = Call::new(shared.clock.monotonic());
         let length = if command.deletes_many() { CommandLength::Unbounded } else { CommandLength::Short };
         let called = Some(call.clone());
-        shared.queue.push_to(place, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
+        shared.queue.push_to(slot, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
 
-        let timeouts = (!shared.sequencer.is_shared()).then(|| Arc::clone(&shared.write_timeouts));
+        let timeouts = if shared.sequencer.is_shared() { None } else { Some(Arc::clone(&shared.write_timeouts)) };
         Ok(async move {
             let settled = match timeouts {
                 Some(timeouts) => timeouts.limit(&call, length, receiver).await?,
@@ -101,6 +90,24 @@ impl Keyspace {
             };
             settled.map_err(|_| Error::OutcomeUnknown)
         })
+    }
+
+    /// The error for a command that arrives after `ended` has ended the writes. A final error would suggest that the
+    /// command may have taken effect, so it becomes `Stopped`. The loss of the data directory is reported as it is.
+    fn refusal_after(&self, ended: Error) -> Error {
+        match self.server().directory_loss() {
+            Some(loss) => loss,
+            None if ended.is_final() => Error::Stopped,
+            None => ended,
+        }
+    }
+
+    /// Raises the limit for one write from [`COMMAND_BYTES_MAX`](crate::apply::command::COMMAND_BYTES_MAX) to
+    /// `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
+    /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
+    #[doc(hidden)]
+    pub fn allow_commands_up_to(&self, bytes: usize) {
+        self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
     }
 }
 

@@ -258,7 +258,7 @@ impl SalvageWork<'_> {
             }
             (replayed, _) => drop(replayed?),
         }
-        replay::settle(&shared, &state)?;
+        replay::flush_all(&shared, &state)?;
         Ok((shared.base(), frames))
     }
 }

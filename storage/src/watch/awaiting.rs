@@ -39,7 +39,9 @@ impl WatchStream {
                 let mut large =
                     if in_pieces { self.catch_up_in_pieces()? } else { self.catch_up().map(|()| Vec::new())? };
                 // Earlier events come first; the next step finds the revision again.
-                if let Some(large) = large.pop().filter(|_| !self.mailbox.lock().has_messages()) {
+                if let Some(large) = large.pop()
+                    && !self.mailbox.lock().has_messages()
+                {
                     return Ok(Received::Large(large));
                 }
                 let_other_tasks_run().await;

@@ -6,26 +6,61 @@ use std::sync::Arc;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
+use crate::engine::shared::View;
 use crate::read::Sources;
+use crate::watch::hub::Hub;
 use crate::watch::registry::{Watcher, WatcherRegistry};
+use crate::watch::wake_list::WakeList;
 use crate::watch::watcher_set::WatcherSet;
 use crate::watch::{REVISION_BYTES, STEP_BYTES};
 
 /// The most bytes of changes that the hub makes events of at once.
 pub(super) const BULK_BYTES: usize = 16 << 20;
 
+/// Removes the last revision from `changes` if their read may have stopped within it, at `BULK_BYTES`. Returns that
+/// revision if no other is left. Otherwise the hub's next step begins with it.
+pub(super) fn split_off(changes: &mut Vec<Arc<Change>>) -> Option<Revision> {
+    let bytes: usize = changes.iter().map(|change| change.weight()).sum();
+    if bytes < BULK_BYTES {
+        return None;
+    }
+
+    let bulk = changes.last()?.at.main;
+    changes.retain(|change| change.at.main < bulk);
+    if changes.is_empty() { Some(bulk) } else { None }
+}
+
+impl Hub {
+    /// Delivers a revision that is too large for memory. A watch with many events in it falls behind, and reads them
+    /// when it catches up. The other watches get their events as usual.
+    pub(super) fn deliver_bulk(&self, view: &View, revision: Revision) -> Result<(), Error> {
+        let inner = self.lock();
+        let bulk = BulkRevision::read(&view.sources, revision, &inner.registry)?;
+        for watcher in bulk.overflowed {
+            if let Some(stream) = inner.streams.get(&watcher.stream) {
+                stream.put_behind(watcher.id, revision);
+            }
+        }
+
+        let mut wakes = WakeList::default();
+        inner.deliver_revision(&bulk.changes, &mut HashMap::new(), view, &mut wakes)?;
+        self.finish_step(inner, revision, wakes);
+        Ok(())
+    }
+}
+
 /// A revision, reduced to the changes for watches that get few of them.
 #[derive(Default)]
-pub(super) struct BulkRevision {
+struct BulkRevision {
     /// Has every change for each watch that is not in `overflowed`.
-    pub(super) changes: Vec<Arc<Change>>,
+    changes: Vec<Arc<Change>>,
     /// The watches that must read the revision by catching up.
-    pub(super) overflowed: Vec<Watcher>,
+    overflowed: Vec<Watcher>,
 }
 
 impl BulkRevision {
     /// Reads the revision in pieces. Errors: `Io`, `Corrupt`.
-    pub(super) fn read(sources: &Sources, revision: Revision, registry: &WatcherRegistry) -> Result<Self, Error> {
+    fn read(sources: &Sources, revision: Revision, registry: &WatcherRegistry) -> Result<Self, Error> {
         let mut bulk = BulkRevision::default();
         let mut kept_bytes = 0;
         // The bytes of the changes for each watched key or range; `None` once it has overflowed.

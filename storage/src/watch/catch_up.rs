@@ -17,31 +17,6 @@ use crate::watch::{Event, REVISION_BYTES, STEP_BYTES, WatchMessage, WatchSpec};
 /// may end the step after few changes.
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// The events read in one step.
-struct CatchUpStep {
-    events: HashMap<WatchId, Vec<Arc<Event>>>,
-    /// The memory of the changes and their previous versions.
-    bytes: usize,
-    /// The events are complete up to this revision.
-    upto: Revision,
-    /// The step reached the hub's revision.
-    complete: bool,
-}
-
-/// A watch that takes part in a step.
-#[derive(Clone, Debug)]
-pub(super) struct CatchUpReader {
-    pub(super) serial: u64,
-    pub(super) next: Revision,
-    pub(super) spec: WatchSpec,
-}
-
-impl CatchUpReader {
-    pub(super) fn takes(&self, change: &Change) -> bool {
-        change.at.main >= self.next && self.spec.range.contains(&change.key) && self.spec.passes(change)
-    }
-}
-
 impl WatchStream {
     /// Reads one chunk of stored changes for the watches that are behind and queues it, however full the queue is: call
     /// it when `take` has given nothing. A chunk is smaller than 4 MiB, or one revision. May block on the disk.
@@ -68,38 +43,12 @@ impl WatchStream {
         let mut step = CatchUpStep { events: HashMap::new(), bytes: 0, upto: Revision(from.0 - 1), complete: false };
         let mut large = Vec::new();
         if let Some(revision) = step.read(&view, reached, &readers, whole_bytes_max)? {
-            large = large_revision::find(self, &view, revision, &readers)?;
-            large.iter().for_each(|large| drop(readers.remove(&large.id())));
-            // The revision has nothing for the other watches.
+            large = self.leave_to_caller(&view, revision, &mut readers)?;
             step.upto = revision;
         }
 
         failpoint!(CaughtUp, Err);
-        let all = self.hub.lock();
-        let mut inner = self.mailbox.lock();
-        let mut rejoined = 0;
-        let mut messages = Vec::new();
-        for (id, watch) in inner.watches.iter_mut().filter(|(_, watch)| watch.behind) {
-            // Skips a new watch under the same id, and one that another thread has read for meanwhile.
-            if readers.get(id).is_none_or(|reader| (reader.serial, reader.next) != (watch.serial, watch.next)) {
-                continue;
-            }
-            if let Some(events) = step.events.remove(id) {
-                watch.mark_active();
-                // A later chunk may hold events below the store's revision, so only the last one may carry it.
-                messages.push(WatchMessage::Events { id: *id, revision: step.upto, events: events.into() });
-            }
-            watch.next = watch.next.max(step.upto.next());
-            // The hub may have gone on meanwhile.
-            if step.complete && watch.next > all.reached {
-                watch.behind = false;
-                rejoined += 1;
-            }
-        }
-        inner.behind -= rejoined;
-        for message in messages {
-            self.mailbox.push(&mut inner, message);
-        }
+        self.queue_and_rejoin(&mut step, &readers);
         Ok(large)
     }
 
@@ -129,6 +78,56 @@ impl WatchStream {
             self.mailbox.push(inner, WatchMessage::Compacted { id, floor: compacted });
         }
     }
+
+    /// Queues the events of a step, and makes each watch synced that has reached the hub's revision.
+    ///
+    /// The hub is locked, so it cannot deliver a revision between that comparison and the watch's return.
+    fn queue_and_rejoin(&self, step: &mut CatchUpStep, readers: &HashMap<WatchId, CatchUpReader>) {
+        let hub = self.hub.lock();
+        let mut inner = self.mailbox.lock();
+
+        let mut rejoined = 0;
+        let mut messages = Vec::new();
+        for (id, watch) in inner.watches.iter_mut().filter(|(_, watch)| watch.behind) {
+            // Skips a new watch under the same id, and one that another thread has read for meanwhile.
+            if readers.get(id).is_none_or(|reader| (reader.serial, reader.next) != (watch.serial, watch.next)) {
+                continue;
+            }
+
+            if let Some(events) = step.events.remove(id) {
+                watch.mark_active();
+                // A later chunk may hold events below the store's revision, so only the last one may carry it.
+                messages.push(WatchMessage::Events { id: *id, revision: step.upto, events: events.into() });
+            }
+            watch.next = watch.next.max(step.upto.next());
+
+            // The hub may have gone on meanwhile.
+            if step.complete && watch.next > hub.reached {
+                watch.behind = false;
+                rejoined += 1;
+            }
+        }
+
+        inner.behind -= rejoined;
+        for message in messages {
+            self.mailbox.push(&mut inner, message);
+        }
+    }
+
+    /// Takes the watches that have events at a large revision out of `readers`, and returns that revision for each of
+    /// them. The watches that remain in `readers` have no event there, and may skip it.
+    fn leave_to_caller(
+        &self,
+        view: &View,
+        revision: Revision,
+        readers: &mut HashMap<WatchId, CatchUpReader>,
+    ) -> Result<Vec<LargeRevision>, Error> {
+        let found = large_revision::find(self, view, revision, readers)?;
+        for large in &found {
+            readers.remove(&large.id());
+        }
+        Ok(found)
+    }
 }
 
 impl MailboxInner {
@@ -150,6 +149,31 @@ impl MailboxInner {
         let reader = |watch: &Watch| CatchUpReader { serial: watch.serial, next: watch.next, spec: watch.spec.clone() };
         behind.map(|(id, watch)| (*id, reader(watch))).collect()
     }
+}
+
+/// A watch that takes part in a step.
+#[derive(Clone, Debug)]
+pub(super) struct CatchUpReader {
+    pub(super) serial: u64,
+    pub(super) next: Revision,
+    pub(super) spec: WatchSpec,
+}
+
+impl CatchUpReader {
+    pub(super) fn takes(&self, change: &Change) -> bool {
+        change.at.main >= self.next && self.spec.range.contains(&change.key) && self.spec.passes(change)
+    }
+}
+
+/// The events read in one step.
+struct CatchUpStep {
+    events: HashMap<WatchId, Vec<Arc<Event>>>,
+    /// The memory of the changes and their previous versions.
+    bytes: usize,
+    /// The events are complete up to this revision.
+    upto: Revision,
+    /// The step reached the hub's revision.
+    complete: bool,
 }
 
 impl CatchUpStep {
@@ -176,25 +200,26 @@ impl CatchUpStep {
             let mut unread_bytes = cut_bytes;
             for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
                 let is_first = self.bytes == 0;
-                let room = if is_first { whole_bytes_max } else { REVISION_BYTES };
+                let bytes_max = if is_first { whole_bytes_max } else { REVISION_BYTES };
                 unread_bytes = unread_bytes.saturating_sub(revision.iter().map(|change| change.weight()).sum());
-                if self.bytes >= step_bytes || unread_bytes == 0 || !self.add(view, revision, readers, room)? {
-                    return Ok(revision.first().filter(|_| is_first).map(|change| change.at.main));
+                if self.bytes >= step_bytes || unread_bytes == 0 || !self.add(view, revision, readers, bytes_max)? {
+                    return Ok(if is_first { revision.first().map(|change| change.at.main) } else { None });
                 }
             }
         }
+
         self.complete = self.upto >= reached;
         self.upto = self.upto.min(reached);
         Ok(None)
     }
 
-    /// Adds the changes of one revision. Returns false, and adds nothing, if they weigh more than `room`.
+    /// Adds the changes of one revision. Returns false, and adds nothing, if they weigh more than `bytes_max`.
     fn add(
         &mut self,
         view: &View,
         changes: &[Arc<Change>],
         readers: &HashMap<WatchId, CatchUpReader>,
-        room: usize,
+        bytes_max: usize,
     ) -> Result<bool, Error> {
         let mut events = Vec::new();
         let mut bytes = 0;
@@ -204,7 +229,7 @@ impl CatchUpStep {
                 events.push((*id, cache.event(change, reader.spec.prev_kv, view)?));
             }
             bytes += change.weight() + cache.previous_weight();
-            if bytes > room {
+            if bytes > bytes_max {
                 return Ok(false);
             }
         }

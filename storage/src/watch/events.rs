@@ -12,88 +12,6 @@ use crate::watch::registry::{Watcher, WatcherRegistry};
 use crate::watch::watcher_set::WatcherSet;
 use crate::watch::{Event, REVISION_BYTES, WatchSpec, weight};
 
-/// The events of one change.
-#[derive(Debug, Default)]
-pub(super) struct EventCache {
-    plain: Option<Arc<Event>>,
-    with_previous: Option<Arc<Event>>,
-}
-
-impl EventCache {
-    pub(super) fn event(&mut self, change: &Arc<Change>, prev_kv: bool, view: &View) -> Result<Arc<Event>, Error> {
-        if prev_kv {
-            return self.event_with_previous(change, view);
-        }
-        Ok(self.plain.get_or_insert_with(|| new_event(change, None)).clone())
-    }
-
-    pub(super) fn event_with_previous(&mut self, change: &Arc<Change>, view: &View) -> Result<Arc<Event>, Error> {
-        if let Some(event) = &self.with_previous {
-            return Ok(event.clone());
-        }
-        let previous = previous(&view.sources, view.compacted, change)?;
-        Ok(self.with_previous.insert(new_event(change, previous)).clone())
-    }
-
-    /// The memory of the previous version, if that was read, in bytes.
-    pub(super) fn previous_weight(&self) -> usize {
-        self.with_previous.as_ref().map_or(0, |event| event.previous_weight())
-    }
-}
-
-fn new_event(change: &Arc<Change>, prev: Option<Arc<Change>>) -> Arc<Event> {
-    Arc::new(Event { change: change.clone(), prev, wire: OnceLock::new() })
-}
-
-/// The key at the revision before the change. `None` for a create, and if that revision is compacted.
-fn previous(sources: &Sources, compacted: Revision, change: &Change) -> Result<Option<Arc<Change>>, Error> {
-    let main = Revision(change.at.main.0 - 1);
-    let creates = matches!(change.kind, ChangeKind::Put { create, .. } if create == change.at.main);
-    if main < compacted || creates {
-        return Ok(None);
-    }
-    match sources.get_live(&change.key, RevisionPair::last_of(main))? {
-        None => Ok(None),
-        Some(FoundVersion::Recent(change)) => Ok(Some(change)),
-        Some(found) => {
-            let kv = sources.key_value(&found)?;
-            let kind = ChangeKind::Put {
-                create: Revision(kv.create_revision),
-                version: kv.version,
-                lease: kv.lease,
-                value: kv.value,
-            };
-            Ok(Some(Arc::new(Change { key: kv.key, at: found.revision_pair(), kind })))
-        }
-    }
-}
-
-/// The changes of a revision that one watched key or range holds.
-struct EventGroup<'a> {
-    watchers: &'a WatcherSet<Watcher>,
-    /// Numbers of changes, ascending.
-    changes: Vec<usize>,
-    /// One list for each combination of `no_put`, `no_delete` and `prev_kv`; made when first asked for.
-    lists: [Option<Delivery>; 8],
-}
-
-/// Events that one or more watches get, with the memory that they take in a queue.
-#[derive(Debug)]
-pub(super) struct EventList {
-    pub(super) events: Arc<[Arc<Event>]>,
-    pub(super) weight: usize,
-}
-
-/// What the hub has for a watch at one revision.
-#[derive(Debug)]
-pub(super) enum Delivery {
-    Events(EventList),
-    /// The filters leave out every change.
-    Nothing,
-    /// The previous versions are too large to hold for all watches at once. The watch must catch up.
-    TooLarge,
-}
-
 /// All events of one revision.
 pub(super) struct RevisionEvents<'a> {
     changes: &'a [Arc<Change>],
@@ -147,7 +65,9 @@ impl<'a> RevisionEvents<'a> {
                     return Ok(list.insert(Delivery::TooLarge));
                 }
                 events.push(cache.event(change, spec.prev_kv, self.view)?);
-                self.previous_bytes += if must_read { cache.previous_weight() } else { 0 };
+                if must_read {
+                    self.previous_bytes += cache.previous_weight();
+                }
             }
         }
 
@@ -157,6 +77,32 @@ impl<'a> RevisionEvents<'a> {
             Delivery::Events(EventList { weight: weight(&events), events: events.into() })
         }))
     }
+}
+
+/// What the hub has for a watch at one revision.
+#[derive(Debug)]
+pub(super) enum Delivery {
+    Events(EventList),
+    /// The filters leave out every change.
+    Nothing,
+    /// The previous versions are too large to hold for all watches at once. The watch must catch up.
+    TooLarge,
+}
+
+/// Events that one or more watches get, with the memory that they take in a queue.
+#[derive(Debug)]
+pub(super) struct EventList {
+    pub(super) events: Arc<[Arc<Event>]>,
+    pub(super) weight: usize,
+}
+
+/// The changes of a revision that one watched key or range holds.
+struct EventGroup<'a> {
+    watchers: &'a WatcherSet<Watcher>,
+    /// Numbers of changes, ascending.
+    changes: Vec<usize>,
+    /// One list for each combination of `no_put`, `no_delete` and `prev_kv`; made when first asked for.
+    lists: [Option<Delivery>; 8],
 }
 
 /// The watched keys and ranges that hold a change.
@@ -175,4 +121,60 @@ fn groups<'a>(registry: &'a WatcherRegistry, changes: &[Arc<Change>]) -> Vec<Eve
         });
     }
     groups
+}
+
+/// The events of one change.
+#[derive(Debug, Default)]
+pub(super) struct EventCache {
+    plain: Option<Arc<Event>>,
+    with_previous: Option<Arc<Event>>,
+}
+
+impl EventCache {
+    pub(super) fn event(&mut self, change: &Arc<Change>, prev_kv: bool, view: &View) -> Result<Arc<Event>, Error> {
+        if prev_kv {
+            return self.event_with_previous(change, view);
+        }
+        Ok(self.plain.get_or_insert_with(|| new_event(change, None)).clone())
+    }
+
+    pub(super) fn event_with_previous(&mut self, change: &Arc<Change>, view: &View) -> Result<Arc<Event>, Error> {
+        if let Some(event) = &self.with_previous {
+            return Ok(event.clone());
+        }
+        let previous = previous(&view.sources, view.compacted, change)?;
+        Ok(self.with_previous.insert(new_event(change, previous)).clone())
+    }
+
+    /// The memory of the previous version, if that was read, in bytes.
+    pub(super) fn previous_weight(&self) -> usize {
+        self.with_previous.as_ref().map_or(0, |event| event.previous_weight())
+    }
+}
+
+fn new_event(change: &Arc<Change>, prev: Option<Arc<Change>>) -> Arc<Event> {
+    Arc::new(Event { change: change.clone(), prev, wire: OnceLock::new() })
+}
+
+/// The key at the revision before the change. `None` for a create, and if that revision is compacted.
+fn previous(sources: &Sources, compacted: Revision, change: &Change) -> Result<Option<Arc<Change>>, Error> {
+    let main = Revision(change.at.main.0 - 1);
+    if main < compacted || change.creates_key() {
+        return Ok(None);
+    }
+
+    match sources.get_live(&change.key, RevisionPair::last_of(main))? {
+        None => Ok(None),
+        Some(FoundVersion::Recent(change)) => Ok(Some(change)),
+        Some(found) => {
+            let kv = sources.key_value(&found)?;
+            let kind = ChangeKind::Put {
+                create: Revision(kv.create_revision),
+                version: kv.version,
+                lease: kv.lease,
+                value: kv.value,
+            };
+            Ok(Some(Arc::new(Change { key: kv.key, at: found.revision_pair(), kind })))
+        }
+    }
 }

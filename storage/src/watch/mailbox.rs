@@ -62,6 +62,76 @@ impl Mailbox {
         Mailbox { number, inner: Mutex::default(), notify: Notify::new(), wake: CountedCondvar::default(), limit_bytes }
     }
 
+    /// Queues one revision's events for watches of this stream. A watch falls behind instead if the queue is full, or
+    /// its events are too large. The caller wakes the client (`notify`).
+    pub(super) fn deliver(
+        &self,
+        revision: Revision,
+        watchers: &[(Watcher, usize)],
+        revision_events: &mut RevisionEvents<'_>,
+    ) -> Result<(), Error> {
+        let inner = &mut *self.lock();
+        for (Watcher { id, .. }, group) in watchers {
+            let Some(watch) = inner.watches.get_mut(id) else { continue };
+            if !watch.is_synced() || revision < watch.next {
+                continue;
+            }
+
+            let EventList { events, weight } = match revision_events.delivery(*group, &watch.spec)? {
+                Delivery::Events(list) => list,
+                Delivery::Nothing => continue,
+                Delivery::TooLarge => {
+                    inner.behind += usize::from(watch.fall_behind(revision));
+                    continue;
+                }
+            };
+
+            // An empty queue accepts a message of any size.
+            let is_full = !inner.queue.is_empty() && inner.queued_bytes + weight > self.limit_bytes;
+            if is_full {
+                inner.behind += usize::from(watch.fall_behind(revision));
+                continue;
+            }
+
+            watch.mark_active();
+            inner.queued_bytes += weight;
+            inner.queue.push_back(WatchMessage::Events { id: *id, revision, events: events.clone() });
+        }
+
+        self.wake.notify_all();
+        Ok(())
+    }
+
+    /// Empties the queue.
+    pub(super) fn take(&self) -> Vec<WatchMessage> {
+        let mut inner = self.lock();
+        inner.queued_bytes = 0;
+        inner.queue.drain(..).collect()
+    }
+
+    /// Makes a watch read `revision` from stored changes, unless it starts later.
+    pub(super) fn put_behind(&self, id: WatchId, revision: Revision) {
+        let inner = &mut *self.lock();
+        if let Some(watch) = inner.watches.get_mut(&id)
+            && revision >= watch.next
+        {
+            inner.behind += usize::from(watch.fall_behind(revision));
+            self.notify();
+            self.wake.notify_all();
+        }
+    }
+
+    /// Makes every watch read stored changes from `next` on.
+    pub(super) fn all_behind(&self, next: Revision) {
+        let inner = &mut *self.lock();
+        for watch in inner.watches.values_mut() {
+            inner.behind += usize::from(watch.fall_behind(next));
+        }
+
+        self.notify();
+        self.wake.notify_all();
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, MailboxInner> {
         lock(&self.inner)
     }
@@ -111,58 +181,8 @@ impl Mailbox {
     }
 
     /// True if the watch may be delivered to.
-    pub(super) fn is_live(&self, id: WatchId) -> bool {
-        self.lock().watches.get(&id).is_some_and(|watch| !watch.behind && !watch.dead)
-    }
-
-    /// Queues one revision's events for watches of this stream. A watch falls behind instead if the queue is full, or
-    /// its events are too large. The caller wakes the client (`notify`).
-    pub(super) fn deliver(
-        &self,
-        revision: Revision,
-        watchers: &[(Watcher, usize)],
-        revision_events: &mut RevisionEvents<'_>,
-    ) -> Result<(), Error> {
-        let inner = &mut *self.lock();
-        for (Watcher { id, .. }, group) in watchers {
-            let takes = |watch: &&mut Watch| !watch.behind && !watch.dead && revision >= watch.next;
-            let Some(watch) = inner.watches.get_mut(id).filter(takes) else { continue };
-            let EventList { events, weight } = match revision_events.delivery(*group, &watch.spec)? {
-                Delivery::Events(list) => list,
-                Delivery::Nothing => continue,
-                Delivery::TooLarge => {
-                    inner.behind += usize::from(watch.fall_behind(revision));
-                    continue;
-                }
-            };
-            if !inner.queue.is_empty() && inner.queued_bytes + weight > self.limit_bytes {
-                inner.behind += usize::from(watch.fall_behind(revision));
-                continue;
-            }
-            watch.mark_active();
-            inner.queued_bytes += weight;
-            inner.queue.push_back(WatchMessage::Events { id: *id, revision, events: events.clone() });
-        }
-        self.wake.notify_all();
-        Ok(())
-    }
-
-    /// Makes a watch read `revision` from stored changes, unless it starts later.
-    pub(super) fn put_behind(&self, id: WatchId, revision: Revision) {
-        let inner = &mut *self.lock();
-        if let Some(watch) = inner.watches.get_mut(&id).filter(|watch| revision >= watch.next) {
-            inner.behind += usize::from(watch.fall_behind(revision));
-            self.notify();
-            self.wake.notify_all();
-        }
-    }
-
-    /// Makes every watch read stored changes from `next` on.
-    pub(super) fn all_behind(&self, next: Revision) {
-        let mut inner = self.lock();
-        inner.behind += inner.watches.values_mut().filter_map(|watch| watch.fall_behind(next).then_some(())).count();
-        self.notify();
-        self.wake.notify_all();
+    pub(super) fn is_synced(&self, id: WatchId) -> bool {
+        self.lock().watches.get(&id).is_some_and(Watch::is_synced)
     }
 
     /// Sends the progress of the whole stream, unless a watch is behind or has not started.
@@ -187,20 +207,13 @@ impl Mailbox {
         let mut due = Vec::new();
         for (id, watch) in &mut inner.watches {
             let idle = !std::mem::take(&mut watch.active);
-            if watch.spec.progress_notify && idle && !watch.behind && !watch.dead && watch.started(reached) {
+            if watch.spec.progress_notify && idle && watch.is_synced() && watch.started(reached) {
                 due.push(*id);
             }
         }
         for id in due {
             self.push_progress(&mut inner, Some(id), reached);
         }
-    }
-
-    /// Empties the queue.
-    pub(super) fn take(&self) -> Vec<WatchMessage> {
-        let mut inner = self.lock();
-        inner.queued_bytes = 0;
-        inner.queue.drain(..).collect()
     }
 
     /// Waits until there are messages, or a watch is behind. After `Ended` it waits for ever.
@@ -236,6 +249,11 @@ impl Mailbox {
 }
 
 impl Watch {
+    /// True if the hub delivers to this watch.
+    fn is_synced(&self) -> bool {
+        !self.behind && !self.dead
+    }
+
     /// True once the store has reached the revision that the watch asked to start at, and everything before `next` is
     /// queued.
     fn started(&self, reached: Revision) -> bool {

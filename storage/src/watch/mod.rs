@@ -18,10 +18,12 @@ mod events;
 pub(crate) mod hub;
 mod large_revision;
 mod mailbox;
+mod prev_kv;
 mod range_tree;
 mod registry;
 mod small_step;
 mod stream;
+mod wake_list;
 mod watcher_set;
 
 pub(crate) use awaiting::Received;
@@ -162,14 +164,14 @@ impl WatchMessage {
 
     /// The memory a message takes while it waits, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        if let WatchMessage::Events { events, .. } = self { weight(events) } else { SMALL }
+        if let WatchMessage::Events { events, .. } = self { weight(events) } else { MESSAGE_BYTES }
     }
 }
 
 /// The memory of a message without its events, in bytes.
-const SMALL: usize = 64;
+const MESSAGE_BYTES: usize = 64;
 
 /// The memory that a message with these events takes while it waits, in bytes.
 fn weight(events: &[Arc<Event>]) -> usize {
-    SMALL + events.iter().map(|event| event.change.weight() + event.previous_weight()).sum::<usize>()
+    MESSAGE_BYTES + events.iter().map(|event| event.change.weight() + event.previous_weight()).sum::<usize>()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::api::change::{Change, ChangeKind};
+use crate::api::change::Change;
 use crate::api::types::{Revision, RevisionPair};
 use crate::engine::shared::View;
 use crate::watch::registry::WatcherRegistry;
@@ -20,14 +20,20 @@ pub(super) fn changes_after(reached: Revision, view: &View, registry: &WatcherRe
         let count = newest.take(CHANGES_MAX + 1).count();
         active.changes.get(active.changes.len() - count..)?.to_vec()
     };
+
     let is_whole =
         changes.first()?.at == RevisionPair { main: reached.next(), sub: 0 } && changes.last()?.at.main == view.current;
     if !is_whole || changes.len() > CHANGES_MAX || view.compacted > reached {
         return None;
     }
 
+    if are_cheap_to_deliver(&changes, view, registry) { Some(changes) } else { None }
+}
+
+/// True if the changes make few events, and no watch needs a previous version from the disk.
+fn are_cheap_to_deliver(changes: &[Arc<Change>], view: &View, registry: &WatcherRegistry) -> bool {
     let mut events = 0;
-    for change in &changes {
+    for change in changes {
         let mut wants_previous = false;
         registry.matching(&change.key, &mut |watchers| {
             for watcher in watchers.iter().take(EVENTS_MAX + 1) {
@@ -36,14 +42,13 @@ pub(super) fn changes_after(reached: Revision, view: &View, registry: &WatcherRe
             }
         });
         if events > EVENTS_MAX || (wants_previous && has_previous_on_disk(change, view)) {
-            return None;
+            return false;
         }
     }
-    Some(changes)
+    true
 }
 
 fn has_previous_on_disk(change: &Change, view: &View) -> bool {
-    let creates = matches!(change.kind, ChangeKind::Put { create, .. } if create == change.at.main);
     let before = RevisionPair::last_of(Revision(change.at.main.0 - 1));
-    !creates && view.sources.parts().all(|part| part.get(&change.key, before).is_none())
+    !change.creates_key() && view.sources.parts().all(|part| part.get(&change.key, before).is_none())
 }

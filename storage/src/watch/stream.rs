@@ -24,7 +24,7 @@ impl WatchStream {
 
     /// Opens a watch; answered by `Created` or `Refused` on the stream, in the order of the calls.
     pub fn create(&self, spec: WatchSpec) {
-        let mut all = self.hub.lock();
+        let mut hub = self.hub.lock();
         // Read under the hub's lock: nothing above `reached` is delivered between this and the registration.
         let current = self.shared.published().revision;
         let mut inner = self.mailbox.lock();
@@ -34,24 +34,27 @@ impl WatchStream {
         if let Some(error) = refusal(&spec, &inner) {
             return self.mailbox.push(&mut inner, WatchMessage::Refused { error, revision: current });
         }
+
         let id = spec.id.unwrap_or_else(|| inner.free_id());
         let next = match spec.start {
             StartAt::Now | StartAt::Revision(0) => current.next(),
             StartAt::Revision(start) => Revision(start),
         };
+
         failpoint!(WatchCreate);
-        all.registry.add(&spec.range, self.mailbox.watcher(id, &spec));
-        inner.add(id, spec, next, next <= all.reached);
+        hub.registry.add(&spec.range, self.mailbox.watcher(id, &spec));
+        let is_behind = next <= hub.reached;
+        inner.add(id, spec, next, is_behind);
         self.mailbox.push(&mut inner, WatchMessage::Created { id, revision: current });
     }
 
     /// Ends a watch; answered by `Canceled` on the stream; an unknown id is ignored.
     pub fn cancel(&self, id: WatchId) {
-        let mut all = self.hub.lock();
+        let mut hub = self.hub.lock();
         let revision = self.shared.published().revision;
         let mut inner = self.mailbox.lock();
         if let Some(watch) = inner.watches.remove(&id) {
-            all.registry.remove(&watch.spec.range, self.mailbox.watcher(id, &watch.spec));
+            hub.registry.remove(&watch.spec.range, self.mailbox.watcher(id, &watch.spec));
             inner.behind -= usize::from(watch.behind);
             self.mailbox.push(&mut inner, WatchMessage::Canceled { id, revision });
         }
@@ -60,16 +63,16 @@ impl WatchStream {
     /// Asks for `Progress { id: None }`; not answered if a watch of the stream is behind or waits for a future
     /// revision.
     pub fn request_progress(&self) {
-        let mut all = self.hub.lock();
+        let mut hub = self.hub.lock();
         let current = self.shared.published().revision;
-        all.request_progress(&self.mailbox, current);
+        hub.request_progress(&self.mailbox, current);
     }
 
     /// One period of `progress_notify` is over: each such watch that had no event since the last call and is not behind
     /// gets a `Progress`.
     pub fn tick(&self) {
-        let all = self.hub.lock();
-        self.mailbox.tick(all.reached);
+        let hub = self.hub.lock();
+        self.mailbox.tick(hub.reached);
     }
 
     /// Takes all messages that are ready, without waiting and without reading the disk. If there are none, call
@@ -89,7 +92,7 @@ impl WatchStream {
     pub(crate) fn taken_up_to(&self) -> Option<Revision> {
         // Read first: the hub queues the events of a revision before it reaches that revision.
         let reached = self.hub.reached();
-        self.mailbox.lock().is_idle().then_some(reached)
+        if self.mailbox.lock().is_idle() { Some(reached) } else { None }
     }
 
     /// Waits until `take` has something or `is_behind` is true; after `Ended` for ever.
@@ -124,12 +127,18 @@ impl Drop for WatchStream {
 
 /// Why a watch is refused. The order is etcd's.
 fn refusal(spec: &WatchSpec, inner: &MailboxInner) -> Option<Error> {
-    match spec.start {
-        StartAt::Revision(start) if start < 0 => return Some(Error::WatchStartNegative(start)),
-        _ => {}
+    if let StartAt::Revision(start) = spec.start
+        && start < 0
+    {
+        return Some(Error::WatchStartNegative(start));
     }
     if spec.range.is_empty() {
         return Some(Error::WatchRangeEmpty);
     }
-    spec.id.filter(|id| inner.watches.contains_key(id)).map(Error::WatchIdTaken)
+    if let Some(id) = spec.id
+        && inner.watches.contains_key(&id)
+    {
+        return Some(Error::WatchIdTaken(id));
+    }
+    None
 }

@@ -65,7 +65,7 @@ impl Listing {
     }
 
     /// Takes the next entries, about `max_bytes` of keys and values, and at least one if any remain. Calls `each` for
-    /// every entry in order, with the stored pieces of its value. Blocks on the disk, unless `is_in_memory`.
+    /// every entry in order, with the stored chunks of its value. Blocks on the disk, unless `is_in_memory`.
     /// Errors, with nothing taken: `Io`, `Corrupt`; `Compacted` after `release`.
     pub fn take(
         &mut self,
@@ -79,8 +79,12 @@ impl Listing {
         };
         let next = self.next(max_bytes);
         let taken = next.len();
-        let places: Vec<_> = next.iter().filter(|_| self.values).filter_map(FoundVersion::value_in_history).collect();
-        let pages = base.on_pages(&places)?;
+
+        let mut on_disk = Vec::new();
+        if self.values {
+            on_disk.extend(next.iter().filter_map(FoundVersion::value_in_history));
+        }
+        let pages = base.on_pages(&on_disk)?;
         for (found, page) in next.iter().filter(|found| found.value_in_history().is_some()).zip(&pages) {
             if page.value_len() != found.numbers().value_len {
                 let reason =
@@ -88,16 +92,21 @@ impl Listing {
                 return Err(Error::corrupt("history", reason));
             }
         }
+
         let mut pages = pages.iter();
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         for found in next {
-            pieces.clear();
-            match found.value_in_history().and_then(|_| pages.next()) {
-                Some(page) => pieces.extend(page.pieces()),
-                None => pieces.extend(found.value_at_hand().filter(|_| self.values).map(AsRef::as_ref)),
+            chunks.clear();
+            if found.value_in_history().is_some()
+                && let Some(page) = pages.next()
+            {
+                chunks.extend(page.pieces());
+            } else if self.values {
+                chunks.extend(found.value_at_hand().map(AsRef::as_ref));
             }
-            each(Entry::of(found, self.values), &pieces);
+            each(Entry::of(found, self.values), &chunks);
         }
+
         self.found.by_ref().take(taken).for_each(drop);
         Ok(())
     }

@@ -54,9 +54,11 @@ impl Keyspace {
         if !lists_whole_range(request) {
             return Ok((self.list_with(request, permit)?, None));
         }
+
         self.check_open()?;
         failpoint!(Read, Err);
         self.inner.shared.meters.ranges.add(1);
+
         let view = self.inner.shared.view_at(request.at)?;
         let reader = self.reader(&view, request.at, permit);
         let (first, rest) = reader.window(&request.range, window_bytes)?;
@@ -66,6 +68,7 @@ impl Keyspace {
             count: i64::try_from(first.len()).unwrap_or(i64::MAX),
             values: request.content == Content::Full,
         };
+
         if let Some(rest) = &rest {
             reader.visit(rest, &mut |found| {
                 whole.count += 1;
@@ -73,12 +76,12 @@ impl Keyspace {
                 Ok(true)
             })?;
         }
+
         let listing = whole.listing(first, Some(&view.sources));
         let window_bytes = window_bytes.min(LATER_BYTES_MAX);
-        Ok((
-            listing,
-            rest.map(|range| ListingRest { range: Some(range), sources: Some(view.sources), window_bytes, whole }),
-        ))
+        let rest =
+            rest.map(|range| ListingRest { range: Some(range), sources: Some(view.sources), window_bytes, whole });
+        Ok((listing, rest))
     }
 }
 
@@ -90,6 +93,7 @@ impl ListingRest {
             Some(sources) => sources.clone(),
             None => keyspace.inner.shared.view_at(At::Revision(self.whole.at.main.0))?.sources,
         };
+
         let WholeList { at, revision, .. } = self.whole;
         // No permit: the first listing has asked for the memory of a window.
         let reader =

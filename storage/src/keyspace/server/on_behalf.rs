@@ -46,11 +46,6 @@ impl Keyspace {
 }
 
 impl OnBehalf<'_> {
-    /// Changes users and roles. Needs the role `root`. Replies with the store's revision.
-    pub fn change_access(self, change: AccessChange) -> Pending<Judged<Revision>> {
-        self.send(Command::ChangeAccess(Box::new(change)), revision)
-    }
-
     /// Needs the right to write the key, and all keys of the lease.
     pub fn commit_put(self, put: Put) -> Pending<Judged<Committed<PutReply>>> {
         self.commit(Command::Put(put), usize::MAX, pick_put)
@@ -69,6 +64,11 @@ impl OnBehalf<'_> {
         }
     }
 
+    /// Changes users and roles. Needs the role `root`. Replies with the store's revision.
+    pub fn change_access(self, change: AccessChange) -> Pending<Judged<Revision>> {
+        self.send(Command::ChangeAccess(Box::new(change)), revision)
+    }
+
     /// Needs the role `root`. Begins when it is polled.
     pub fn compact(self, upto: i64) -> Pending<Judged<Revision>> {
         self.send_delivered(upto, Command::Compact(upto))
@@ -77,16 +77,6 @@ impl OnBehalf<'_> {
     /// Needs the role `root`.
     pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
         self.send_delivered(upto.0, Command::Forget(range, upto.0))
-    }
-
-    /// Sends a command that compacts, once watches that are up to date have their events.
-    fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
-        let keyspace = self.keyspace.unowned();
-        let caller = self.caller;
-        Pending::new(async move {
-            keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
-            keyspace.on_behalf_of(caller).send(command, revision).await
-        })
     }
 
     /// Needs the role `root`.
@@ -117,6 +107,16 @@ impl OnBehalf<'_> {
         }
     }
 
+    /// Sends a command that compacts, once watches that are up to date have their events.
+    fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
+        let keyspace = self.keyspace.unowned();
+        let caller = self.caller;
+        Pending::new(async move {
+            keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
+            keyspace.on_behalf_of(caller).send(command, revision).await
+        })
+    }
+
     fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
         let committed = self.commit(command, usize::MAX, pick);
         Pending::new(async move {
@@ -138,6 +138,7 @@ impl OnBehalf<'_> {
         if early.is_ok() {
             return self.queue(command, effort_max, pick);
         }
+
         let keyspace = self.keyspace.unowned();
         let caller = self.caller;
         Pending::new(async move {

@@ -54,8 +54,8 @@ impl AgeCompactor {
 
         self.next_round = now + round;
         match self.compact(keyspace) {
-            Ok(is_done) => is_done.then(|| UpkeepEvent::Compacted(self.progress.clone())),
-            Err(Error::Stopped) => None,
+            Ok(true) => Some(UpkeepEvent::Compacted(self.progress.clone())),
+            Ok(false) | Err(Error::Stopped) => None,
             Err(error) => {
                 self.progress.fail(error.to_string());
                 Some(UpkeepEvent::CompactionFailed(self.progress.clone(), error))
@@ -68,12 +68,10 @@ impl AgeCompactor {
         let compacted = keyspace.status().compacted;
         let mut target = self.expired(keyspace)?;
         if self.settings.spares_watches {
-            // A watch may fall behind at any revision that the hub has not reached.
-            target = target.min(keyspace.inner.hub.reached());
-            target = keyspace.oldest_watched(compacted).map_or(target, |watched| watched.min(target));
+            target = target.min(oldest_needed_by_watches(keyspace, compacted));
         }
-        // The leader compacts. The others only sample, so that a new leader knows the ages of revisions.
-        if target <= compacted.max(Revision::FIRST) || !keyspace.keeps_time() || keyspace.now() < self.grace_end {
+
+        if target <= compacted.max(Revision::FIRST) || !self.may_compact(keyspace) {
             return Ok(false);
         }
 
@@ -96,4 +94,17 @@ impl AgeCompactor {
         let current = keyspace.revision();
         Ok(self.retention.expired(keyspace.now(), current, dated))
     }
+
+    /// In a cluster only the leader compacts. The other members still sample, so that a new leader knows the ages of
+    /// revisions.
+    fn may_compact(&self, keyspace: &Keyspace) -> bool {
+        keyspace.keeps_time() && keyspace.now() >= self.grace_end
+    }
+}
+
+/// The highest revision at which a compaction cancels no open watch.
+fn oldest_needed_by_watches(keyspace: &Keyspace, compacted: Revision) -> Revision {
+    // A synced watch may still fall behind at any revision that the hub has not reached.
+    let reached = keyspace.inner.hub.reached();
+    keyspace.oldest_watched(compacted).map_or(reached, |watched| watched.min(reached))
 }

@@ -27,36 +27,33 @@ const LOOK_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(25);
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFRAGMENT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The work of [automatic compaction](crate::KeyspaceBuilder::auto_compact) since the keyspace was opened.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct AutoCompactionStats {
-    /// Compactions of revisions that were older than the retention.
-    pub compactions: u64,
-    /// Compactions of a full store, regardless of the retention. A larger quota or volume avoids them.
-    pub early_compactions: u64,
-    /// Rewrites of the database file.
-    pub defragmentations: u64,
-    /// The error of the latest step that failed. Such a step is tried again later.
-    pub last_error: Option<Error>,
-}
-
-impl AutoCompactionStats {
-    fn count(&mut self, event: UpkeepEvent) {
-        match event {
-            UpkeepEvent::Compacted(_) => self.compactions += 1,
-            UpkeepEvent::CompactedEarly { .. } => self.early_compactions += 1,
-            UpkeepEvent::Defragmented(Ok(_), _) | UpkeepEvent::DefragmentedEarly(..) => self.defragmentations += 1,
-            UpkeepEvent::Swept(_) | UpkeepEvent::Defragmenting(..) => {}
-            UpkeepEvent::Defragmented(Err(Error::Stopped), _) => {}
-            UpkeepEvent::CompactionFailed(_, error)
-            | UpkeepEvent::EarlyCompactionFailed(error)
-            | UpkeepEvent::Defragmented(Err(error), _) => self.last_error = Some(error),
-        }
-    }
-}
-
 impl Keyspace {
+    fn spawn_upkeep(
+        &self,
+        settings: UpkeepSettings,
+        mut by_age: AgeCompactor,
+        report: impl Fn(UpkeepEvent) + Send + 'static,
+    ) -> Result<(), Error> {
+        let keyspace = self.unowned();
+        let mut for_space = SpaceCompactor::new(settings);
+        let mut defragmenter = Defragmenter::new(settings, self.now());
+        let run = move || {
+            while !keyspace.inner.shared.queue.is_ending() {
+                let events = [by_age.look(&keyspace), for_space.look(&keyspace), defragmenter.look(&keyspace)];
+                events.into_iter().flatten().for_each(&report);
+
+                let pause = keyspace.look_interval().min(settings.defragment_interval.unwrap_or(LOOK_INTERVAL));
+                std::thread::park_timeout(pause);
+            }
+        };
+
+        self.expect_compaction(settings.early != EarlyCompaction::Never);
+        let thread = open::spawn("compactor", &self.inner.shared, run, |_| ())?;
+        let earlier = lock(&self.inner.held).compactor.replace(thread);
+        assert!(earlier.is_none(), "a keyspace has one upkeep thread");
+        Ok(())
+    }
+
     /// The work of [automatic compaction](crate::KeyspaceBuilder::auto_compact); all zero if it is off.
     pub fn auto_compaction_stats(&self) -> AutoCompactionStats {
         lock(&self.inner.auto_compaction).clone()
@@ -77,7 +74,9 @@ impl Keyspace {
 
         // A program that runs only for a moment compacts too.
         let mut by_age = AgeCompactor::new(settings);
-        by_age.look(self).into_iter().for_each(&report);
+        if let Some(event) = by_age.look(self) {
+            report(event);
+        }
         self.spawn_upkeep(settings, by_age, report)
     }
 
@@ -93,32 +92,6 @@ impl Keyspace {
         report: impl Fn(UpkeepEvent) + Send + 'static,
     ) -> Result<(), Error> {
         self.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self), report)
-    }
-
-    fn spawn_upkeep(
-        &self,
-        settings: UpkeepSettings,
-        mut by_age: AgeCompactor,
-        report: impl Fn(UpkeepEvent) + Send + 'static,
-    ) -> Result<(), Error> {
-        let keyspace = self.unowned();
-        let mut for_space = SpaceCompactor::new(settings);
-        let mut defragmenter = Defragmenter::new(settings, self.now());
-        let run = move || {
-            while !keyspace.inner.shared.queue.is_ending() {
-                let events = [by_age.look(&keyspace), for_space.look(&keyspace), defragmenter.look(&keyspace)];
-                events.into_iter().flatten().for_each(&report);
-                std::thread::park_timeout(
-                    keyspace.look_interval().min(settings.defragment_interval.unwrap_or(LOOK_INTERVAL)),
-                );
-            }
-        };
-
-        self.expect_compaction(settings.early != EarlyCompaction::Never);
-        let thread = open::spawn("compactor", &self.inner.shared, run, |_| ())?;
-        let earlier = lock(&self.inner.held).compactor.replace(thread);
-        assert!(earlier.is_none(), "a keyspace has one upkeep thread");
-        Ok(())
     }
 
     fn look_interval(&self) -> Duration {
@@ -151,6 +124,35 @@ impl Keyspace {
             Ok(Some(_)) | Err(Error::Compacted { .. }) => Ok(()),
             Ok(None) => Err(Error::OutcomeUnknown),
             Err(error) => Err(error),
+        }
+    }
+}
+
+/// The work of [automatic compaction](crate::KeyspaceBuilder::auto_compact) since the keyspace was opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AutoCompactionStats {
+    /// Compactions of revisions that were older than the retention.
+    pub compactions: u64,
+    /// Compactions of a full store, regardless of the retention. A larger quota or volume avoids them.
+    pub early_compactions: u64,
+    /// Rewrites of the database file.
+    pub defragmentations: u64,
+    /// The error of the latest step that failed. Such a step is tried again later.
+    pub last_error: Option<Error>,
+}
+
+impl AutoCompactionStats {
+    fn count(&mut self, event: UpkeepEvent) {
+        match event {
+            UpkeepEvent::Compacted(_) => self.compactions += 1,
+            UpkeepEvent::CompactedEarly { .. } => self.early_compactions += 1,
+            UpkeepEvent::Defragmented(Ok(_), _) | UpkeepEvent::DefragmentedEarly(..) => self.defragmentations += 1,
+            UpkeepEvent::Swept(_) | UpkeepEvent::Defragmenting(..) => {}
+            UpkeepEvent::Defragmented(Err(Error::Stopped), _) => {}
+            UpkeepEvent::CompactionFailed(_, error)
+            | UpkeepEvent::EarlyCompactionFailed(error)
+            | UpkeepEvent::Defragmented(Err(error), _) => self.last_error = Some(error),
         }
     }
 }
