@@ -1,4 +1,8 @@
-//! Retention: which history is kept, by age or by number of revisions.
+//! The retention of automatic compaction: which revisions stay readable, by age or by number.
+//!
+//! [`Retention`] only computes the revision to compact at. The caller passes in the time and the current revision, and
+//! compacts. The store's own compactor calls `expired` once per `round`. `sample` and `compacted` follow etcd's slower
+//! schedule, for programs that compact by themselves.
 
 use std::time::Duration;
 
@@ -6,25 +10,30 @@ use storage_types::Revision;
 
 use crate::ages::RevisionAges;
 
-/// The history to keep.
+/// The revisions that stay readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// Everything.
+    /// All revisions: nothing is compacted.
     KeepAll,
-    /// Versions written within this time, longer than zero.
+    /// The revisions of this last period, which must be longer than zero.
     Age(Duration),
-    /// So many revisions below the current one, at least one.
+    /// This many revisions below the current one; at least one.
     Revisions(i64),
 }
 
-/// Applies a policy to the time and the revision at each call of `sample`, on etcd's schedule.
+/// Proposes compactions under a policy, on etcd's schedule. Call `sample` once per `interval`.
 ///
-/// By age: the revision is sampled ten times per period, or per hour if the period is longer; the first proposal comes
-/// after one period, then one per period or hour, always the revision sampled one period ago. By number: one proposal
-/// every five minutes. A revision is proposed once, unless the proposal failed.
+/// | policy | first proposal | later proposals | proposed revision |
+/// |---|---|---|---|
+/// | by age | after one period | once per period, and at least hourly | the current one of a period ago |
+/// | by number | after five minutes | every five minutes | the current one, less that number |
+///
+/// By age, the revision is sampled ten times per period, and at least ten times per hour. A revision is proposed again
+/// only if its compaction has failed.
 #[derive(Debug)]
 pub struct Retention {
     policy: Policy,
+    /// The sampled revisions, with their times.
     ages: RevisionAges,
     /// When the next proposal is due.
     next: Duration,
@@ -42,7 +51,7 @@ const SAMPLES: u32 = 10;
 const ROUND_MIN: Duration = Duration::from_secs(1);
 
 impl Retention {
-    /// Starts at `now`, on any clock that does not go back.
+    /// Starts at `now`, which may come from any monotonic clock.
     pub fn new(policy: Policy, now: Duration) -> Retention {
         let first = match policy {
             Policy::KeepAll => Duration::ZERO,
@@ -52,10 +61,11 @@ impl Retention {
         Retention { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
     }
 
-    /// Records the current revision, and returns the newest one that is beyond the retention, or 0.
+    /// Records the current revision. Returns the newest revision that is older than the retention, or 0.
     ///
-    /// `dated` is that revision by the stored dates, which survive a restart. The samples count too, because dates never
-    /// go back: after one write under a clock that was ahead, they make no later revision old.
+    /// `dated` is that revision according to the times that the store has recorded, which survive a restart. The result
+    /// is the higher of `dated` and what the samples show. The samples are needed because recorded times never
+    /// decrease: after one write under a clock that was ahead, all later revisions look too young.
     #[doc(hidden)]
     pub fn expired(&mut self, now: Duration, current: Revision, dated: Option<Revision>) -> Revision {
         match self.policy {
@@ -68,13 +78,13 @@ impl Retention {
         }
     }
 
-    /// The interval at which the store's own compactor calls `expired`, and compacts; `None` if never.
+    /// How often the store's own compactor calls `expired` and compacts; `None` if never.
     #[doc(hidden)]
     pub fn round(&self) -> Option<Duration> {
         self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
     }
 
-    /// How often `sample` wants to be called; `None` if never.
+    /// How often to call `sample`; `None` if never.
     pub fn interval(&self) -> Option<Duration> {
         match self.policy {
             Policy::KeepAll => None,
@@ -90,8 +100,8 @@ impl Retention {
         if is_due { Some(target) } else { None }
     }
 
-    /// Records that `revision` is compacted, by the proposal or earlier, and schedules the next round. Do not call this
-    /// after a failure: the next sample then proposes again.
+    /// Records that `revision` is compacted, whether by this proposal or earlier, and schedules the next proposal. Do
+    /// not call this after a failure, so that the next `sample` proposes again.
     pub fn compacted(&mut self, revision: Revision, now: Duration) {
         self.done = self.done.max(revision);
         let pause = match self.policy {

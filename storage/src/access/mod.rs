@@ -1,8 +1,8 @@
-//! Users, roles and permissions, with etcd's rules.
+//! Users, roles and permissions (RBAC), with etcd's rules.
 //!
-//! They are part of the logged state, beside the keys. The methods of [`Keyspace`](super::Keyspace) act for its owner
-//! and check nothing. `Keyspace::on_behalf_of` writes for a [`Caller`]: the roles at
-//! the write's place in the log judge it. [`Access::rights`] judges reads. Passwords and tokens are the server's job.
+//! They are part of the logged state, beside the keys. The methods of [`Keyspace`](super::Keyspace) act for its owner,
+//! and check nothing. `Keyspace::on_behalf_of` writes for a [`Caller`], and checks each write against the roles at its
+//! position in the WAL. [`Access::rights`] authorizes reads. Passwords and tokens are the server's job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,13 @@
-//! One change of one key. The state machine makes changes, memory and database file keep them, and watches deliver
-//! them.
+//! A change: one version of one key, the unit of MVCC.
+//!
+//! `apply` makes changes, the memtables and the database file store them, and watches deliver them. Nothing is
+//! overwritten: a put adds a version, and a deletion adds a tombstone. The version triple of a put is:
+//!
+//! | etcd's field | here |
+//! |---|---|
+//! | `create_revision` | `create` |
+//! | `mod_revision` | `at.main` |
+//! | `version` | `version` |
 
 use bytes::Bytes;
 
@@ -9,11 +17,11 @@ use crate::api::types::{Revision, RevisionPair};
 /// A put or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// A put, with the key's numbers after it.
+    /// A put, with the key's state after it.
     Put {
         /// The revision of the put that created the key.
         create: Revision,
-        /// The key's version.
+        /// 1 for the put that creates the key, and one more for each later put. A deletion resets it.
         version: i64,
         /// The lease it is attached to; 0 if none.
         lease: i64,
@@ -24,12 +32,12 @@ pub enum ChangeKind {
     Tombstone,
 }
 
-/// A change of a key at its place in the total order.
+/// One version of a key, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The key.
     pub key: Bytes,
-    /// Its revision, and its number within that revision.
+    /// The revision of the change, and its index within that revision.
     pub at: RevisionPair,
     /// The put or the deletion.
     pub kind: ChangeKind,
@@ -61,7 +69,7 @@ impl Change {
         }
     }
 
-    /// The memory that the change takes until it is flushed, in bytes, with its share of the maps.
+    /// The memory that the change takes in a memtable, in bytes: its key, its value, and a fixed overhead.
     pub fn weight(&self) -> usize {
         self.data_bytes() + Change::OVERHEAD
     }
@@ -75,6 +83,6 @@ impl Change {
         self.key.len() + value
     }
 
-    /// Bookkeeping per change in `recent`, in bytes, rounded up.
+    /// The memory that a memtable needs for each change besides its key and value, in bytes, rounded up.
     pub(crate) const OVERHEAD: usize = 288;
 }

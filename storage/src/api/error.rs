@@ -1,28 +1,29 @@
-//! Everything that can go wrong, with the numbers that matter.
+//! The one error type of the store. Its variants include the numbers that explain them.
 
 use std::fmt;
 
 use crate::api::error_kind::ErrorKind;
 use crate::api::types::{LeaseId, Position, WatchId};
 
-/// Why a request was not carried out, or why the keyspace cannot go on.
+/// Why a request failed, or why the keyspace cannot continue.
 ///
-/// A refused request has written nothing. `OutcomeUnknown`, `Io` and `Corrupt` are final: the keyspace refuses all
-/// further writes, and published data stays readable. Only after a write that timed out, the keyspace goes on.
+/// Most variants refuse a request, which has then written nothing. The [final](Error::is_final) ones may end the
+/// keyspace: it refuses all further writes, and its published data stays readable. `OutcomeUnknown` after a timeout
+/// does not end it.
 ///
 /// Some variants stand for several causes. [`Error::kind`] tells them apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// A key is empty.
     KeyNotProvided,
-    /// A put that keeps the value or the lease met no key.
+    /// A put asks to keep the value or the lease of a key that does not exist.
     KeyNotFound,
-    /// A put that keeps the value carries one.
+    /// A put asks to keep the key's value, but also gives a value.
     ValueProvided,
-    /// A put that keeps the lease carries one.
+    /// A put asks to keep the key's lease, but also gives a lease.
     LeaseProvided,
-    /// A transaction's list is longer than the limit, or transactions are nested deeper than it allows. Or a
-    /// deletion does not fit; see [`Error::deletable_keys`].
+    /// A transaction has too many conditions or operations, or is nested too deep. Also a deletion whose keys do not
+    /// fit into memory; see [`Error::deletable_keys`].
     TooManyOps {
         /// The length of the longest list, or the depth; `usize::MAX` for a deletion.
         found: usize,
@@ -40,11 +41,12 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
-    /// The revision asked for was compacted away.
+    /// The requested revision is compacted.
     Compacted {
         /// The revision asked for.
         asked: i64,
-        /// The compacted revision: the lowest that can be read.
+        /// The lowest revision that can be read: the compacted revision. From a `HistoryView`, it is the oldest
+        /// retained revision.
         floor: i64,
     },
     /// The revision asked for does not exist yet.
@@ -65,22 +67,22 @@ pub enum Error {
         /// The largest TTL.
         limit: i64,
     },
-    /// A watch's range holds no key.
+    /// A watch's range is empty: its end is at or below its start.
     WatchRangeEmpty,
     /// The watch id is in use on the stream.
     WatchIdTaken(WatchId),
     /// A watch asks to start at a negative revision.
     WatchStartNegative(i64),
-    /// No room: the quota or the disk is full. Deletes and compaction still work.
+    /// The quota or the disk is full. Deletions and compaction still work.
     NoSpace,
-    /// The database file cannot be rewritten: the disk has no room for a second one. Nothing has changed.
+    /// A defragmentation needs space for a second database file, and the disk lacks it. Nothing has changed.
     NoRoomToShrink {
         /// The bytes that must be free.
         needed: u64,
-        /// The bytes that are.
+        /// The bytes that are free.
         free: u64,
     },
-    /// The database file could not be rewritten; it is unchanged.
+    /// A defragmentation failed. The database file is unchanged.
     ShrinkFailed {
         /// The cause.
         reason: String,
@@ -89,13 +91,13 @@ pub enum Error {
     CorruptAlarm,
     /// The queue of commands is full.
     TooManyRequests {
-        /// The commands that wait.
+        /// The number of queued commands.
         queued: usize,
     },
     /// The keyspace is stopping or stopped; the command was not begun.
     Stopped,
-    /// The command may or may not take effect: the log failed while it was being written, or the
-    /// [disk is stalled](crate::Keyspace::disk_stall).
+    /// The command may or may not take effect: the WAL failed while the command was being written, or the [disk is
+    /// stalled](crate::Keyspace::disk_stall).
     OutcomeUnknown,
     /// An input/output error that ends the keyspace.
     Io {
@@ -104,18 +106,18 @@ pub enum Error {
         /// The system's message.
         reason: String,
     },
-    /// The disk gave back something that was never written.
+    /// Stored data is corrupt: the disk returned bytes that were never written.
     Corrupt {
-        /// The file, or the table within it.
+        /// The location of the corruption: a file, or a table within it.
         place: String,
-        /// The damage, with offsets and numbers.
+        /// What is wrong, with offsets and numbers.
         reason: String,
     },
-    /// The log does not continue the database file.
+    /// The WAL does not continue where the database file ends.
     LogMismatch {
-        /// The position concerned.
+        /// The WAL position at which they disagree.
         position: Position,
-        /// The difference.
+        /// How they disagree.
         reason: String,
     },
 }
@@ -126,13 +128,13 @@ impl Error {
         Error::Io { doing: doing.into(), reason: error.to_string() }
     }
 
-    /// Damage at a place.
+    /// Corruption at the location `place`.
     pub fn corrupt(place: impl Into<String>, reason: impl Into<String>) -> Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
-    /// True if the keyspace may accept no other write after this error. It goes on if only the answer of a write could
-    /// not be read.
+    /// True if this error may have ended the keyspace, so that it accepts no more writes. It has not if a write only
+    /// timed out, or if only the reads of a write's reply failed.
     pub fn is_final(&self) -> bool {
         matches!(self, Error::OutcomeUnknown | Error::Io { .. } | Error::Corrupt { .. } | Error::LogMismatch { .. })
     }
@@ -142,9 +144,9 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::KeyNotProvided => write!(f, "a key is empty"),
-            Error::KeyNotFound => write!(f, "a put that keeps the value or the lease met no key"),
-            Error::ValueProvided => write!(f, "a put that keeps the value carries one"),
-            Error::LeaseProvided => write!(f, "a put that keeps the lease carries one"),
+            Error::KeyNotFound => write!(f, "a put keeps the value or the lease of a key that does not exist"),
+            Error::ValueProvided => write!(f, "a put keeps the key's value, but also gives a value"),
+            Error::LeaseProvided => write!(f, "a put keeps the key's lease, but also gives a lease"),
             Error::TooManyOps { limit, .. } if self.kind() == ErrorKind::DeletionTooLarge => {
                 write!(f, "too many keys to delete at once: only {limit} fit; delete them in smaller ranges")
             }
@@ -165,9 +167,9 @@ impl fmt::Display for Error {
             Error::LeaseNotFound(id) => write!(f, "lease {id} does not exist"),
             Error::LeaseExists(id) => write!(f, "lease {id} exists already"),
             Error::LeaseTtlTooLarge { ttl, limit } => write!(f, "lease TTL of {ttl} s, {limit} s allowed"),
-            Error::WatchRangeEmpty => write!(f, "the range of a watch holds no key"),
+            Error::WatchRangeEmpty => write!(f, "the range of a watch is empty"),
             Error::WatchIdTaken(id) => write!(f, "watch id {id} is in use on this stream"),
-            Error::WatchStartNegative(start) => write!(f, "a watch asks to start at revision {start}"),
+            Error::WatchStartNegative(start) => write!(f, "a watch cannot start at the negative revision {start}"),
             Error::NoSpace => write!(f, "no space left for more data"),
             Error::NoRoomToShrink { needed, free } => {
                 write!(f, "no room to rewrite the database file: {needed} bytes needed, {free} free")

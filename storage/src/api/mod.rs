@@ -1,4 +1,6 @@
 //! Requests, replies, errors and options: plain data.
+//!
+//! `env.rs` defines the clock and the source of random numbers. No other file of the crate reads the system's clock.
 
 pub(crate) mod change;
 mod constructors;

@@ -1,4 +1,7 @@
-//! Requests to a keyspace: keys, ranges and operations.
+//! Requests to a keyspace: keys, ranges, puts, deletions and transactions.
+//!
+//! They mirror etcd's messages, with enums for its flags and special values. Writes are serialized into the WAL, so the
+//! order of fields and variants is part of the stored format.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -28,7 +31,7 @@ impl Key {
 pub enum RangeEnd {
     /// The range is the start key alone.
     SingleKey,
-    /// Up to this key, which is not part of it. At or below the start: the range is empty.
+    /// The range ends before this key. It is empty if this key is at or below its start.
     Before(Bytes),
     /// No end: every key from the start on.
     Open,
@@ -49,7 +52,7 @@ impl KeyRange {
         KeyRange { start: key, end: RangeEnd::SingleKey }
     }
 
-    /// The range as the etcd API spells it: an empty `end` means one key, a single zero byte no end.
+    /// A range from etcd's `key` and `range_end`. An empty `end` means a single key. A single zero byte means no end.
     pub fn from_wire(start: Key, end: Bytes) -> KeyRange {
         let end = match end.as_ref() {
             [] => RangeEnd::SingleKey,
@@ -71,7 +74,7 @@ impl KeyRange {
         KeyRange { start: prefix, end: RangeEnd::Open }
     }
 
-    /// Every key there is, from the single zero byte on.
+    /// All keys. The range starts at the smallest key, a single zero byte.
     pub fn all() -> KeyRange {
         KeyRange { start: Key(Bytes::from_static(&[0])), end: RangeEnd::Open }
     }
@@ -98,14 +101,14 @@ pub enum At {
     /// The current revision.
     #[default]
     Latest,
-    /// This revision, compared as it is with the compacted and the current one.
+    /// Exactly this revision. Unlike in etcd's API, 0 does not mean the current revision.
     Revision(i64),
 }
 
 /// How results are ordered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SortOrder {
-    /// Not asked for: ascending, and the limit is applied before sorting.
+    /// No order was requested. The limit is applied in key order, and the remaining keys are then sorted ascending.
     #[default]
     None,
     /// Ascending.
@@ -162,7 +165,7 @@ pub struct RangeRequest {
     pub range: KeyRange,
     /// The revision to read at.
     pub at: At,
-    /// At most so many keys; 0 or less means all.
+    /// The most keys to return; 0 or less means all.
     pub limit: i64,
     /// The order.
     pub order: SortOrder,
@@ -188,29 +191,29 @@ impl RangeRequest {
         }
     }
 
-    /// True if the reply's count includes keys that the request would not otherwise read.
+    /// True if the reply's count may include keys that the reply does not return. Counting them is extra work.
     pub(crate) fn counts_unread_keys(&self) -> bool {
         self.limit > 0 || self.content == Content::CountOnly
     }
 }
 
-/// The value that a put leaves.
+/// The value of the key after a put.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PutValue {
-    /// This one.
+    /// This value.
     Set(Bytes),
-    /// The one that the key has; the key must exist.
+    /// The key's current value (`ignore_value`). The key must exist.
     Keep,
 }
 
-/// The lease that a put leaves the key attached to.
+/// The lease of the key after a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PutLease {
-    /// None: the key is detached.
+    /// No lease. The key is detached from the lease that it had.
     Detach,
-    /// This one, which must exist.
+    /// This lease, which must exist.
     Attach(LeaseId),
-    /// The one that the key has; the key must exist.
+    /// The key's current lease (`ignore_lease`). The key must exist.
     Keep,
 }
 
@@ -250,7 +253,7 @@ pub enum CompareTarget {
     Value(Bytes),
     /// The lease id.
     Lease(i64),
-    /// A target this version does not know: both sides count as equal.
+    /// A target that this release does not know. As in etcd, both sides count as equal.
     Unknown,
 }
 
@@ -265,7 +268,7 @@ pub enum CompareResult {
     Less,
     /// Not equal.
     NotEqual,
-    /// A result this version does not know: always true.
+    /// A relation that this release does not know. As in etcd, it is always true.
     Unknown,
 }
 
@@ -289,35 +292,35 @@ pub enum Op {
     Put(Put),
     /// A deletion.
     DeleteRange(DeleteRange),
-    /// A transaction within.
+    /// A nested transaction.
     Txn(Txn),
 }
 
 /// Runs the success list if all conditions are true, otherwise the failure list. Atomic, at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Txn {
-    /// The conditions; none means true.
+    /// The conditions. An empty list is true.
     pub compares: Vec<Compare>,
     /// Operations if all conditions are true.
     pub success: Vec<Op>,
-    /// Operations if one is false.
+    /// Operations if any condition is false.
     pub failure: Vec<Op>,
 }
 
 /// The longest TTL, in seconds: about 285 years.
 pub const LEASE_TTL_MAX_SECONDS: i64 = 9_000_000_000;
 
-/// Which alarm.
+/// The kind of an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AlarmKind {
-    /// No room for more data.
+    /// The quota or the disk is full.
     NoSpace,
-    /// Data is damaged.
+    /// Stored data is corrupt.
     Corrupt,
 }
 
 impl Txn {
-    /// How deep transactions may be nested, the outermost included: any thread must be able to replay them.
+    /// The deepest nesting of transactions, counting the outermost. It bounds the stack that applying one needs.
     pub const NESTING_MAX: usize = 512;
 
     /// Errors: `TooManyOps` if transactions are nested deeper than `NESTING_MAX`.
@@ -346,12 +349,12 @@ impl Txn {
         })
     }
 
-    /// True if both branches hold only reads: such a transaction needs no log.
+    /// True if both branches contain only ranges. Such a transaction is not written to the WAL.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Range(_)))
     }
 
-    /// True if a branch, taken or not, holds a put at any depth.
+    /// True if either branch contains a put, at any depth.
     pub fn puts_anything(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
             Op::Put(_) => true,

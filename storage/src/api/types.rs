@@ -1,4 +1,4 @@
-//! One type for every number: revisions, positions, identities, digests.
+//! A type for each kind of number, so that revisions, WAL positions and ids cannot be mixed up.
 
 use std::fmt;
 
@@ -24,23 +24,24 @@ number!(
     LeaseId(i64), "{:016x}"
 );
 number!(
-    /// The place of a frame in a log: 1 for the first frame, one more per frame.
+    /// The position of a frame in the WAL: 1 for the first frame, one more per frame. It is no revision: a frame
+    /// contains any number of commands, and each may make a revision.
     Position(u64), "{}"
 );
 number!(
-    /// Which log a frame belongs to.
+    /// The id of a WAL. It shows whether a frame belongs to that WAL.
     LogId(u64), "{:016x}"
 );
 number!(
-    /// A member of the cluster: who writes frames, who raised an alarm.
+    /// The id of a member of a cluster, as the writer of a frame or the source of an alarm.
     MemberId(u64), "{:016x}"
 );
 number!(
-    /// One process's claim to write as a member, random per process.
+    /// A random id of the process that writes for a member. It changes with each start.
     WriterId(u64), "{:016x}"
 );
 number!(
-    /// A watch on a stream; negative ids are allowed except -1.
+    /// The id of a watch on its stream. It may be negative, but not -1.
     WatchId(i64), "{}"
 );
 
@@ -51,12 +52,13 @@ impl Position {
     }
 }
 
-/// A change's place in the total order: its revision and its number within that revision.
+/// Identifies one change, as etcd's main and sub revision do. All changes of a request share the main revision. The
+/// order of these pairs is the order of all changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RevisionPair {
     /// The main revision.
     pub main: Revision,
-    /// 0 for the first change of the revision.
+    /// The index of the change within its revision, from 0.
     pub sub: i64,
 }
 
@@ -64,18 +66,18 @@ impl RevisionPair {
     /// Above every change.
     pub const MAX: RevisionPair = RevisionPair { main: Revision(i64::MAX), sub: i64::MAX };
 
-    /// The last possible change of `main`.
+    /// The highest pair of the revision `main`. A read at this pair sees all changes of that revision.
     pub fn last_of(main: Revision) -> RevisionPair {
         RevisionPair { main, sub: i64::MAX }
     }
 }
 
-/// The hash chain over frames up to and including one: equal digests mean equal history.
+/// A hash chain over all frames up to a position. Two logs with the same digest have the same frames up to there.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 16]);
 
 impl Digest {
-    /// The digest after `frame`, all of its bytes as the log holds them.
+    /// The digest after one more frame. `frame` is all of its bytes, as they are stored in the WAL.
     pub fn chain(self, frame: &[u8]) -> Digest {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.0);

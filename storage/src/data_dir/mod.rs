@@ -2,6 +2,12 @@
 //!
 //! [`Entry`] is the table of names, [`locate`] finds the folder with our files, and [`inspect`] says what it holds.
 //! [`Migration`], [`Nesting`], [`HandBack`] and [`Replacement`] move entries. Each can be cut off at any step and run again.
+//!
+//! A directory has one of two [layouts](Layout): our files lie in the directory itself, or in its folder `member/`.
+//!
+//! Each stored format is defined in one module, and has a number and tests that pin its bytes. A release refuses a
+//! newer number. Small marker files, such as `own-member` and `backup-line`, have no number. An older release may treat
+//! a marker that it cannot read as missing, so a marker whose format changes needs a new name.
 
 mod directory;
 mod diverged;

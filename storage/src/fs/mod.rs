@@ -1,4 +1,12 @@
 //! The file system. All access to a disk goes through these traits.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `real.rs` | [`RealFs`]. `system/` has Linux's own calls, and their fallback for macOS |
+//! | `sim/` | [`SimFs`], a simulated disk, and the crash test that cuts its power |
+//! | `deferred.rs` | keeps the repairs of a start in memory until the replay has succeeded |
+//! | `running_io.rs` | lists the calls that have not returned, so that the watchdog can name a stalled one |
+//! | `ballast.rs` | disk space that is reserved for a full volume |
 
 use std::fmt::Debug;
 use std::io;

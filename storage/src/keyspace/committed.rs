@@ -1,4 +1,8 @@
-//! Committed writes. Their callers read the missing parts of the answers, on threads that may block.
+//! A write that is committed, but whose reply still lacks its reads.
+//!
+//! A reply may include ranges and previous versions. The committer does not read them, because that would delay all
+//! other writes. It passes on the view in which it applied the command, and the caller reads them there, on a thread
+//! that may block.
 
 use std::fmt;
 
@@ -14,7 +18,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
-/// A request that was carried out. Its answer may lack ranges and previous versions, which `read` adds.
+/// A request that is durable and applied. Its reply may lack ranges and previous versions, which `read` adds.
 ///
 /// Until it is read or dropped, it pins old pages of the database file.
 #[must_use = "the answer is still to be read"]
@@ -25,13 +29,13 @@ pub struct Committed<T> {
 }
 
 impl<T> Committed<T> {
-    /// From the outcome of a command.
+    /// Wraps the committer's reply. Errors: that of the command.
     pub(super) fn new(settled: Result<Settled, Error>, pick: fn(Reply) -> Option<T>) -> Result<Committed<T>, Error> {
         let Settled { outcome, unread } = settled?;
         Ok(Committed { reply: outcome?, unread, pick })
     }
 
-    /// The revision that the write has made; the current one if nothing changed.
+    /// The revision of the write. If the write changed nothing, the store's revision at that moment.
     #[doc(hidden)]
     pub fn revision(&self) -> Option<Revision> {
         match &self.reply {
@@ -42,18 +46,18 @@ impl<T> Committed<T> {
         }
     }
 
-    /// True if the answer lacks nothing.
+    /// True if `read` has nothing to read.
     pub fn is_complete(&self) -> bool {
         self.unread.is_none()
     }
 
-    /// True if the answer lacks at most a few keys.
+    /// True if `read` has at most a few keys to read.
     pub fn is_short(&self) -> bool {
         self.unread.as_ref().is_none_or(|unread| unread.is_short())
     }
 
-    /// The whole answer. Blocks on the disk if parts are missing. Errors: the permit's, `Io`, `Corrupt`. The request
-    /// was carried out in any case.
+    /// Returns the whole reply. Blocks on the disk if parts are missing. Errors: those of `permit`, `Io`, `Corrupt`.
+    /// The write has taken effect even if this fails.
     pub fn read(mut self, permit: &dyn ReadPermit) -> Result<T, Error> {
         if let Some(unread) = self.unread {
             unread.read_into(&mut self.reply, permit)?;
@@ -63,12 +67,12 @@ impl<T> Committed<T> {
 }
 
 impl Committed<TxnReply> {
-    /// True if the conditions held. Reads nothing.
+    /// True if all conditions were true. Reads nothing.
     pub fn succeeded(&self) -> bool {
         matches!(&self.reply, Reply::Txn(reply) if reply.succeeded)
     }
 
-    /// The reply without its reads, which tells the branches that were taken.
+    /// The reply without its reads. It shows which branches were taken.
     #[doc(hidden)]
     pub fn outline(&self) -> Option<&TxnReply> {
         if let Reply::Txn(reply) = &self.reply { Some(reply) } else { None }

@@ -1,4 +1,12 @@
 //! Compaction: making old revisions unreadable, and waiting until their versions are deleted.
+//!
+//! A compaction has two phases:
+//! 1. `compact` logs a command like any write. Applying it only raises the compacted revision. From then on, reads and
+//!    watches below that revision fail with `Compacted`.
+//! 2. The maintenance thread later sweeps the database file (`base/write/sweep.rs`). It deletes the versions that no
+//!    read at or above the compacted revision can see, unless they stay as kept history.
+//!
+//! The crate `compaction` decides when to compact automatically. It deletes nothing.
 
 use std::sync::atomic::Ordering;
 
@@ -12,10 +20,11 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 
 impl Keyspace {
-    /// Makes revisions below `revision` unreadable. Replies with the store's revision. Errors: `Compacted`, `Future`.
+    /// Makes the revisions below `revision` unreadable, and replies with the store's revision. Errors: `Compacted`,
+    /// `Future`.
     ///
-    /// Waits until watches that are up to date have all events up to `revision`, so that compaction never deletes a
-    /// version that they need. Dropping the outcome does not cancel the compaction.
+    /// The compaction is queued only when the watches that are up to date have all their events up to `revision`, so it
+    /// never deletes a version that they need. Dropping the returned future does not cancel it.
     pub fn compact(&self, revision: i64) -> Pending<Revision> {
         let done = |reply| if let Reply::Done(revision, _) = reply { Some(revision) } else { None };
         let published = self.inner.shared.published().revision;
@@ -24,6 +33,7 @@ impl Keyspace {
             return self.send(Command::Compact(revision), done);
         }
 
+        // The hub queues the command when it reaches `needed`, whether or not the caller still waits.
         let keyspace = self.unowned();
         let (sender, queued) = oneshot::channel();
         let send = move || drop(sender.send(keyspace.send(Command::Compact(revision), done)));
@@ -34,8 +44,8 @@ impl Keyspace {
         })
     }
 
-    /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already.
-    /// Kept history stays. Blocks. Errors: `NoSpace`; the error that ended the keyspace.
+    /// Blocks until the sweep has deleted the compacted versions below `revision` from the database file. Kept history
+    /// stays. `revision` must be compacted already. Errors: `NoSpace`; the error that ended the keyspace.
     #[doc(hidden)]
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
@@ -45,6 +55,8 @@ impl Keyspace {
         shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
         let swept = shared.wait_for_base(|head| {
             let revision = revision.min(head.compacted);
+            // With kept history, the sweep passes versions without deleting them. Then it is enough that it has visited
+            // `revision`, and has no work left.
             let is_settled = !head.retention.sweep_is_due() && !head.retention_is_due(shared.clock.monotonic());
             if head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled) {
                 return Some(Ok(()));

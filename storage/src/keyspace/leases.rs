@@ -1,4 +1,7 @@
-//! The lease API: grant, keep alive, revoke, inspect.
+//! Leases: grant, keep alive, revoke, inspect.
+//!
+//! A grant and a revocation are commands in the WAL, like a put. Deadlines are in memory (`engine/lease_clock.rs`), so
+//! most renewals write nothing. When a deadline passes, the committer logs the expiry, which deletes the lease's keys.
 
 use std::time::Duration;
 
@@ -22,7 +25,7 @@ impl Keyspace {
         self.grant_by(id, ttl_seconds, |keyspace, grant| keyspace.send(grant, granted))
     }
 
-    /// Sends a grant, and sends it again while an invented id is taken.
+    /// Sends a grant through `send`. If the keyspace chose the id, and that id is taken, retries with another one.
     pub(super) fn grant_by<T: Send + 'static>(
         &self,
         id: Option<LeaseId>,
@@ -51,12 +54,14 @@ impl Keyspace {
         self.send(Command::LeaseRevoke(id), |reply| done(reply).map(|(revision, _)| revision))
     }
 
-    /// Renews a lease, once it is polled. Replies with its TTL in seconds; `None` if there is no such lease. Waits for
-    /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
-    /// first renewal, `TooManyRequests`, `OutcomeUnknown` if either has timed out on a stalled disk.
+    /// Renews a lease when the returned future is polled. Replies with the lease's TTL in seconds, or `None` if there
+    /// is no such lease. If the lease's expiry is under way, the reply waits for its outcome.
     ///
-    /// On a shared log only the member that keeps the time renews; others answer `OutcomeUnknown`. As in etcd, it may
-    /// renew a lease whose revocation it has not applied yet.
+    /// Errors arise if that expiry, or a renewal that must be logged, cannot be written: `NoSpace`, `TooManyRequests`,
+    /// and `OutcomeUnknown` after a timeout on a stalled disk.
+    ///
+    /// In a cluster only the leader renews; other members reply `OutcomeUnknown`. As in etcd, the leader may renew a
+    /// lease whose revocation it has not applied yet.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.unowned();
         Pending::new(async move {
@@ -95,7 +100,8 @@ impl Keyspace {
         })
     }
 
-    /// A lease's time and, if asked for, its keys; `None` if there is no such lease. Blocks on the disk.
+    /// A lease's granted and remaining TTL, and with `keys` its attached keys; `None` if there is no such lease. Blocks
+    /// on the disk.
     pub fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
         self.check_open()?;
         let shared = &self.inner.shared;
@@ -112,11 +118,13 @@ impl Keyspace {
         self.inner.shared.lease_clock.ids()
     }
 
-    /// Confirms the quorum before a renewal. A later term begins after the call, and gives the lease its whole TTL.
-    /// Waits for `apply` only at the start of a term, and for a lease that is unknown or overdue.
+    /// Confirms with a quorum that this member may renew the lease. Any later term then begins after this call, and its
+    /// leader gives the lease a whole TTL. Errors: `OutcomeUnknown` if this member does not keep the leases' time.
+    ///
+    /// It also waits for `apply` at the start of a term, and if the lease is unknown or overdue.
     async fn confirm_leadership(&self, id: LeaseId) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        // The waits must not count against the lease.
+        // Extended first, so that the lease does not expire during the waits below.
         let is_living = shared.lease_clock.extend(id, shared.clock.monotonic());
 
         if let Some(committed) = shared.sequencer.read_barrier().await?
@@ -127,8 +135,10 @@ impl Keyspace {
         if self.keeps_time() { Ok(()) } else { Err(Error::OutcomeUnknown) }
     }
 
-    /// Renews a living lease without asking the quorum, and answers its TTL. The caller must know that no later term
-    /// began more than its leader's `Colleagues::lease_grace` ago. Panics on a single node, and with checkpoints.
+    /// Renews a live lease without asking the quorum, and returns its TTL.
+    ///
+    /// A new leader adds `Colleagues::lease_grace` to every lease. So this is safe only if the caller knows that no
+    /// later term began longer ago than that. Panics on a single node, and if checkpoints are enabled.
     #[doc(hidden)]
     pub fn renew_lease_unconfirmed(&self, id: LeaseId) -> Option<i64> {
         let shared = &self.inner.shared;
@@ -137,15 +147,16 @@ impl Keyspace {
         Some(ttl)
     }
 
-    /// True if there is a lease.
+    /// True if any lease exists.
     #[doc(hidden)]
     pub fn has_leases(&self) -> bool {
         self.inner.shared.lease_clock.has_leases()
     }
 
-    /// Lets leases keep their remaining TTL when this member's leadership ends: from now on it logs every renewal.
-    /// Call this before the first renewal, and then [`Keyspace::checkpoint_leases`] again and again, with the returned
-    /// pause after each reply.
+    /// Lets leases keep their remaining TTL when this member's leadership ends. From now on, every renewal is logged.
+    ///
+    /// Call this before the first renewal. Then call [`Keyspace::checkpoint_leases`] in a loop, and wait for the
+    /// returned interval after each reply.
     #[doc(hidden)]
     pub fn enable_lease_checkpoints(&self) -> Duration {
         self.inner.shared.lease_clock.log_renewals();

@@ -1,4 +1,28 @@
-//! The keyspace: open it, write, read at a revision, watch, compact, close.
+//! [`Keyspace`], the public API of the MVCC store.
+//!
+//! Every write that changes a key makes a new revision, and keeps the key's older versions. A read sees the store at
+//! one revision, a watch delivers the changes in revision order, and a compaction gives up the revisions below a chosen
+//! one.
+//!
+//! The methods of `Keyspace` are spread over the files of this folder. The core calls lie on top:
+//!
+//! | file | contains |
+//! |---|---|
+//! | `writes.rs` | `put`, `delete_range`, `txn`; how a command reaches the committer's queue |
+//! | `reads.rs` | `range`, listings, read-only transactions |
+//! | `watches.rs` | `watch_stream`; `crate::watch` delivers its events |
+//! | `compaction.rs` | `compact`, `wait_swept` |
+//! | `leases.rs` | grant, keep-alive, revoke |
+//! | `pending.rs` | `Pending`, the future that every write returns |
+//! | `committed.rs` | `Committed`, a finished write whose reply still lacks its reads |
+//!
+//! | folder | contains |
+//! |---|---|
+//! | `lifecycle/` | opening, replaying the WAL, the monitor thread, closing |
+//! | `maintenance/` | status, metrics, flush, defragmentation, scrub, erasure, automatic compaction |
+//! | `kept_history/` | compacted versions that stay stored, and the times of revisions |
+//! | `library/` | scans, optimistic updates and transactions, single watches, renewing leases |
+//! | `server/` | what only a server calls: writes for a user, long lists, a member of a cluster |
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,10 +54,10 @@ pub(crate) mod server;
 mod watches;
 mod writes;
 
-/// An open keyspace; clones share it.
+/// An open keyspace. Clones are handles to the same keyspace.
 ///
-/// When the last clone is dropped, it stops at once: acknowledged writes stay, and queued ones may fail with `Stopped`.
-/// [`close`](Keyspace::close) finishes them first.
+/// When the last clone is dropped, the keyspace stops at once: acknowledged writes are durable, but queued writes may
+/// fail with `Stopped`. [`close`](Keyspace::close) finishes the queued writes first.
 #[derive(Clone)]
 pub struct Keyspace {
     pub(crate) inner: Arc<KeyspaceInner>,
@@ -45,27 +69,34 @@ pub struct Keyspace {
 struct KeyspaceOwner(Arc<KeyspaceInner>);
 
 pub(crate) struct KeyspaceInner {
+    /// The state that all threads of the keyspace share: the queue of commands, and the published revision.
     pub(crate) shared: Arc<Shared>,
+    /// Delivers published changes to the watches.
     pub(crate) hub: Arc<Hub>,
     pub(crate) entropy: Arc<dyn Entropy>,
     identity: Identity,
     opened: OpenReport,
+    /// The size limit for one write.
     command_bytes_max: AtomicUsize,
     held: Mutex<HeldParts>,
-    /// Set before the directory is released. From then on, somebody else may change the data.
+    /// Set before the directory's lock is released. From then on another process may change the files, so reads must
+    /// fail.
     is_closed: AtomicBool,
-    /// Later refusals are those of puts that `close` has found in the queue.
+    /// The number of puts that had been refused for lack of space when `close` was first called. If that number grows,
+    /// a put that was still queued has failed, and `close` reports it.
     refusals_at_close: OnceLock<usize>,
     timers: Arc<Timers>,
-    /// Times the pauses that a write waits for: the keyspace's clock, or the system's if that one is fixed.
+    /// Times the pauses that a write waits for. It is the keyspace's clock, unless that clock is fixed: such a pause
+    /// would never end, so the system's clock is used.
     pause_clock: Arc<dyn Clock>,
-    /// The unused `WritePermit`s.
+    /// The number of `WritePermit`s that are issued and not used yet.
     write_permits: AtomicUsize,
+    /// Lets optimistic updates that conflict on a key run one after the other.
     turns: Arc<KeyTurns>,
     auto_compaction: Mutex<AutoCompactionStats>,
 }
 
-/// Released by `close`.
+/// The threads and the locked directory, which are released when the keyspace ends.
 struct HeldParts {
     threads: Threads,
     compactor: Option<JoinHandle<()>>,
@@ -73,12 +104,12 @@ struct HeldParts {
 }
 
 impl Keyspace {
-    /// The current revision.
+    /// The current revision: that of the newest change that reads can see.
     pub fn revision(&self) -> Revision {
         self.inner.shared.published().revision
     }
 
-    /// Makes leases and timeouts look at the clock: for clocks that only move when told to.
+    /// Makes leases and timeouts read the clock again. Call it after advancing a manual clock.
     #[doc(hidden)]
     pub fn poke(&self) {
         self.inner.shared.queue.poke();
@@ -95,7 +126,8 @@ impl Keyspace {
         if self.inner.is_closed.load(Ordering::SeqCst) { Err(Error::Stopped) } else { Ok(()) }
     }
 
-    /// Runs a read. Errors: `Stopped` if the keyspace is closed, or if the read fails while it is being closed.
+    /// Runs a read. Errors: `Stopped` if the keyspace is closed. A read that fails because the keyspace was closed
+    /// during it also reports `Stopped`, instead of its own error.
     fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         self.check_open()?;
         read().or_else(|error| self.check_open().and(Err(error)))

@@ -9,14 +9,15 @@ use std::thread::Thread;
 
 use crate::api::error::Error;
 
-/// The outcome of a command: await it, or call `wait`. Dropping it does not cancel a queued write. A member of a
-/// cluster, however, gives a write up if it has waited a second and its outcome was dropped.
+/// The outcome of a command: await it, or call `wait`.
 ///
-/// A write fails with `OutcomeUnknown` after 7 seconds if the [disk is stalled](crate::Keyspace::disk_stall).
+/// A write is already queued when its call returns, and dropping the `Pending` does not cancel it. A member of a
+/// cluster is the exception: it abandons a write that has waited for a second, if its `Pending` was dropped. A
+/// keep-alive begins only when it is polled.
 ///
-/// Writes are queued when the call returns. A keep-alive begins when it is polled. A `Pending` does not keep the
-/// keyspace open.
-#[must_use = "without its outcome nobody knows whether the command was carried out"]
+/// A write fails with `OutcomeUnknown` after 7 seconds if the [disk is stalled](crate::Keyspace::disk_stall). A
+/// `Pending` does not keep the keyspace open.
+#[must_use = "only the outcome tells whether the command took effect"]
 pub struct Pending<T> {
     future: Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>,
 }
@@ -58,7 +59,8 @@ impl Wake for Unpark {
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut context = Context::from_waker(&waker);
-    // Within a task of tokio, its channels stop answering after 128 uses until the task yields, which it cannot do here.
+    // Within a tokio task, channels return `Pending` after 128 operations, until the task yields. This loop never
+    // yields to tokio, so that budget must be switched off.
     let mut future = pin!(tokio::task::coop::unconstrained(future));
     loop {
         match future.as_mut().poll(&mut context) {

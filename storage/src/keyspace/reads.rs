@@ -1,4 +1,11 @@
-//! The read API: whole ranges, incremental listings and read-only transactions.
+//! Ranges, listings and read-only transactions.
+//!
+//! A read takes a view: the current revision, both memtables (`recent`), and a read transaction of the database file.
+//! For each key, the newest version at or below the requested revision wins, and a tombstone hides the key. Later
+//! writes have higher revisions, so they cannot change the result. A read touches neither the WAL nor the committer's
+//! queue.
+//!
+//! `range` returns keys and values. `list` returns the keys, and reads their values when the caller takes them.
 
 use std::sync::Arc;
 
@@ -16,13 +23,13 @@ use crate::read::range::{RangeReader, Selected};
 use crate::read::tally::Question;
 
 impl Keyspace {
-    /// Reads a range; blocks on the disk. Errors: `Compacted`, `Future`.
+    /// Reads a range at the requested revision. Blocks on the disk. Errors: `Compacted`, `Future`.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
         self.range_with(request, &ToTheEnd)
     }
 
-    /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
-    /// `permit`.
+    /// Like `range`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
+    /// of `permit`.
     #[doc(hidden)]
     pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         self.while_open(|| self.select(request, permit)?.into_reply(permit))
@@ -35,18 +42,24 @@ impl Keyspace {
         self.list_with(request, &ToTheEnd)
     }
 
-    /// Reads a range like `list`, as long as `permit` lets it go on. Errors: `Compacted`, `Future`, those of `permit`.
+    /// Like `list`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
+    /// of `permit`.
     #[doc(hidden)]
     pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
         self.while_open(|| self.select(request, permit)).map(Listing::new)
     }
 
+    /// Selects the keys of a range, and counts the request in the metrics.
     fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         failpoint!(Read, Err);
         self.inner.shared.meters.ranges.add(1);
         self.select_unmetered(request, permit)
     }
 
+    /// Takes a view, and selects the keys of a range in it.
+    ///
+    /// A page of a list must report the number of keys in the whole range. `question` asks the cache in `read/tally.rs`
+    /// for that number. If the cache lacks it, the read counts the keys, and `settle` stores the result.
     fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         let (view, question) = self.inner.shared.view_for(request)?;
         let known = question.as_ref().and_then(Question::known);
@@ -58,6 +71,7 @@ impl Keyspace {
         selected
     }
 
+    /// A reader of `view` at the revision `at`.
     pub(super) fn reader<'a>(&'a self, view: &'a View, at: At, permit: &'a dyn ReadPermit) -> RangeReader<'a> {
         RangeReader {
             sources: &view.sources,
@@ -85,9 +99,9 @@ impl Keyspace {
         Ok(TxnReply { revision, succeeded, responses })
     }
 
-    /// Like `read_txn`, but calls `each` with a listing for every range, in order. `permit` and `each` can abort it
-    /// with an error. Returns the store's revision and whether the compares held. Errors: those of `read_txn`, of
-    /// `permit` and of `each`.
+    /// Like `read_txn`, but calls `each` with a listing for every range, in order. Returns the store's revision, and
+    /// whether the conditions were true. Errors: those of `read_txn`; an error of `permit` or `each` aborts the
+    /// transaction.
     ///
     /// # Panics
     ///
@@ -102,13 +116,14 @@ impl Keyspace {
         self.select_txn(txn, permit, &mut |selected| each(Listing::new(selected)))
     }
 
+    /// Evaluates the conditions, and selects the ranges of the chosen branch, all in one view.
     fn select_txn(
         &self,
         txn: &Txn,
         permit: &dyn ReadPermit,
         each: &mut dyn FnMut(Selected) -> Result<(), Error>,
     ) -> Result<(Revision, bool), Error> {
-        assert!(txn.is_read_only(), "a transaction of only reads was expected");
+        assert!(txn.is_read_only(), "a read-only transaction must contain only ranges");
         self.check_open()?;
 
         let shared = &self.inner.shared;
@@ -129,38 +144,41 @@ impl Keyspace {
         Ok((view.current, succeeded))
     }
 
-    /// The number of keys. The first call blocks on the disk to read them all; the count is then kept up to date. It is no range in the
-    /// metrics. Errors: `Io`, `Corrupt`.
+    /// The number of live keys. The first call blocks on the disk to count them; writes then keep the count up to date.
+    /// The metrics do not count this call as a range. Errors: `Io`, `Corrupt`.
     #[doc(hidden)]
     pub fn count_keys(&self) -> Result<i64, Error> {
         let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
         Ok(self.while_open(|| self.select_unmetered(&request, &ToTheEnd))?.count)
     }
 
-    /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
-    /// Errors: the error that ended the keyspace; `Stopped` if it is closed.
+    /// Waits until reads see every write that was acknowledged before this call, which makes the next read
+    /// linearizable. Only a member of a cluster has to wait. Errors: the error that ended the keyspace; `Stopped` if it
+    /// is closed.
     #[doc(hidden)]
     pub fn barrier(&self) -> Result<(), Error> {
         if self.inner.shared.sequencer.is_shared() {
             return self.caught_up().wait();
         }
-        // Without its directory the keyspace still has every write, and may be their last copy.
+        // A keyspace that has lost its directory still has every write, and may be their last copy. It stays readable.
         match self.inner.shared.failure() {
             Some(failure) if self.server().directory_loss().is_none() => Err(failure),
             _ => self.check_open(),
         }
     }
 
-    /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call
-    /// (one revision at least); empty when there are no more. Versions that compaction made unreachable may come along
-    /// while they are stored. For hashing and export. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    /// Reads the stored changes of the revisions `from..=upto`, in order, for hashing and export. One call returns
+    /// whole revisions of about `max_bytes` together, and at least one. The result is empty if no change is left.
+    ///
+    /// It may include compacted versions that are not deleted yet. Blocks on the disk. Errors: `Io`, `Corrupt`,
+    /// `Stopped`.
     #[doc(hidden)]
     pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.while_open(|| self.inner.shared.view().sources.changes(from, upto, max_bytes))
     }
 
-    /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions
-    /// included. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
+    /// The revision pair of the newest stored change of `key` at or below `revision`. That change may be a deletion, or
+    /// compacted. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
     #[doc(hidden)]
     pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
         let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;

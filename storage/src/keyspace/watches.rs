@@ -1,10 +1,14 @@
 //! Opens a stream of watches.
+//!
+//! A watch delivers every change of its keys from a start revision on, once and in revision order. `watch/stream.rs`
+//! has the calls of a stream, and `watch/hub.rs` shows why that order holds. The library's `Keyspace::watch`, in
+//! `library/single_watch.rs`, is a stream with one watch.
 
 use crate::keyspace::Keyspace;
 use crate::watch::WatchStream;
 
 impl Keyspace {
-    /// A new stream of watches.
+    /// Opens a stream without watches. [`WatchStream::create`] adds them.
     #[doc(hidden)]
     pub fn watch_stream(&self) -> WatchStream {
         WatchStream::open(&self.inner.hub, &self.inner.shared)

@@ -1,4 +1,9 @@
 //! Put, delete and transaction, and how a command is submitted to the committer.
+//!
+//! A write becomes a `Command` in the committer's queue, and the call returns a `Pending` at once. The committer
+//! appends the queued commands to the WAL as one frame, and fsyncs it (group commit). Then it applies them to the
+//! memtable, publishes the new revision, and replies. So a successful reply means that the write is durable, and that
+//! every later read sees it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,18 +24,20 @@ use crate::keyspace::committed::Committed;
 use crate::keyspace::pending::Pending;
 
 impl Keyspace {
-    /// Writes a key. Errors: `KeyNotFound`, `LeaseNotFound`, `NoSpace`.
+    /// Writes a new version of a key. Errors: `KeyNotFound`, `LeaseNotFound`, `NoSpace`.
     pub fn put(&self, put: Put) -> Pending<PutReply> {
         self.send(Command::Put(put), pick_put)
     }
 
-    /// Deletes a range. Errors: `TooManyOps` if its keys do not fit into [memory](crate::KeyspaceBuilder::deletion_bytes).
+    /// Deletes all keys of a range, at one revision. Errors: `TooManyOps` if those keys do not fit into
+    /// [memory](crate::KeyspaceBuilder::deletion_bytes).
     pub fn delete_range(&self, delete: DeleteRange) -> Pending<DeleteRangeReply> {
         self.send(Command::DeleteRange(delete), pick_deleted)
     }
 
-    /// Runs a transaction that may write. Errors: those of its operations, `DuplicateKey`, `TooManyOps` if it is nested
-    /// too deep; nothing is applied then.
+    /// Runs a transaction that may write. All of its changes get one revision.
+    ///
+    /// Errors, with nothing applied: those of its operations; `DuplicateKey`; `TooManyOps` if it is nested too deep.
     pub fn txn(&self, txn: Txn) -> Pending<TxnReply> {
         match check(&txn) {
             Ok(()) => self.send(Command::Txn(txn, None), pick_txn),
@@ -38,11 +45,15 @@ impl Keyspace {
         }
     }
 
-    /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
+    /// Queues a command, and returns its whole reply. `pick` takes the reply of the command's kind out of a `Reply`.
+    ///
+    /// The committer leaves ranges and previous versions unread. The returned future reads them, on the caller's
+    /// thread.
     pub(crate) fn send<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<T> {
         self.send_to(QueueSlot::IfFree, command, pick)
     }
 
+    /// Like `send`, but may use a slot in the queue that the caller has reserved.
     pub(super) fn send_to<T: Send + 'static>(
         &self,
         slot: QueueSlot,
@@ -55,6 +66,7 @@ impl Keyspace {
         }
     }
 
+    /// Queues a command, and leaves the reads of its reply to the caller. Its conditions may read `effort_max` keys.
     pub(super) fn submit(
         &self,
         command: Command,
@@ -63,7 +75,10 @@ impl Keyspace {
         self.submit_to(QueueSlot::IfFree, command, effort_max)
     }
 
-    /// Queues a command. The future fails with `OutcomeUnknown` at the timeout, or if the committer ends while it writes.
+    /// Queues a command. Every write of a caller passes through here.
+    ///
+    /// An error of this call means that the command was not queued. The future fails with `OutcomeUnknown` if the write
+    /// times out, or if the committer ends without a reply.
     fn submit_to(
         &self,
         slot: QueueSlot,
@@ -82,6 +97,7 @@ impl Keyspace {
         let called = Some(call.clone());
         shared.queue.push_to(slot, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
 
+        // Only a single node times its writes out here. The writes of a member wait for a quorum.
         let timeouts = if shared.sequencer.is_shared() { None } else { Some(Arc::clone(&shared.write_timeouts)) };
         Ok(async move {
             let settled = match timeouts {
@@ -102,16 +118,17 @@ impl Keyspace {
         }
     }
 
-    /// Raises the limit for one write from [`COMMAND_BYTES_MAX`](crate::apply::command::COMMAND_BYTES_MAX) to
-    /// `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
-    /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
+    /// Raises the size limit for one write to `bytes`, but not above [`LARGE_COMMAND_BYTES_MAX`]. The default limit is
+    /// `COMMAND_BYTES_MAX`. A write above the default gets a frame and a segment of its own, and other writes wait for
+    /// it.
     #[doc(hidden)]
     pub fn allow_commands_up_to(&self, bytes: usize) {
         self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
     }
 }
 
-/// The checks of a transaction that need no state. Errors: `TooManyOps` if it is nested too deep, `DuplicateKey`.
+/// Checks what can be checked of a transaction without reading the store. Errors: `TooManyOps` if it is nested too
+/// deep, `DuplicateKey`.
 pub(super) fn check(txn: &Txn) -> Result<(), Error> {
     txn.check_nesting()?;
     overlap::check(txn)

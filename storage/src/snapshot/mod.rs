@@ -1,4 +1,4 @@
-//! Saves and restores snapshots. A snapshot is etcd's database file for one revision, with a SHA-256 behind it.
+//! Saves and restores snapshots. A snapshot is etcd's database file (bbolt) at one revision, followed by a SHA-256.
 //!
 //! `bolt` has the pages of that file, `etcd` its buckets. `blocks` reads the snapshots of version 0.1.
 

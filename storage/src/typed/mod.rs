@@ -1,4 +1,6 @@
 //! Values of one type below a prefix, with their revisions. See [`Objects`].
+//!
+//! It is built on the public calls of the keyspace.
 
 mod compute;
 mod encoding;

@@ -1,4 +1,10 @@
-//! Catching up: watches that are behind read stored changes, one bounded step at a time.
+//! The catch-up: unsynced watches read stored changes until they are synced again.
+//!
+//! It runs on the client's thread, one bounded step at a time:
+//! 1. Cancel the watches whose next revision is compacted, and choose the revision to read from.
+//! 2. Without a lock, read whole revisions from there, but none above the hub's `reached`.
+//! 3. Under the hub's lock, queue the events and raise each watch's `next`. A watch with `next > reached` is synced,
+//!    and the hub delivers its next event.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,27 +19,28 @@ use crate::watch::mailbox::{MailboxInner, Watch};
 use crate::watch::stream::WatchStream;
 use crate::watch::{Event, REVISION_BYTES, STEP_BYTES, WatchMessage, WatchSpec};
 
-/// The bytes of a step's first read. Each further read is as large as all before it, because large previous versions
-/// may end the step after few changes.
+/// The size of a step's first read. Each further read is as large as the step so far. Reads begin small because large
+/// previous versions may fill the step after a few changes.
 const FIRST_READ_BYTES: usize = 4 << 10;
 
 impl WatchStream {
-    /// Reads one chunk of stored changes for the watches that are behind and queues it, however full the queue is: call
-    /// it when `take` has given nothing. A chunk is smaller than 4 MiB, or one revision. May block on the disk.
+    /// Reads one chunk of stored changes for the watches that are behind, and queues its events. A chunk is smaller
+    /// than 4 MiB, or is a single revision. It is queued even if the queue is full, so call this only when `take` has
+    /// returned nothing. May block on the disk.
     ///
-    /// Errors: `Corrupt` and `Io` of stored data.
+    /// Errors: `Corrupt` and `Io` from reading stored changes.
     pub fn catch_up(&self) -> Result<(), Error> {
         self.step(usize::MAX).map(drop)
     }
 
-    /// Like [`catch_up`](WatchStream::catch_up), but never holds a large revision in memory. Returns one
-    /// [`LargeRevision`] for each watch that has come to such a revision. That watch gets no further message until the
-    /// caller has read the revision and called [`LargeRevision::finish`].
+    /// Like [`catch_up`](WatchStream::catch_up), but never loads a large revision whole. Returns one [`LargeRevision`]
+    /// for each watch that has reached such a revision. That watch gets no further message until the caller has read
+    /// the revision in chunks, and has called [`LargeRevision::finish`].
     pub fn catch_up_in_pieces(&self) -> Result<Vec<LargeRevision>, Error> {
         self.step(REVISION_BYTES)
     }
 
-    /// One step. A revision that weighs `whole_bytes_max` is left to the caller.
+    /// Runs one step. A revision of `whole_bytes_max` or more is not loaded, but returned for the caller to read.
     fn step(&self, whole_bytes_max: usize) -> Result<Vec<LargeRevision>, Error> {
         failpoint!(CatchUp, Err);
         let reached = self.hub.reached();
@@ -52,8 +59,8 @@ impl WatchStream {
         Ok(large)
     }
 
-    /// Chooses a step's first revision and its watches. Holds one lock throughout, so that no watch with a compacted
-    /// next revision can join.
+    /// Chooses the step's first revision, and the watches that take part; `None` if no watch is behind. The mailbox
+    /// stays locked throughout, so that no watch with a compacted next revision can slip in.
     fn begin(&self, compacted: Revision) -> Option<(Revision, HashMap<WatchId, CatchUpReader>)> {
         let mut inner = self.mailbox.lock();
         self.end_compacted(&mut inner, compacted);
@@ -89,19 +96,20 @@ impl WatchStream {
         let mut rejoined = 0;
         let mut messages = Vec::new();
         for (id, watch) in inner.watches.iter_mut().filter(|(_, watch)| watch.behind) {
-            // Skips a new watch under the same id, and one that another thread has read for meanwhile.
+            // Skip a watch that took no part, was replaced under the same id, or was advanced by another thread.
             if readers.get(id).is_none_or(|reader| (reader.serial, reader.next) != (watch.serial, watch.next)) {
                 continue;
             }
 
             if let Some(events) = step.events.remove(id) {
                 watch.mark_active();
-                // A later chunk may hold events below the store's revision, so only the last one may carry it.
+                // The message names `step.upto`, not the store's revision: a later step may bring events between the
+                // two.
                 messages.push(WatchMessage::Events { id: *id, revision: step.upto, events: events.into() });
             }
             watch.next = watch.next.max(step.upto.next());
 
-            // The hub may have gone on meanwhile.
+            // The hub may have advanced during the read. Then the watch needs another step.
             if step.complete && watch.next > hub.reached {
                 watch.behind = false;
                 rejoined += 1;
@@ -131,8 +139,8 @@ impl WatchStream {
 }
 
 impl MailboxInner {
-    /// Alternates between the watch furthest behind and each watch in turn, so that a slow watch does not starve the
-    /// others. A step for the furthest one serves all watches that it passes.
+    /// The revision at which the next step begins. Odd steps begin at the watch that is furthest behind, and serve
+    /// every watch that they pass. Even steps take the watches round-robin, so that one slow watch starves no other.
     fn start_of_step(&mut self, readers: &HashMap<WatchId, CatchUpReader>) -> Option<Revision> {
         self.steps += 1;
         if self.steps % 2 == 1 {
@@ -144,6 +152,7 @@ impl MailboxInner {
         Some(reader.next)
     }
 
+    /// Copies the state of the unsynced watches, so that the step can read without a lock.
     fn readers(&self) -> HashMap<WatchId, CatchUpReader> {
         let behind = self.watches.iter().filter(|(_, watch)| watch.behind);
         let reader = |watch: &Watch| CatchUpReader { serial: watch.serial, next: watch.next, spec: watch.spec.clone() };
@@ -160,6 +169,7 @@ pub(super) struct CatchUpReader {
 }
 
 impl CatchUpReader {
+    /// True if the change is an event for this watch.
     pub(super) fn takes(&self, change: &Change) -> bool {
         change.at.main >= self.next && self.spec.range.contains(&change.key) && self.spec.passes(change)
     }
@@ -172,13 +182,13 @@ struct CatchUpStep {
     bytes: usize,
     /// The events are complete up to this revision.
     upto: Revision,
-    /// The step reached the hub's revision.
+    /// True if the step has read up to the revision that the hub had reached when the step began.
     complete: bool,
 }
 
 impl CatchUpStep {
-    /// Adds revisions until the step is full. Only its first one may be large. If that one weighs `whole_bytes_max`,
-    /// adds nothing and returns it.
+    /// Adds whole revisions up to `reached`, until the step is full. Only the first revision may exceed
+    /// `REVISION_BYTES`. If it does not fit into `whole_bytes_max` either, adds nothing and returns that revision.
     fn read(
         &mut self,
         view: &View,
@@ -196,7 +206,8 @@ impl CatchUpStep {
                 self.upto = reached;
             }
 
-            // The revision in which the read may have been cut never fits.
+            // The read stops at `cut_bytes`, even within a revision. So the revision that uses up those bytes may be
+            // incomplete, and must not be added.
             let mut unread_bytes = cut_bytes;
             for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
                 let is_first = self.bytes == 0;
@@ -213,7 +224,8 @@ impl CatchUpStep {
         Ok(None)
     }
 
-    /// Adds the changes of one revision. Returns false, and adds nothing, if they weigh more than `bytes_max`.
+    /// Adds the changes of one revision. Returns false, and adds nothing, if they and their previous versions take more
+    /// than `bytes_max`.
     fn add(
         &mut self,
         view: &View,

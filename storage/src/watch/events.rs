@@ -1,4 +1,7 @@
-//! The events of a revision. Each event is made once, and each list of events once for all watches that get the same.
+//! Turns the changes of one revision into events, which watches share.
+//!
+//! Thousands of watches may match one change. So each change becomes at most two events, with and without its previous
+//! version. Watches of the same key or range form a group, and those with the same options share one list of events.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -15,6 +18,7 @@ use crate::watch::{Event, REVISION_BYTES, WatchSpec, weight};
 /// All events of one revision.
 pub(super) struct RevisionEvents<'a> {
     changes: &'a [Arc<Change>],
+    /// The events made so far, one entry for each of `changes`.
     caches: Vec<EventCache>,
     /// The memory of the previous versions in `caches`.
     previous_bytes: usize,
@@ -35,8 +39,8 @@ impl<'a> RevisionEvents<'a> {
         RevisionEvents { changes, caches, previous_bytes, view, groups: groups(registry, changes) }
     }
 
-    /// The watches that wait for a change of this revision, each with the number of its group; those of a stream side
-    /// by side.
+    /// The watches that match a change of this revision, each with the index of its group. Sorted by stream, so that
+    /// the hub locks each stream once.
     pub(super) fn watchers(&self) -> Vec<(Watcher, usize)> {
         let mut watchers = Vec::new();
         for (number, group) in self.groups.iter().enumerate() {
@@ -46,7 +50,7 @@ impl<'a> RevisionEvents<'a> {
         watchers
     }
 
-    /// What a watch of the group gets.
+    /// The events for a watch of `group` with the options in `spec`. The first such watch makes the list.
     pub(super) fn delivery(&mut self, group: usize, spec: &WatchSpec) -> Result<&Delivery, Error> {
         let kind = usize::from(spec.no_put) | usize::from(spec.no_delete) << 1 | usize::from(spec.prev_kv) << 2;
         let Some(group) = self.groups.get_mut(group) else { return Ok(&Delivery::Nothing) };
@@ -85,7 +89,7 @@ pub(super) enum Delivery {
     Events(EventList),
     /// The filters leave out every change.
     Nothing,
-    /// The previous versions are too large to hold for all watches at once. The watch must catch up.
+    /// The revision's previous versions are too large for the hub's memory. The watch must read them in a catch-up.
     TooLarge,
 }
 
@@ -96,16 +100,16 @@ pub(super) struct EventList {
     pub(super) weight: usize,
 }
 
-/// The changes of a revision that one watched key or range holds.
+/// The watches of one key or range, with the changes that match it.
 struct EventGroup<'a> {
     watchers: &'a WatcherSet<Watcher>,
-    /// Numbers of changes, ascending.
+    /// Indexes into the revision's changes, ascending.
     changes: Vec<usize>,
     /// One list for each combination of `no_put`, `no_delete` and `prev_kv`; made when first asked for.
     lists: [Option<Delivery>; 8],
 }
 
-/// The watched keys and ranges that hold a change.
+/// One group for each watched key or range that contains a changed key.
 fn groups<'a>(registry: &'a WatcherRegistry, changes: &[Arc<Change>]) -> Vec<EventGroup<'a>> {
     let mut groups: Vec<EventGroup<'a>> = Vec::new();
     let mut known: HashMap<*const WatcherSet<Watcher>, usize> = HashMap::new();
@@ -123,7 +127,7 @@ fn groups<'a>(registry: &'a WatcherRegistry, changes: &[Arc<Change>]) -> Vec<Eve
     groups
 }
 
-/// The events of one change.
+/// The two events of one change. Each is made when a watch first needs it.
 #[derive(Debug, Default)]
 pub(super) struct EventCache {
     plain: Option<Arc<Event>>,
@@ -156,7 +160,8 @@ fn new_event(change: &Arc<Change>, prev: Option<Arc<Change>>) -> Arc<Event> {
     Arc::new(Event { change: change.clone(), prev, wire: OnceLock::new() })
 }
 
-/// The key at the revision before the change. `None` for a create, and if that revision is compacted.
+/// The version of the key at the revision before the change. `None` if the change creates the key, or if that revision
+/// is compacted.
 fn previous(sources: &Sources, compacted: Revision, change: &Change) -> Result<Option<Arc<Change>>, Error> {
     let main = Revision(change.at.main.0 - 1);
     if main < compacted || change.creates_key() {

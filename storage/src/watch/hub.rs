@@ -1,8 +1,19 @@
-//! The hub takes published changes in order and delivers each to the watches that wait for it. The committer does that
-//! itself for a small step (`small_step.rs`), and the hub's thread for all others.
+//! The hub delivers each published change to the synced watches that match it.
 //!
-//! The hub has a revision of its own: every event up to it is in the queues. A watch gets no event below its `next`. A
-//! watch that falls behind reads stored changes at its client's pace, and rejoins under the hub's lock.
+//! Two revisions keep the order. The hub's `reached` says that every event up to it is queued for the synced watches. A
+//! watch's `next` says that the watch takes no event below it.
+//!
+//! - **No event is reordered.** Each step begins at `reached + 1`, and takes whole revisions in order. Only one step
+//!   runs at a time (`viewing`), and each stream has one FIFO queue.
+//! - **No event is lost.** A step queues its events and raises `reached` under one lock of the hub. If a stream's queue
+//!   is full, the watch becomes unsynced (`behind`) with `next` at the revision that did not fit. It then reads the
+//!   stored changes from there (`catch_up.rs`), or is cancelled with `Compacted` if they are gone.
+//! - **No event is repeated.** The hub skips unsynced watches, and a catch-up reads only up to `reached`. A watch
+//!   becomes synced only under the hub's lock, and only if `next > reached`. A new watch follows the same rule
+//!   (`stream.rs`).
+//!
+//! The hub's thread runs `run`. For a small step, a server's committer calls `deliver_if_small` instead of waking it.
+//! Locks are taken in this order: `viewing`, `inner`, a mailbox.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,26 +38,29 @@ use crate::watch::{STEP_BYTES, small_step};
 /// All watches of a keyspace.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    /// Held while the hub has a view.
+    /// Locked for the whole of a step, which is as long as the hub has a view. So two steps never overlap.
     pub(crate) viewing: Mutex<()>,
-    /// Set by a server. The waker of a library's caller may wait for a write, so it must not run on the committer.
+    /// True if the committer may wake clients. Only a server sets it: the waker of a library's caller may wait for a
+    /// write, which would deadlock on the committer's thread.
     pub(crate) wakers_never_block: AtomicBool,
     inner: Mutex<HubInner>,
-    /// Streams that were dropped, for the next holder of the lock to forget.
+    /// Streams that were dropped. The next thread that locks `inner` removes them.
     closed: Mutex<Vec<Arc<Mailbox>>>,
-    /// `reached` and `ended`, readable without the lock.
+    /// A copy of `HubInner::reached` and `ended`, which can be read and awaited without the lock.
     reached: watch::Sender<(Revision, bool)>,
+    /// Compactions that wait until the hub has reached their revision.
     pub(crate) deferred: DeferredCalls,
+    /// The capacity of each stream's queue.
     queue_bytes: usize,
 }
 
 #[derive(Debug)]
 pub(super) struct HubInner {
-    /// Every event up to here is in the queues.
+    /// Every event up to this revision is queued for the synced watches.
     pub(super) reached: Revision,
     pub(super) registry: WatcherRegistry,
     pub(super) streams: HashMap<u64, Arc<Mailbox>>,
-    /// The streams whose request for progress waits, each with the revision that the hub must reach first.
+    /// The streams that have requested progress, each with the revision that the hub must reach before it answers.
     awaiting_progress: BTreeMap<u64, Revision>,
     next_stream: u64,
     ended: bool,
@@ -54,7 +68,7 @@ pub(super) struct HubInner {
 
 // Delivery.
 impl Hub {
-    /// Delivers published changes until `ended`.
+    /// The hub's thread: waits for a revision above `reached`, delivers one step, and repeats until `ended`.
     pub(crate) fn run(&self, shared: &Shared, ended: &dyn Fn() -> bool) {
         loop {
             let reached = self.reached();
@@ -68,7 +82,8 @@ impl Hub {
                 return self.end();
             }
 
-            // Held until the end after a failure, so that the committer cannot repeat a part of the step.
+            // After a failure this stays locked until the hub has ended. Otherwise the committer could deliver the
+            // step's first events again.
             let _viewing = lock(&self.viewing);
             if let Err(error) = self.deliver(shared) {
                 shared.fail(error);
@@ -77,7 +92,7 @@ impl Hub {
         }
     }
 
-    /// Delivers one step of published changes.
+    /// One step: reads the changes that follow `reached`, and delivers them.
     fn deliver(&self, shared: &Shared) -> Result<(), Error> {
         failpoint!(HubStep, Err);
         let view = shared.view();
@@ -97,7 +112,7 @@ impl Hub {
         self.deliver_changes(self.lock(), &changes, cached, &view)
     }
 
-    /// Delivers the whole revisions that follow the hub's.
+    /// Queues the events of `changes`, which are the whole revisions that follow `reached`, and then raises `reached`.
     fn deliver_changes(
         &self,
         inner: MutexGuard<'_, HubInner>,
@@ -105,12 +120,12 @@ impl Hub {
         mut cached: HashMap<RevisionPair, EventCache>,
         view: &View,
     ) -> Result<(), Error> {
-        // A step that failed may have delivered a part of its changes.
+        // The hub has ended after a failed step, which may have delivered some of these changes already.
         if inner.ended {
             return Ok(());
         }
 
-        // Revisions without a change can only come from a restore that jumped ahead.
+        // `changes` is empty only after a restore that raised the revision without a change.
         let last = changes.last().map_or(view.current, |change| change.at.main);
         let mut wakes = WakeList::default();
         for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
@@ -131,12 +146,15 @@ impl Hub {
         wakes.wake();
     }
 
+    /// Sets `reached`, and releases the calls that wait for it.
     fn advance(&self, inner: &mut HubInner, reached: Revision) {
         inner.reached = reached;
         self.deferred.advance(if inner.ended { Revision(i64::MAX) } else { reached });
         self.reached.send_replace((reached, inner.ended));
     }
 
+    /// Skips revisions that were compacted before the hub could deliver them. Every watch becomes unsynced. If it
+    /// needed one of those revisions, its catch-up cancels it with `Compacted`.
     fn skip_to(&self, compacted: Revision) {
         let mut inner = self.lock();
         let next = inner.reached.next();
@@ -144,8 +162,8 @@ impl Hub {
         self.advance(&mut inner, Revision(compacted.0 - 1));
     }
 
-    /// Delivers up to a published revision, if that takes less than waking the thread. Otherwise returns false, and the
-    /// thread must be woken.
+    /// Delivers up to the revision `published` on the committer's thread, if that is cheaper than waking the hub's
+    /// thread. Returns false if it is not, or if the hub is busy. The caller must then wake the hub's thread.
     pub(crate) fn deliver_if_small(&self, shared: &Shared, published: Revision) -> bool {
         let Ok(_no_step_under_way) = self.viewing.try_lock() else { return false };
         let Ok(mut inner) = self.inner.try_lock() else { return false };
@@ -170,7 +188,7 @@ impl Hub {
 }
 
 impl HubInner {
-    /// Delivers all changes of one revision: one message for each watch, and one lock for each stream.
+    /// Queues one revision's events: one message for each matching watch. Locks each stream once.
     pub(super) fn deliver_revision(
         &self,
         changes: &[Arc<Change>],
@@ -233,7 +251,7 @@ impl Hub {
         drop(reached.wait_for(|(reached, ended)| *ended || *reached >= revision).await);
     }
 
-    /// The counts of all streams.
+    /// The metrics of all streams together.
     pub(crate) fn watches(&self) -> Watches {
         // Cloned, so that counting delays no delivery.
         let streams: Vec<Arc<Mailbox>> = self.lock().streams.values().cloned().collect();
@@ -250,7 +268,7 @@ impl Hub {
         self.lock().registry.has_key(key)
     }
 
-    /// The lowest revision from `from` on that a watch has yet to read from stored data.
+    /// The lowest next revision of any unsynced watch, ignoring those below `from`.
     pub(crate) fn oldest_awaited(&self, from: Revision) -> Option<Revision> {
         let streams: Vec<Arc<Mailbox>> = self.lock().streams.values().cloned().collect();
         let oldest_of = |stream: &Arc<Mailbox>| {
@@ -272,7 +290,8 @@ impl Hub {
         mailbox
     }
 
-    /// Forgets a stream and its watches. It never waits for the hub: a waker that runs under its lock may drop a stream.
+    /// Removes a stream and its watches. It must not wait for the hub's lock: a waker that runs under that lock may
+    /// drop a stream.
     pub(super) fn close_stream(&self, mailbox: &Arc<Mailbox>) {
         lock(&self.closed).push(Arc::clone(mailbox));
         if let Ok(mut inner) = self.inner.try_lock() {
@@ -313,12 +332,16 @@ impl HubInner {
         }
     }
 
-    /// Answers the requests that waited for the hub's revision. It runs after each write, so it visits no other stream.
+    /// Answers the requests whose revision the hub has now reached. It runs after every step, so it visits only the
+    /// streams that have asked.
     fn settle_progress(&mut self) {
         self.awaiting_progress.retain(|number, wanted| {
             let is_due = *wanted <= self.reached;
             if is_due {
-                self.streams.get(number).expect("a closed stream awaits nothing").answer_progress(self.reached);
+                self.streams
+                    .get(number)
+                    .expect("closing a stream removes its progress request")
+                    .answer_progress(self.reached);
             }
             !is_due
         });

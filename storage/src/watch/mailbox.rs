@@ -1,4 +1,7 @@
 //! The mailbox of a stream: its watches, and a bounded queue of messages that the hub fills and the client empties.
+//!
+//! The hub never waits for a client, and never drops an event. If an event does not fit into the queue, its watch
+//! becomes unsynced at that revision, and reads the event from the store later.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
@@ -17,25 +20,29 @@ use crate::watch::{StartAt, WatchMessage, WatchSpec};
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) spec: WatchSpec,
-    /// The next revision to deliver; every event below it is in the queue, or was.
+    /// The watch takes no event below this revision. An unsynced watch continues to read here. The hub does not raise
+    /// it for a synced watch, until that watch falls behind.
     pub(super) next: Revision,
-    /// The watch reads stored changes; the hub passes it over.
+    /// True if the watch is unsynced: it reads stored changes, and the hub skips it.
     pub(super) behind: bool,
-    /// The next revision is compacted, or the keyspace ended. The watch gets no events; its id stays taken until it is
-    /// cancelled.
+    /// True if the watch's next revision is compacted, or the keyspace has ended. The watch gets no more events, but
+    /// its id stays taken until it is cancelled.
     pub(super) dead: bool,
-    /// An event was queued since the last tick.
+    /// True if an event was queued since the last `tick`.
     active: bool,
-    /// Differs from that of an earlier watch with the same id.
+    /// Distinguishes this watch from an earlier one with the same id.
     pub(super) serial: u64,
 }
 
 /// The queue of one stream, shared by hub and client.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
+    /// The key by which the hub finds this stream.
     pub(super) number: u64,
     inner: Mutex<MailboxInner>,
+    /// Wakes an async client.
     notify: Notify,
+    /// Wakes a client that blocks its thread.
     wake: CountedCondvar,
     limit_bytes: usize,
 }
@@ -46,13 +53,13 @@ pub(super) struct MailboxInner {
     queue: VecDeque<WatchMessage>,
     queued_bytes: usize,
     next_id: i64,
-    /// Watches that are behind.
+    /// The number of unsynced watches.
     pub(super) behind: usize,
-    /// Watches created so far.
+    /// The number of watches created so far, which is the newest `serial`.
     created: u64,
-    /// Steps of catching up so far.
+    /// The number of catch-up steps so far.
     pub(super) steps: u64,
-    /// The serial of the watch that the last round-robin step of catching up served.
+    /// The `serial` of the watch that the last round-robin step of the catch-up has served.
     pub(super) served: u64,
     pub(super) ended: bool,
 }
@@ -62,8 +69,10 @@ impl Mailbox {
         Mailbox { number, inner: Mutex::default(), notify: Notify::new(), wake: CountedCondvar::default(), limit_bytes }
     }
 
-    /// Queues one revision's events for watches of this stream. A watch falls behind instead if the queue is full, or
-    /// its events are too large. The caller wakes the client (`notify`).
+    /// Queues one revision's events for the synced watches among `watchers`, each given with the index of its group in
+    /// `revision_events`. A watch falls behind instead if the queue is full, or if its events are too large.
+    ///
+    /// The caller must wake an async client, with `notify`.
     pub(super) fn deliver(
         &self,
         revision: Revision,
@@ -109,7 +118,7 @@ impl Mailbox {
         inner.queue.drain(..).collect()
     }
 
-    /// Makes a watch read `revision` from stored changes, unless it starts later.
+    /// Makes a watch unsynced at `revision`, unless it starts later.
     pub(super) fn put_behind(&self, id: WatchId, revision: Revision) {
         let inner = &mut *self.lock();
         if let Some(watch) = inner.watches.get_mut(&id)
@@ -121,7 +130,7 @@ impl Mailbox {
         }
     }
 
-    /// Makes every watch read stored changes from `next` on.
+    /// Makes every synced watch unsynced at `next`.
     pub(super) fn all_behind(&self, next: Revision) {
         let inner = &mut *self.lock();
         for watch in inner.watches.values_mut() {
@@ -141,7 +150,7 @@ impl Mailbox {
         self.notify.notify_one();
     }
 
-    /// Queues a message and wakes the client. After the end nothing is queued.
+    /// Queues a message, even if the queue is full, and wakes the client. Does nothing once the stream has ended.
     pub(super) fn push(&self, inner: &mut MailboxInner, message: WatchMessage) {
         if inner.ended {
             return;
@@ -152,7 +161,7 @@ impl Mailbox {
         self.wake.notify_all();
     }
 
-    /// Threads that wait for messages.
+    /// The number of threads that wait for messages.
     #[cfg(test)]
     pub(crate) fn sleeping(&self) -> usize {
         self.wake.waiters()
@@ -169,7 +178,7 @@ impl Mailbox {
         work()
     }
 
-    /// The counts of this stream.
+    /// The metrics of this stream.
     pub(super) fn watches(&self) -> Watches {
         let inner = self.lock();
         Watches {
@@ -180,7 +189,7 @@ impl Mailbox {
         }
     }
 
-    /// True if the watch may be delivered to.
+    /// True if the watch exists, and the hub delivers to it.
     pub(super) fn is_synced(&self, id: WatchId) -> bool {
         self.lock().watches.get(&id).is_some_and(Watch::is_synced)
     }
@@ -194,7 +203,7 @@ impl Mailbox {
         }
     }
 
-    /// Leaves the message out if the queue is full: progress that arrives late has no use, and clients ask again.
+    /// Queues a progress message, unless the queue is full. Late progress is useless, and clients ask again.
     fn push_progress(&self, inner: &mut MailboxInner, id: Option<WatchId>, revision: Revision) {
         if inner.queue.is_empty() || inner.queued_bytes < self.limit_bytes {
             self.push(inner, WatchMessage::Progress { id, revision });
@@ -227,7 +236,7 @@ impl Mailbox {
         }
     }
 
-    /// The same, blocking the thread. False once the stream has ended and everything was taken.
+    /// Like `changed`, but blocks the thread. Returns false once the stream has ended and all messages are taken.
     pub(super) fn wait(&self) -> bool {
         let mut inner = self.lock();
         while inner.is_idle() {
@@ -239,6 +248,7 @@ impl Mailbox {
         true
     }
 
+    /// Queues `Ended` as the last message, and ends all watches.
     pub(super) fn end(&self) {
         let mut inner = self.lock();
         self.push(&mut inner, WatchMessage::Ended);
@@ -254,8 +264,7 @@ impl Watch {
         !self.behind && !self.dead
     }
 
-    /// True once the store has reached the revision that the watch asked to start at, and everything before `next` is
-    /// queued.
+    /// True if the hub has reached the watch's start, so that progress up to `reached` may be reported to it.
     fn started(&self, reached: Revision) -> bool {
         let asked = match self.spec.start {
             StartAt::Now => 0,
@@ -264,7 +273,7 @@ impl Watch {
         asked <= reached.0 && self.next <= reached.next()
     }
 
-    /// Reads stored changes from `next` on; true if the watch did not do so before.
+    /// Makes a synced watch unsynced, to read stored changes from `next` on. Returns false if it was not synced.
     fn fall_behind(&mut self, next: Revision) -> bool {
         if self.behind || self.dead {
             return false;
@@ -274,7 +283,7 @@ impl Watch {
         true
     }
 
-    /// An event was queued: periodic progress pauses for one period.
+    /// Records that an event was queued, so that the next `tick` sends no progress.
     pub(super) fn mark_active(&mut self) {
         self.active = true;
     }
@@ -288,6 +297,7 @@ impl MailboxInner {
         self.watches.insert(id, Watch { spec, next, behind, dead: false, active: false, serial: self.created });
     }
 
+    /// The next unused id. No id is chosen twice.
     pub(super) fn free_id(&mut self) -> WatchId {
         while self.watches.contains_key(&WatchId(self.next_id)) {
             self.next_id += 1;
@@ -301,6 +311,7 @@ impl MailboxInner {
         !self.queue.is_empty()
     }
 
+    /// True if the client has nothing to take, and nothing to catch up on.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.behind == 0
     }

@@ -1,4 +1,26 @@
-//! Watching: streams of events, in order, complete, resumable.
+//! Watches: every change of a range from a start revision on, exactly once and in revision order.
+//!
+//! As in etcd, a watch is synced or unsynced. The code calls an unsynced watch `behind`.
+//!
+//! - A **synced** watch gets its events from the hub, which takes the published changes in order and queues one message
+//!   per watch and revision. A write visits only the streams that have a matching watch, or that await progress.
+//! - An **unsynced** watch reads stored changes itself, at its client's pace, and then becomes synced again. A watch is
+//!   unsynced if it starts in the past, or if its stream's queue was full. So a slow client delays no writer.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `stream.rs` | the calls of a client: create, cancel, take messages |
+//! | `hub.rs` | delivery to synced watches, and why no event is lost, repeated or reordered |
+//! | `mailbox.rs` | the watches and the bounded queue of one stream |
+//! | `catch_up.rs` | the reads of unsynced watches |
+//! | `registry.rs`, `events.rs` | finding the watches of a key; making their events |
+//! | `small_step.rs` | the few events that a server's committer delivers itself, instead of the hub's thread |
+//! | `prev_kv.rs` | reading previous versions outside the hub's lock |
+//! | `bulk_revision.rs`, `large_revision.rs` | revisions that are too large for memory |
+//!
+//! Two limits bound the memory for one revision. The hub loads a revision whole only below 16 MiB. An unsynced watch
+//! reads a revision above 3,200 KiB in chunks, if its caller uses `catch_up_in_pieces`. The server does, and sends the
+//! chunks as fragments or as one message. `catch_up` and `recv` load any revision whole.
 
 use std::sync::{Arc, OnceLock};
 
@@ -30,10 +52,11 @@ pub(crate) use awaiting::Received;
 pub use large_revision::{LargeRevision, RevisionReader};
 pub use stream::WatchStream;
 
-/// A step of the hub or of catching up begins no further revision after so many bytes of changes and previous versions.
+/// The size of one step of the hub or of a catch-up. Once its changes and previous versions take this many bytes, the
+/// step begins no further revision.
 const STEP_BYTES: usize = 512 << 10;
-/// A revision whose events weigh more is large: it shares no step with others. An update of the largest value that etcd
-/// accepts by default is not large.
+/// A revision is large if its events take more memory than this. A catch-up reads it in a step of its own. The limit
+/// leaves space for an update of the largest value that etcd accepts by default, with its previous version.
 const REVISION_BYTES: usize = 3200 << 10;
 
 // An event weighs more than its encoding, so a message of several revisions fits the default limit of gRPC clients.
@@ -44,9 +67,10 @@ const _: () = assert!(STEP_BYTES + REVISION_BYTES < 4 << 20);
 pub struct Event {
     /// The change.
     pub change: Arc<Change>,
-    /// The key before the revision of the change; only for watches that ask for it, absent for a create.
+    /// The key's previous version. `None` if the watch did not ask for it, if the change creates the key, or if the
+    /// preceding revision is compacted.
     pub prev: Option<Arc<Change>>,
-    /// Room for the edge to keep the event's encoding, made once.
+    /// A cache in which the server keeps the encoded event, so that it is encoded once for all watches.
     pub wire: OnceLock<Bytes>,
 }
 
@@ -71,7 +95,7 @@ pub enum StartAt {
 pub struct WatchSpec {
     /// The keys.
     pub range: KeyRange,
-    /// From where.
+    /// The first revision to deliver.
     pub start: StartAt,
     /// Leave out puts.
     pub no_put: bool,
@@ -81,7 +105,7 @@ pub struct WatchSpec {
     pub prev_kv: bool,
     /// Take part in periodic progress (`WatchStream::tick`).
     pub progress_notify: bool,
-    /// The id; `None` lets the stream choose the lowest from 0 that is free.
+    /// The watch's id. With `None`, the stream chooses an unused one, counting up from 0.
     pub id: Option<WatchId>,
 }
 
@@ -99,39 +123,39 @@ impl WatchSpec {
         }
     }
 
-    /// True if the filters let the change through.
+    /// True unless `no_put` or `no_delete` filters the change out.
     pub(crate) fn passes(&self, change: &Change) -> bool {
         if change.is_tombstone() { !self.no_delete } else { !self.no_put }
     }
 }
 
-/// A message of a stream of watches; they come in order.
+/// A message of a stream of watches. A stream delivers its messages in order.
 #[derive(Clone, Debug)]
 pub enum WatchMessage {
-    /// A watch exists; its first message.
+    /// A watch was created. This is its first message.
     Created {
         /// Its id.
         id: WatchId,
         /// The store's revision.
         revision: Revision,
     },
-    /// A watch was refused; the stream goes on.
+    /// A watch was not created. The stream stays open.
     Refused {
         /// Why: `WatchRangeEmpty`, `WatchIdTaken` or `WatchStartNegative`.
         error: Error,
         /// The store's revision.
         revision: Revision,
     },
-    /// Changes, whole revisions, in order.
+    /// The events of one or more whole revisions, in order.
     Events {
         /// The watch.
         id: WatchId,
-        /// No change up to this revision follows for this watch.
+        /// The watch now has all its events up to this revision.
         revision: Revision,
-        /// The changes; one list for all watches that get the same.
+        /// The events. Watches that get the same events share this list.
         events: Arc<[Arc<Event>]>,
     },
-    /// No change up to this revision follows, for one watch or (`None`) for all of the stream.
+    /// All events up to this revision are delivered: for one watch, or with `id: None` for all watches of the stream.
     Progress {
         /// The watch.
         id: Option<WatchId>,
@@ -149,7 +173,7 @@ pub enum WatchMessage {
     Compacted {
         /// The watch.
         id: WatchId,
-        /// The lowest revision that can be watched from.
+        /// The compacted revision: the lowest at which a new watch can start.
         floor: Revision,
     },
     /// The keyspace ended; nothing follows.
@@ -157,7 +181,7 @@ pub enum WatchMessage {
 }
 
 impl WatchMessage {
-    /// The events in it.
+    /// The number of events in the message.
     pub(crate) fn events(&self) -> u64 {
         if let WatchMessage::Events { events, .. } = self { events.len() as u64 } else { 0 }
     }

@@ -1,4 +1,7 @@
-//! Finds the steps that the committer delivers itself: few changes for few watches, and nothing from the disk.
+//! Decides whether the committer delivers a step itself, which saves waking the hub's thread.
+//!
+//! All writes wait while the committer delivers. So a step is small only if it has few changes, makes few events, and
+//! needs nothing from the disk.
 
 use std::sync::Arc;
 
@@ -7,12 +10,12 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::engine::shared::View;
 use crate::watch::registry::WatcherRegistry;
 
-/// A larger frame is a sign of load. The hub's thread then works beside the committer.
+/// The most changes in a small step. More are a sign of load, under which the hub's thread should work in parallel.
 const CHANGES_MAX: usize = 8;
-/// The events of all watches together. Queueing so many takes about as long as waking a thread.
+/// The most events in a small step, for all watches together. Queueing them takes about as long as waking a thread.
 const EVENTS_MAX: usize = 32;
 
-/// All changes of the view after `reached`; `None` unless they are a small step.
+/// All changes of the view above `reached`, if they are a small step.
 pub(super) fn changes_after(reached: Revision, view: &View, registry: &WatcherRegistry) -> Option<Vec<Arc<Change>>> {
     let changes = {
         let active = view.sources.active.read();
@@ -21,6 +24,7 @@ pub(super) fn changes_after(reached: Revision, view: &View, registry: &WatcherRe
         active.changes.get(active.changes.len() - count..)?.to_vec()
     };
 
+    // Some of the changes may be in the frozen memtable, or already flushed.
     let is_whole =
         changes.first()?.at == RevisionPair { main: reached.next(), sub: 0 } && changes.last()?.at.main == view.current;
     if !is_whole || changes.len() > CHANGES_MAX || view.compacted > reached {

@@ -1,4 +1,7 @@
-//! A stream of watches, as callers use it.
+//! A stream of watches, as its client uses it: create and cancel watches, and take their messages.
+//!
+//! A client loops over three calls: `take` the queued messages; if there are none and `is_behind`, `catch_up`;
+//! otherwise wait until `changed`. `recv` is that loop.
 
 use std::sync::Arc;
 
@@ -22,10 +25,12 @@ impl WatchStream {
         WatchStream { mailbox: hub.open_stream(), hub: hub.clone(), shared: shared.clone() }
     }
 
-    /// Opens a watch; answered by `Created` or `Refused` on the stream, in the order of the calls.
+    /// Creates a watch. The stream answers with `Created` or `Refused`, in the order of the calls.
+    ///
+    /// The watch begins synced if the hub has yet to deliver its first revision. Otherwise it begins unsynced.
     pub fn create(&self, spec: WatchSpec) {
         let mut hub = self.hub.lock();
-        // Read under the hub's lock: nothing above `reached` is delivered between this and the registration.
+        // The hub is locked, so it delivers nothing between this read and the registration of the watch.
         let current = self.shared.published().revision;
         let mut inner = self.mailbox.lock();
         if inner.ended {
@@ -48,7 +53,7 @@ impl WatchStream {
         self.mailbox.push(&mut inner, WatchMessage::Created { id, revision: current });
     }
 
-    /// Ends a watch; answered by `Canceled` on the stream; an unknown id is ignored.
+    /// Cancels a watch. The stream answers with `Canceled`. An unknown id is ignored.
     pub fn cancel(&self, id: WatchId) {
         let mut hub = self.hub.lock();
         let revision = self.shared.published().revision;
@@ -60,16 +65,16 @@ impl WatchStream {
         }
     }
 
-    /// Asks for `Progress { id: None }`; not answered if a watch of the stream is behind or waits for a future
-    /// revision.
+    /// Asks for `Progress { id: None }`. There is no answer if the stream has no watch, if one of its watches is behind
+    /// or starts at a future revision, or if its queue is full.
     pub fn request_progress(&self) {
         let mut hub = self.hub.lock();
         let current = self.shared.published().revision;
         hub.request_progress(&self.mailbox, current);
     }
 
-    /// One period of `progress_notify` is over: each such watch that had no event since the last call and is not behind
-    /// gets a `Progress`.
+    /// Ends one period of `progress_notify`. Each watch with that option gets a `Progress`, unless it is behind or had
+    /// an event since the last call.
     pub fn tick(&self) {
         let hub = self.hub.lock();
         self.mailbox.tick(hub.reached);
@@ -83,27 +88,27 @@ impl WatchStream {
         taken
     }
 
-    /// True if a watch has to read stored changes: call `catch_up`.
+    /// True if a watch is unsynced. It gets no events until the caller runs `catch_up`.
     pub fn is_behind(&self) -> bool {
         self.mailbox.lock().behind > 0
     }
 
-    /// The revision up to which all events are taken; `None` if messages wait, or a watch is behind.
+    /// The revision up to which the client has taken all events; `None` if messages are queued, or a watch is behind.
     pub(crate) fn taken_up_to(&self) -> Option<Revision> {
         // Read first: the hub queues the events of a revision before it reaches that revision.
         let reached = self.hub.reached();
         if self.mailbox.lock().is_idle() { Some(reached) } else { None }
     }
 
-    /// Waits until `take` has something or `is_behind` is true; after `Ended` for ever.
+    /// Waits until `take` has a message, or `is_behind` is true. Once `Ended` is taken, it never returns.
     pub async fn changed(&self) {
         self.mailbox.changed().await;
     }
 
-    /// Waits for messages, catching up when needed; blocks the thread. For callers without a runtime.
+    /// Blocks the thread until there are messages, and catches up when needed. For callers without an async runtime.
     ///
-    /// Errors: after `Ended` the error that ended the keyspace, `Stopped` if it was closed; `Corrupt` and `Io` of
-    /// stored data.
+    /// Errors: `Corrupt` and `Io` from reading stored changes. After `Ended`, the error that ended the keyspace, or
+    /// `Stopped` if it was closed.
     pub fn recv(&self) -> Result<Vec<WatchMessage>, Error> {
         loop {
             let messages = self.take();
@@ -125,7 +130,7 @@ impl Drop for WatchStream {
     }
 }
 
-/// Why a watch is refused. The order is etcd's.
+/// The reason to refuse a watch, if there is one. The checks have etcd's order.
 fn refusal(spec: &WatchSpec, inner: &MailboxInner) -> Option<Error> {
     if let StartAt::Revision(start) = spec.start
         && start < 0

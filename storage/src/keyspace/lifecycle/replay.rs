@@ -1,8 +1,21 @@
-//! Replay applies the log's unflushed frames when a keyspace opens.
+//! Crash recovery: replays the WAL frames that the database file lacks.
 //!
-//! Each put needs the previous version of its key. Lookups in log order would read pages of base at random. So replay
-//! first looks up the keys of many frames in key order, which reads each page once. A long replay prepares the next
-//! frames while it applies the current ones.
+//! A write is acknowledged when its frame is fsynced in the WAL. It reaches the database file only with a later flush,
+//! which commits its rows and its WAL position in one redb transaction. So a crash before or during a flush leaves:
+//!
+//! | where | after the crash |
+//! |---|---|
+//! | database file | the state of the last completed flush, with the WAL position that this flush reached |
+//! | WAL | every acknowledged write after that position, and perhaps writes that got no reply |
+//! | memtables (`recent`) | nothing |
+//!
+//! Opening the WAL has already dropped a torn last frame, which was never acknowledged. Replay passes each frame after
+//! the flushed position to the same `State::apply` that the committer uses. `apply` is deterministic, so every change
+//! gets its former revision and version triple again, and the memtables are rebuilt.
+//!
+//! The rest of this file is for speed. Each put needs the previous version of its key, and lookups in WAL order would
+//! read pages at random. So each step first prefetches the keys of many frames in key order. A long replay prepares the
+//! next step on another thread.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -26,13 +39,15 @@ use crate::log::{Log, READ_BYTES, StoredFrame};
 use crate::read::{Known, Sources};
 use crate::recent::Bounds;
 
-/// If the first step is smaller, the replay is too short to need a read-ahead thread.
+/// A step below this size is applied without a read-ahead thread, because the replay is too short to gain from one.
 const AHEAD_BYTES_MIN: usize = 1 << 20;
-/// The most lookup threads, and the number of keys that justifies one.
+/// The most threads that prefetch the keys of one step.
 const PREFETCH_THREADS_MAX: usize = 4;
+/// The number of keys that justifies one such thread.
 const KEYS_PER_THREAD_MIN: usize = 1000;
 
-/// Applies all unflushed frames, and flushes when `recent` is full. Returns the number of frames.
+/// Applies all unflushed frames, and publishes the resulting state. Flushes only if the changes do not fit into memory.
+/// Returns the number of frames.
 pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds: Bounds) -> Result<u64, Error> {
     let mut replayed = 0;
     while let Some(step) = ReplayStep::next(shared, log, state.applied.position.next())? {
@@ -48,12 +63,12 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
     Ok(replayed)
 }
 
-/// Frames that are ready to be applied.
+/// Consecutive frames that are decoded, and ready to be applied.
 struct ReplayStep {
     frames: Vec<DecodedFrame>,
-    /// The versions in base of the keys that the frames put.
+    /// For each key that the frames put, its newest version in the database file.
     known: Arc<Known>,
-    /// The snapshot that `known` was read from.
+    /// The read transaction that `known` was read from.
     base: Arc<BaseReader>,
     /// The position after the last frame.
     end: Position,
@@ -61,7 +76,7 @@ struct ReplayStep {
 }
 
 impl ReplayStep {
-    /// The next frames of the log, if there are any.
+    /// Reads the frames from position `from` on, and prefetches their keys; `None` at the end of the WAL.
     fn next(shared: &Shared, log: &mut dyn Log, from: Position) -> Result<Option<ReplayStep>, Error> {
         let frames = log.read(from, small!(READ_BYTES, 1))?;
         let Some(last) = frames.last() else { return Ok(None) };
@@ -76,6 +91,7 @@ impl ReplayStep {
         Ok(Some(ReplayStep { frames, known, base, end, bytes }))
     }
 
+    /// Applies the frames in order, and returns their number.
     fn apply(self, shared: &Shared, state: &mut State, bounds: Bounds) -> Result<u64, Error> {
         for frame in &self.frames {
             flush_between_deletions(shared, state, frame, bounds)?;
@@ -100,6 +116,7 @@ impl ReplayStep {
     }
 }
 
+/// Applies one frame to the active memtable, as the committer did before the crash.
 fn apply(state: &mut State, sources: &Sources, decoded: &DecodedFrame) -> Result<(), Error> {
     let DecodedFrame { stored, frame, commands, len } = decoded;
     let digest = state.applied.digest.chain(&stored.bytes);
@@ -124,9 +141,10 @@ fn decoded(log: &dyn Log, stored: StoredFrame) -> Result<DecodedFrame, Error> {
     Ok(DecodedFrame { stored, frame, commands, len })
 }
 
-/// Freezes the full part and starts a new one. Memory holds two parts, as in normal operation, so a replay rarely
-/// flushes. A third part requires flushing the first. On a full disk all changes stay in memory, which has room for the
-/// whole log: a start must not need more disk space.
+/// Freezes the full memtable, and starts a new one.
+///
+/// As in normal operation, there are two memtables. So a replay flushes only if it needs a third, which is rare. If the
+/// disk is too full for that flush, the active memtable keeps growing instead: a start must not need disk space.
 fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     if let Some(frozen) = &sources.frozen {
@@ -145,7 +163,8 @@ fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Keeps two large deletions from being in memory together. The limit that admitted them allowed only one for certain.
+/// Flushes before the frame `next` if it deletes many keys, and memory is already over its bounds. Each large deletion
+/// was admitted because it fit into memory alone. Two of them may not fit together.
 fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, bounds: Bounds) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     let counter = DeletionCounter { sources: &sources, state };
@@ -161,7 +180,7 @@ fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, 
     Ok(())
 }
 
-/// Flushes all replayed changes. Errors: `NoSpace`; `Io`, `Corrupt`.
+/// Flushes all replayed changes. Errors: `NoSpace`, `Io`, `Corrupt`.
 pub(crate) fn flush_all(shared: &Shared, state: &State) -> Result<(), Error> {
     loop {
         let sources = shared.published().sources.clone();
@@ -178,7 +197,7 @@ pub(crate) fn flush_all(shared: &Shared, state: &State) -> Result<(), Error> {
     }
 }
 
-/// Applies all unflushed frames to the active part, and writes nothing.
+/// Applies all unflushed frames to the active memtable, and writes nothing to the disk.
 pub(crate) fn in_memory(state: &mut State, sources: &Sources, log: &mut dyn Log) -> Result<(), Error> {
     loop {
         let frames = log.read(state.applied.position.next(), READ_BYTES)?;
@@ -224,7 +243,7 @@ fn read_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &Sy
     }
 }
 
-/// Looks up in base the keys that the frames put.
+/// Reads from the database file the newest version of each key that the frames put. Key order reads each page once.
 fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Known, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {
@@ -259,6 +278,7 @@ fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Known
     })
 }
 
+/// Collects the keys that a transaction may put, in both branches and at any depth.
 fn put_keys<'a>(txn: &'a Txn, keys: &mut Vec<&'a Bytes>) {
     for op in txn.success.iter().chain(&txn.failure) {
         match op {

@@ -1,4 +1,7 @@
-//! A range result that reads its values on demand.
+//! The result of a range whose values are read on demand.
+//!
+//! A listing has the keys and their version triples. The server takes its values a chunk at a time, so a large reply
+//! never has all of them in memory.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,25 +16,27 @@ use crate::keyspace::Keyspace;
 use crate::read::FoundVersion;
 use crate::read::range::Selected;
 
-/// The keys of a range. Values are read when they are taken, so that they are never in memory all at once.
+/// The keys of a range. `take` reads their values.
 ///
-/// Until `release` it pins old pages of the database file. Call that before a long pause.
+/// It pins old pages of the database file until `release`. Call that before a long pause.
 pub struct Listing {
-    /// The store's revision when it was read.
+    /// The store's revision at the time of the read.
     pub revision: Revision,
-    /// True if the limit cut keys off.
+    /// True if the request's limit left keys out.
     pub more: bool,
     /// The number of keys in the range, regardless of limit and filters.
     pub count: i64,
+    /// The versions that are not taken yet.
     found: std::vec::IntoIter<FoundVersion>,
+    /// False if the request asked for keys only.
     values: bool,
-    /// The revision that it was read at.
+    /// The revision at which the keys were selected.
     at: Revision,
-    /// The snapshot of base at that time, until `release`.
+    /// The read transaction in which the keys were selected; `None` after `release`.
     base: Option<Arc<BaseReader>>,
 }
 
-/// A key of a listing, with its numbers.
+/// A key of a listing, with its version triple and its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// The key.
@@ -42,7 +47,7 @@ pub struct Entry<'a> {
     pub mod_revision: i64,
     /// 1 when created, one more per put.
     pub version: i64,
-    /// The length of the value that comes with it, in bytes; 0 where only keys were asked for.
+    /// The length of its value, in bytes; 0 if the request asked for keys only.
     pub value_len: usize,
     /// The lease it is attached to; 0 if none.
     pub lease: i64,
@@ -64,8 +69,9 @@ impl Listing {
         !self.values || self.found.as_slice().iter().all(|found| found.value_in_history().is_none())
     }
 
-    /// Takes the next entries, about `max_bytes` of keys and values, and at least one if any remain. Calls `each` for
-    /// every entry in order, with the stored chunks of its value. Blocks on the disk, unless `is_in_memory`.
+    /// Takes the next entries: about `max_bytes` of keys and values, and at least one entry if any remain. Calls `each`
+    /// for every entry in order, with the stored chunks of its value. Blocks on the disk, unless `is_in_memory`.
+    ///
     /// Errors, with nothing taken: `Io`, `Corrupt`; `Compacted` after `release`.
     pub fn take(
         &mut self,
@@ -80,6 +86,7 @@ impl Listing {
         let next = self.next(max_bytes);
         let taken = next.len();
 
+        // All reads and checks come before the first call of `each`, so that an error takes nothing.
         let mut on_disk = Vec::new();
         if self.values {
             on_disk.extend(next.iter().filter_map(FoundVersion::value_in_history));
@@ -111,6 +118,7 @@ impl Listing {
         Ok(())
     }
 
+    /// The next versions that fit into `max_bytes`, and at least one.
     fn next(&self, max_bytes: usize) -> &[FoundVersion] {
         let mut bytes = 0_usize;
         let fits = |entry: &Entry<'_>| {

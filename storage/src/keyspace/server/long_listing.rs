@@ -1,4 +1,8 @@
-//! A list of any length in bounded memory: its first keys, and the position from which the others are read again.
+//! Reads a list of any length in bounded memory.
+//!
+//! A gRPC message begins with its length, so the server must see all keys before it sends the first. A list without a
+//! limit therefore keeps only a window of its first keys, and scans the others twice: once for the length of the reply,
+//! and again, window by window, while the reply is sent. Both scans read at the same revision.
 
 use std::fmt;
 
@@ -11,12 +15,13 @@ use crate::keyspace::server::listing::{Entry, Listing};
 use crate::read::range::{RangeReader, Selected, lists_whole_range};
 use crate::read::{FoundVersion, Sources};
 
-/// The most memory for the keys of a later listing, in bytes. More would save no work.
+/// The most memory for the keys of each window after the first, in bytes. Only a larger first window saves work.
 const LATER_BYTES_MAX: usize = 4 << 20;
 
-/// The keys of a range that follow a [`Listing`]. They are not in memory: `next` reads a few MiB of them at a time.
+/// The keys of a range that follow its first [`Listing`]. They are not in memory: `next` reads a few MiB of them at a
+/// time.
 ///
-/// Until `release` it pins old pages of the database file, and the changes that were in memory. Call that before a long
+/// It pins old pages of the database file, and the memtables of its view, until `release`. Call that before a long
 /// pause.
 pub struct ListingRest {
     /// The keys that are not read yet; `None` after the last.
@@ -38,10 +43,11 @@ struct WholeList {
 }
 
 impl Keyspace {
-    /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The listing has the first
-    /// keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them again.
+    /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The returned listing has the
+    /// first keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them
+    /// again.
     ///
-    /// A request with a limit, a filter or another order than that of the keys gets all its keys in the listing.
+    /// A request with a limit, a filter, or an order other than ascending keys gets all its keys in the listing.
     /// Errors: `Compacted`, `Future`, those of `permit`.
     #[doc(hidden)]
     pub fn list_long(
@@ -95,7 +101,7 @@ impl ListingRest {
         };
 
         let WholeList { at, revision, .. } = self.whole;
-        // No permit: the first listing has asked for the memory of a window.
+        // No permit is needed: the first listing has already reserved the memory of one window.
         let reader =
             RangeReader { sources: &sources, at, current: revision, counts: None, known: None, permit: &ToTheEnd };
         let (found, rest) = reader.window(range, self.window_bytes)?;
@@ -110,6 +116,7 @@ impl ListingRest {
 }
 
 impl WholeList {
+    /// One window of the list. Without `pinned`, its values are read from the current database file.
     fn listing(self, found: Vec<FoundVersion>, pinned: Option<&Sources>) -> Listing {
         Listing::new(Selected {
             revision: self.revision,

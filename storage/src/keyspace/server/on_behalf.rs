@@ -1,4 +1,8 @@
-//! Writes for a caller: users and roles judge each of them at its place in the log.
+//! Writes on behalf of a user, checked against that user's permissions (RBAC).
+//!
+//! The command is logged together with its caller, and `apply` checks it against the users and roles at its position in
+//! the WAL. So every replay and every member reaches the same decision. An earlier check, before the queue, only keeps
+//! commands that would be denied out of the WAL.
 
 use std::sync::Arc;
 
@@ -17,7 +21,8 @@ use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
-/// One write for a caller. Each method is that of [`Keyspace`], and may be refused as well.
+/// One write for a caller. Each method does the same as its namesake of [`Keyspace`]. The inner result, `Judged`, is an
+/// error if the caller lacks the permission.
 #[derive(Debug)]
 pub struct OnBehalf<'a> {
     keyspace: &'a Keyspace,
@@ -31,14 +36,14 @@ impl Keyspace {
         self.inner.shared.access.borrow().clone()
     }
 
-    /// Resolves when `access` answers something else than `known`.
+    /// Resolves when the users and roles are no longer `known`.
     #[doc(hidden)]
     pub async fn access_changed(&self, known: &Arc<Access>) {
         // The sender lives as long as `self`.
         drop(self.inner.shared.access.subscribe().wait_for(|now| !Arc::ptr_eq(now, known)).await);
     }
 
-    /// Begins a write for a caller. A permission that is revoked while the write is queued refuses it.
+    /// Begins a write for a caller. The write is denied even if the permission is revoked while it is queued.
     #[doc(hidden)]
     pub fn on_behalf_of(&self, caller: Caller) -> OnBehalf<'_> {
         OnBehalf { keyspace: self, caller }
@@ -46,17 +51,17 @@ impl Keyspace {
 }
 
 impl OnBehalf<'_> {
-    /// Needs the right to write the key, and all keys of the lease.
+    /// Needs write permission for the key, and for all keys that are attached to the put's lease.
     pub fn commit_put(self, put: Put) -> Pending<Judged<Committed<PutReply>>> {
         self.commit(Command::Put(put), usize::MAX, pick_put)
     }
 
-    /// Needs the right to write the whole range.
+    /// Needs write permission for the whole range.
     pub fn commit_delete_range(self, delete: DeleteRange) -> Pending<Judged<Committed<DeleteRangeReply>>> {
         self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
     }
 
-    /// Needs the rights for all conditions and both branches.
+    /// Needs the permissions for all conditions and for both branches.
     pub fn commit_txn(self, txn: Txn, effort_max: usize) -> Pending<Judged<Committed<TxnReply>>> {
         match check(&txn) {
             Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),
@@ -84,7 +89,7 @@ impl OnBehalf<'_> {
         self.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
     }
 
-    /// Needs a name.
+    /// Needs an authenticated caller, but no permission.
     pub fn lease_grant(self, id: Option<LeaseId>, ttl_seconds: i64) -> Pending<Judged<LeaseGrantReply>> {
         let caller = self.caller;
         self.keyspace.grant_by(id, ttl_seconds, move |keyspace, grant| {
@@ -92,12 +97,12 @@ impl OnBehalf<'_> {
         })
     }
 
-    /// Needs the right to write all keys of the lease.
+    /// Needs write permission for all keys of the lease.
     pub fn lease_revoke(self, id: LeaseId) -> Pending<Judged<Revision>> {
         self.send(Command::LeaseRevoke(id), revision)
     }
 
-    /// Checks that the caller may renew a lease, which needs the right to write all of its keys. Blocks on the disk.
+    /// Checks that the caller may renew a lease, which needs write permission for all of its keys. Blocks on the disk.
     pub fn check_keep_alive(self, id: LeaseId) -> Result<Judged<()>, Error> {
         let sources = self.keyspace.inner.shared.view().sources;
         let access = self.keyspace.access();
@@ -107,7 +112,7 @@ impl OnBehalf<'_> {
         }
     }
 
-    /// Sends a command that compacts, once watches that are up to date have their events.
+    /// Sends a command that compacts, once the hub has delivered the events up to `upto`. See `Keyspace::compact`.
     fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
         let keyspace = self.keyspace.unowned();
         let caller = self.caller;
@@ -117,6 +122,7 @@ impl OnBehalf<'_> {
         })
     }
 
+    /// Like `commit`, but also does the reads of the reply.
     fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
         let committed = self.commit(command, usize::MAX, pick);
         Pending::new(async move {
@@ -127,6 +133,7 @@ impl OnBehalf<'_> {
         })
     }
 
+    /// Queues a command if it passes the early check.
     fn commit<T: Send + 'static>(
         self,
         command: Command,
@@ -142,7 +149,7 @@ impl OnBehalf<'_> {
         let keyspace = self.keyspace.unowned();
         let caller = self.caller;
         Pending::new(async move {
-            // Another member may just have granted the permission.
+            // The permission may just have been granted through another member. Catch up, and check again.
             keyspace.caught_up().await?;
             match permissions::without_leases(&keyspace.access(), &caller, &command) {
                 Ok(()) => keyspace.on_behalf_of(caller).queue(command, effort_max, pick).await,
@@ -151,6 +158,7 @@ impl OnBehalf<'_> {
         })
     }
 
+    /// Queues a command with its caller, for the check in `apply`.
     fn queue<T: Send + 'static>(
         self,
         command: Command,

@@ -1,4 +1,7 @@
-//! Compacts the revisions that are beyond the retention, in rounds, and follows each compaction until it is swept.
+//! Periodic compaction: compacts the revisions that are older than the retention.
+//!
+//! Each round asks `compaction::Retention` for the newest expired revision, and compacts there. Between rounds, it
+//! reports when the sweep has finished that compaction.
 
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 
-/// The longest time that watches get to resume after a start. gRPC's clients reconnect within two minutes.
+/// The longest time that watches get to resume after a start. gRPC clients reconnect within two minutes.
 const GRACE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct AgeCompactor {
@@ -17,7 +20,7 @@ pub(super) struct AgeCompactor {
     retention: Retention,
     progress: Progress,
     next_round: Duration,
-    /// Until then, rounds only sample.
+    /// Until this time, a round only records the current revision, and compacts nothing.
     grace_end: Duration,
 }
 
@@ -33,7 +36,7 @@ impl AgeCompactor {
         }
     }
 
-    /// Compacts nothing until the watches that a restart has cut off can be back.
+    /// Delays the first compaction, so that the watches that a restart has disconnected can resume.
     pub(super) fn after_grace(self, keyspace: &Keyspace) -> AgeCompactor {
         let grace = match self.settings.retention {
             Policy::Age(age) => age.min(GRACE_MAX),
@@ -42,6 +45,7 @@ impl AgeCompactor {
         AgeCompactor { grace_end: keyspace.now() + grace, ..self }
     }
 
+    /// Reports a finished sweep, or runs a round if one is due. Returns what happened, if anything.
     pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
         let round = self.retention.round()?;
         let now = keyspace.now();
@@ -63,7 +67,7 @@ impl AgeCompactor {
         }
     }
 
-    /// False if nothing is due.
+    /// Runs one round. Returns true if it has compacted.
     fn compact(&mut self, keyspace: &Keyspace) -> Result<bool, Error> {
         let compacted = keyspace.status().compacted;
         let mut target = self.expired(keyspace)?;
@@ -81,6 +85,7 @@ impl AgeCompactor {
         Ok(true)
     }
 
+    /// The newest revision that is older than the retention, or 0.
     fn expired(&mut self, keyspace: &Keyspace) -> Result<Revision, Error> {
         let dated = match self.settings.retention {
             Policy::Age(age) => {
@@ -90,7 +95,7 @@ impl AgeCompactor {
             Policy::KeepAll | Policy::Revisions(_) => None,
         };
 
-        // The revision is read before the clock, so that none counts as older than it is.
+        // The revision is read before the clock, so that it never counts as older than it is.
         let current = keyspace.revision();
         Ok(self.retention.expired(keyspace.now(), current, dated))
     }

@@ -1,4 +1,13 @@
-//! The thread that compacts and defragments a keyspace, for the library and the server alike. `compaction` has its rules.
+//! The thread that compacts and defragments a keyspace automatically, for the library and the server alike.
+//!
+//! It polls three tasks in a loop. The crate `compaction` has their rules. They act through `Keyspace::compact` and
+//! `Keyspace::defragment`, as a client could.
+//!
+//! | file | task |
+//! |---|---|
+//! | `by_age.rs` | compacts the revisions that are older than the retention |
+//! | `for_space.rs` | compacts earlier than that if the store is full |
+//! | `defragmenter.rs` | defragments the database file if much of it is free |
 
 use std::time::Duration;
 
@@ -20,14 +29,17 @@ mod defragmenter;
 mod for_space;
 pub(crate) mod settings;
 
-/// The pause between two looks at the store, and the same while a put may soon wait for the next one.
+/// The pause between two polls.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause while the store is nearly full. A put may then have to wait for the next poll.
 const LOOK_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(25);
-/// The library's settings.
+/// The library's timeout for one compaction. A server passes its own `UpkeepSettings`.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the library checks whether to defragment.
 const DEFRAGMENT_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Keyspace {
+    /// Spawns the thread. It runs until the keyspace ends, and passes what each task has done to `report`.
     fn spawn_upkeep(
         &self,
         settings: UpkeepSettings,
@@ -59,7 +71,7 @@ impl Keyspace {
         lock(&self.inner.auto_compaction).clone()
     }
 
-    /// Errors: `Io` if the thread cannot start.
+    /// Starts the thread with the library's settings. Errors: `Io` if it cannot start.
     pub(crate) fn start_auto_compaction(&self, retention: Duration, segment_bytes: u64) -> Result<(), Error> {
         let settings = UpkeepSettings {
             retention: Policy::Age(retention),
@@ -72,7 +84,7 @@ impl Keyspace {
         let keyspace = self.unowned();
         let report = move |event| lock(&keyspace.inner.auto_compaction).count(event);
 
-        // A program that runs only for a moment compacts too.
+        // The first round runs before the open returns, so that a short-lived program compacts too.
         let mut by_age = AgeCompactor::new(settings);
         if let Some(event) = by_age.look(self) {
             report(event);
@@ -80,7 +92,8 @@ impl Keyspace {
         self.spawn_upkeep(settings, by_age, report)
     }
 
-    /// Starts the thread, which ends with the keyspace. `report` must not block. Errors: `Io` if it cannot start.
+    /// Starts the thread with a server's settings. It ends with the keyspace. `report` must not block. Errors: `Io` if
+    /// the thread cannot start.
     ///
     /// # Panics
     ///
@@ -95,6 +108,7 @@ impl Keyspace {
     }
 
     fn look_interval(&self) -> Duration {
+        // `u64::MAX` means that this thread has not yet counted what an early compaction would free.
         let may_be_awaited = self.inner.shared.published().retention.compactable == u64::MAX;
         if may_be_awaited && Fullness::of(&self.space_use()).is_near_limit() {
             LOOK_INTERVAL_NEAR_LIMIT
@@ -112,12 +126,14 @@ impl Keyspace {
         self.inner.pause_clock.monotonic()
     }
 
-    /// The revision that the slowest watch from `from` on needs: the one before its next event, for previous values.
+    /// The oldest revision that an unsynced watch still needs, among those whose next revision is at least `from`. It
+    /// is the revision before the watch's next event, which has the previous values.
     fn oldest_watched(&self, from: Revision) -> Option<Revision> {
         self.oldest_awaited(from).map(|awaited| Revision(awaited.0 - 1))
     }
 
-    /// Errors: `OutcomeUnknown` after the timeout; those of `compact`, unless a client was first.
+    /// Compacts at `target`, and waits for the outcome. It is no error if a client has compacted that far already.
+    /// Errors: `OutcomeUnknown` after the timeout; the others of `compact`.
     fn compact_within(&self, target: Revision, timeout: Duration) -> Result<(), Error> {
         let deadline = self.inner.timers.sleep(timeout);
         match block_on(deadline.limit(self.compact(target.0))) {
@@ -136,9 +152,9 @@ pub struct AutoCompactionStats {
     pub compactions: u64,
     /// Compactions of a full store, regardless of the retention. A larger quota or volume avoids them.
     pub early_compactions: u64,
-    /// Rewrites of the database file.
+    /// Defragmentations of the database file.
     pub defragmentations: u64,
-    /// The error of the latest step that failed. Such a step is tried again later.
+    /// The error of the latest compaction or defragmentation that failed. It is tried again later.
     pub last_error: Option<Error>,
 }
 
