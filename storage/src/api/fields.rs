@@ -6,13 +6,13 @@ use crate::api::error::Error;
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
     /// Where the bytes are from, for errors.
-    place: &'static str,
+    location: &'static str,
     rest: &'a [u8],
 }
 
 impl<'a> Fields<'a> {
-    pub(crate) fn new(place: &'static str, bytes: &'a [u8]) -> Fields<'a> {
-        Fields { place, rest: bytes }
+    pub(crate) fn new(location: &'static str, bytes: &'a [u8]) -> Fields<'a> {
+        Fields { location, rest: bytes }
     }
 
     #[inline]
@@ -82,7 +82,7 @@ impl<'a> Fields<'a> {
                 return Ok(number);
             }
         }
-        Err(Error::corrupt(self.place, "a number is longer than 64 bits"))
+        Err(Error::corrupt(self.location, "a number is longer than 64 bits"))
     }
 
     #[inline]
@@ -112,12 +112,12 @@ impl<'a> Fields<'a> {
     pub(crate) fn end(&self) -> Result<(), Error> {
         match self.rest.len() {
             0 => Ok(()),
-            left => Err(Error::corrupt(self.place, format!("{left} bytes too many"))),
+            left => Err(Error::corrupt(self.location, format!("{left} bytes too many"))),
         }
     }
 
     #[cold]
     fn short(&self, wanted: u64) -> Error {
-        Error::corrupt(self.place, format!("{wanted} bytes wanted, {} left", self.rest.len()))
+        Error::corrupt(self.location, format!("{wanted} bytes wanted, {} left", self.rest.len()))
     }
 }

@@ -82,8 +82,8 @@ pub(super) fn encode(identity: &Identity, state: u32) -> Vec<u8> {
 }
 
 fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
-    let place = || file.display().to_string();
-    let corrupt = |reason: &str| Refusal::Failure(Error::corrupt(place(), reason));
+    let location = || file.display().to_string();
+    let corrupt = |reason: &str| Refusal::Failure(Error::corrupt(location(), reason));
     let number = |at: usize| bytes.get(at..at + 4).and_then(|part| part.try_into().ok()).map(u32::from_le_bytes);
     let long = |at: usize| bytes.get(at..at + 8).and_then(|part| part.try_into().ok()).map(u64::from_le_bytes);
     if bytes.get(..MAGIC.len()) != Some(MAGIC) {
@@ -93,7 +93,7 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
         Some(format @ 1..=FORMAT_MAX) => format,
         Some(found) => {
             let reason = format!("format {found}; this version knows format 1 to format {FORMAT_MAX}");
-            return Err(Refusal::NewerFormat(Error::newer_format(format!("open {}", place()), &reason)));
+            return Err(Refusal::NewerFormat(Error::newer_format(format!("open {}", location()), &reason)));
         }
         None => return Err(corrupt(&format!("{} of {IDENTITY_LEN} bytes", bytes.len()))),
     };

@@ -91,7 +91,7 @@ impl Repairs {
         self.recording.load(Ordering::Acquire)
     }
 
-    fn are_carried_out(&self) -> bool {
+    fn are_applied(&self) -> bool {
         self.outcome.get().is_some_and(Result::is_ok)
     }
 
@@ -142,7 +142,7 @@ impl FileSystem for DeferredFs {
             self.repairs.carry_out()?;
         }
         let file = self.fs.open(path, mode)?;
-        if mode == OpenMode::Read || self.repairs.are_carried_out() {
+        if mode == OpenMode::Read || self.repairs.are_applied() {
             return Ok(file);
         }
         let repairs = Arc::clone(&self.repairs);
@@ -195,7 +195,7 @@ impl DeferredFile {
     /// The file as readers see it.
     fn seen(&self) -> &dyn File {
         match self.overlay.get() {
-            Some(overlay) if !self.repairs.are_carried_out() => overlay,
+            Some(overlay) if !self.repairs.are_applied() => overlay,
             _ => &*self.file,
         }
     }

@@ -78,7 +78,7 @@ pub(crate) struct KeyspaceInner {
     opened: OpenReport,
     /// The size limit for one write.
     command_bytes_max: AtomicUsize,
-    held: Mutex<HeldParts>,
+    resources: Mutex<Resources>,
     /// Set before the directory's lock is released. From then on another process may change the files, so reads must
     /// fail.
     is_closed: AtomicBool,
@@ -97,7 +97,7 @@ pub(crate) struct KeyspaceInner {
 }
 
 /// The threads and the locked directory, which are released when the keyspace ends.
-struct HeldParts {
+struct Resources {
     threads: Threads,
     compactor: Option<JoinHandle<()>>,
     directory: Directory,

@@ -234,11 +234,11 @@ impl SalvageWork<'_> {
         let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
-        let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none));
+        let volume = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none));
         let disk = DiskUse::new(Limits::new(self.options, LogKind::Local), &base, log.size_bytes());
-        let head = Published::new(&state, room.member, sources, disk);
+        let head = Published::new(&state, volume.member, sources, disk);
         let clock = self.environment.clock.clone();
-        let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), room, base);
+        let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), volume, base);
         let bounds = Bounds {
             bytes: self.options.recent_bytes,
             changes: self.options.recent_changes,

@@ -19,12 +19,12 @@ impl WatchStream {
     pub async fn recv_async(&self) -> Result<Vec<WatchMessage>, Error> {
         match self.receive(false).await? {
             Received::Messages(messages) => Ok(messages),
-            Received::Large(_) => unreachable!("no pieces were asked for"),
+            Received::Large(_) => unreachable!("a large revision is returned only to a caller that reads in chunks"),
         }
     }
 
-    /// The same, but `in_pieces` leaves a large revision to the caller, as `catch_up_in_pieces` does.
-    pub(crate) async fn receive(&self, in_pieces: bool) -> Result<Received, Error> {
+    /// The same, but `in_chunks` leaves a large revision to the caller, as `catch_up_in_pieces` does.
+    pub(crate) async fn receive(&self, in_chunks: bool) -> Result<Received, Error> {
         loop {
             // Asked before `take`, so that the last messages are not lost.
             let has_ended = self.mailbox.lock().ended;
@@ -37,7 +37,7 @@ impl WatchStream {
             }
             if self.is_behind() {
                 let mut large =
-                    if in_pieces { self.catch_up_in_pieces()? } else { self.catch_up().map(|()| Vec::new())? };
+                    if in_chunks { self.catch_up_in_pieces()? } else { self.catch_up().map(|()| Vec::new())? };
                 // Earlier events come first; the next step finds the revision again.
                 if let Some(large) = large.pop()
                     && !self.mailbox.lock().has_messages()

@@ -58,7 +58,7 @@ pub(super) fn find(
     loop {
         let changes = view.sources.changes_cut(from, revision, STEP_BYTES, STEP_BYTES)?;
         let Some(last) = changes.last() else { break };
-        from = behind(last);
+        from = after(last);
         for change in &changes {
             for (id, watch) in readers.iter().filter(|(_, watch)| watch.takes(change)) {
                 let large = found.entry(*id).or_insert_with(|| begin(*id, watch, change.at));
@@ -73,7 +73,7 @@ pub(super) fn find(
     Ok(found)
 }
 
-fn behind(change: &Change) -> RevisionPair {
+fn after(change: &Change) -> RevisionPair {
     RevisionPair { sub: change.at.sub + 1, ..change.at }
 }
 
@@ -134,7 +134,7 @@ impl RevisionReader {
                 if bytes >= STEP_BYTES {
                     break;
                 }
-                self.next = behind(&change);
+                self.next = after(&change);
                 if self.watch.takes(&change) {
                     let event = EventCache::default().event(&change, self.watch.spec.prev_kv, &view)?;
                     bytes += change.weight() + event.previous_weight();

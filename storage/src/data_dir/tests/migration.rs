@@ -69,8 +69,8 @@ fn only_an_identity_beside_etcds_folder_blocks_a_migration() {
 
 #[test]
 fn a_workshop_with_etcds_folder_is_not_cleared() {
-    for place in ["adopting", "adopting/member"] {
-        let held = within(place, &etcds());
+    for folder in ["adopting", "adopting/member"] {
+        let held = within(folder, &etcds());
         let disk = disk_with(&held);
         assert!(Migration::lock(&shared(&disk), dir()).unwrap().clear().is_err());
         assert_eq!(files_on(&disk), held);

@@ -146,7 +146,7 @@ impl CrashTest {
             for style in self.styles().take(disks) {
                 let seed = seeds.next_u64();
                 cuts += 1;
-                if let Err(reason) = judge(&mut check, &player.crash(style, seed), &marks) {
+                if let Err(reason) = run_check(&mut check, &player.crash(style, seed), &marks) {
                     let cut = self.failed_cut(&player, last, (style, seed), marks);
                     return Err(CrashFailure { reason, cut: Some(Box::new(cut)) });
                 }
@@ -165,7 +165,7 @@ impl CrashTest {
         let unread = |why| CrashFailure { reason: format!("cannot replay {}: {why}", file.display()), cut: None };
         let SavedCut { step, style, marks, account, disk } = saved_cut::load(file).map_err(unread)?;
 
-        judge(&mut check, &SimFs::from_state(disk), &marks).map_err(|reason| {
+        run_check(&mut check, &SimFs::from_state(disk), &marks).map_err(|reason| {
             let cut = FailedCut { step, style, marks, account, file: Ok(file.to_owned()) };
             CrashFailure { reason, cut: Some(Box::new(cut)) }
         })
@@ -212,7 +212,7 @@ impl CrashTest {
     }
 }
 
-fn judge(check: &mut impl FnMut(&SimFs, &[u64]) -> Verdict, disk: &SimFs, marks: &[u64]) -> Result<(), String> {
+fn run_check(check: &mut impl FnMut(&SimFs, &[u64]) -> Verdict, disk: &SimFs, marks: &[u64]) -> Result<(), String> {
     match catch_unwind(AssertUnwindSafe(|| check(disk, marks))) {
         Ok(verdict) => verdict.map_err(|error| error.to_string()),
         Err(panic) => Err(message_of(&*panic)),

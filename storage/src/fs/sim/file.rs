@@ -71,7 +71,7 @@ impl SimFile {
         let mut state = lock(&self.state);
         state.begin(op, &self.path, 0)?;
         self.writable()?;
-        self.require_room(&state, offset, len)?;
+        self.require_space(&state, offset, len)?;
         let mut node = lock(&self.node);
         apply(&mut node);
         state.record(&self.path, node.id, || deed);
@@ -83,7 +83,7 @@ impl SimFile {
         let mut state = lock(&self.state);
         let met = state.begin(Op::Write, &self.path, len)?;
         self.writable()?;
-        self.require_room(&state, offset, len)?;
+        self.require_space(&state, offset, len)?;
         if met == Some(FaultKind::Partial) {
             // A kernel stops between blocks, never within one.
             let end = (offset + state.random.below(len + 1)) / 512 * 512;
@@ -98,7 +98,7 @@ impl SimFile {
         Ok(())
     }
 
-    fn require_room(&self, state: &DiskState, offset: u64, len: u64) -> io::Result<()> {
+    fn require_space(&self, state: &DiskState, offset: u64, len: u64) -> io::Result<()> {
         let missing = lock(&self.node).live().bytes_missing(offset, len);
         // Most writes need no new space, and summing all files is slow.
         if missing == 0 || state.capacity == u64::MAX || missing <= state.free_bytes() {

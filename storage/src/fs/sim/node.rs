@@ -200,8 +200,8 @@ fn write_part(
     let mut at = offset;
     let mut rest = data;
     while !rest.is_empty() {
-        let room = usize::try_from(sector(at) - at % sector(at)).unwrap_or(usize::MAX);
-        let (now, later) = rest.split_at(room.min(rest.len()));
+        let left_in_sector = usize::try_from(sector(at) - at % sector(at)).unwrap_or(usize::MAX);
+        let (now, later) = rest.split_at(left_in_sector.min(rest.len()));
         if random.chance(percent) {
             image.write(at, now);
         }

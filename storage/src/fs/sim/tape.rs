@@ -102,7 +102,7 @@ impl Tape {
         let mut sorted = order.to_vec();
         sorted.sort_unstable();
         assert!(sorted.iter().copied().eq(0..self.steps.len()), "each step comes once");
-        self.steps = order.iter().filter_map(|place| self.steps.get(*place)).cloned().collect();
+        self.steps = order.iter().filter_map(|index| self.steps.get(*index)).cloned().collect();
     }
 
     /// Plays the tape from its start.

@@ -28,7 +28,7 @@ fn a_crash_keeps_what_was_synced_and_any_part_of_the_rest() {
     file.write_at(0, &[2; 8192]).unwrap();
     assert_eq!(disk.crash(CrashStyle::KeepNone, 0).contents(FILE).unwrap(), [1; 8192]);
     assert_eq!(disk.crash(CrashStyle::KeepAll, 0).contents(FILE).unwrap(), [2; 8192]);
-    for (style, sector, floor) in [(CrashStyle::Sectors, 512, 400), (CrashStyle::Pages, 4096, 4)] {
+    for (style, sector, images_min) in [(CrashStyle::Sectors, 512, 400), (CrashStyle::Pages, 4096, 4)] {
         let mut images = BTreeSet::new();
         for seed in 0..1000 {
             let image = disk.crash(style, seed).contents(FILE).unwrap();
@@ -36,7 +36,7 @@ fn a_crash_keeps_what_was_synced_and_any_part_of_the_rest() {
             assert!(image.chunks(sector).all(|sector| sector.iter().all(|byte| *byte == sector[0])));
             images.insert(image);
         }
-        assert!(images.len() >= floor, "{} different images", images.len());
+        assert!(images.len() >= images_min, "{} different images", images.len());
     }
     assert_eq!(disk.contents(FILE).unwrap(), [2; 8192], "the live disk stays as it is");
 }

@@ -25,16 +25,16 @@ fn change(disk: &SimFs, random: &mut Prng) {
     let path = |number| format!("{ROOT}/{number}");
     let (one, other) = (path(random.below(4)), path(random.below(4)));
     let file = disk.open(Path::new(&one), OpenMode::ReadWrite);
-    let place = random.below(9000);
+    let offset = random.below(9000);
     let _ = match (random.below(9), file) {
         (0, _) => disk.open(Path::new(&one), OpenMode::CreateNew).map(drop),
         (1, _) => disk.rename(Path::new(&one), Path::new(&other)),
         (2, _) => disk.remove(Path::new(&one)),
         (3, _) => disk.sync_dir(Path::new(ROOT)),
         (4, Ok(file)) => file.sync(),
-        (5, Ok(file)) => file.set_len(place),
-        (6, Ok(file)) => file.allocate(place, 5000),
-        (_, Ok(file)) => file.write_at(place, &vec![random.below(256) as u8; 1 + place as usize % 3000]),
+        (5, Ok(file)) => file.set_len(offset),
+        (6, Ok(file)) => file.allocate(offset, 5000),
+        (_, Ok(file)) => file.write_at(offset, &vec![random.below(256) as u8; 1 + offset as usize % 3000]),
         (_, Err(error)) => Err(error),
     };
 }

@@ -212,11 +212,12 @@ impl HistoryView {
 
     /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
     fn retained(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
-        let floor = self.retained.of(found.key());
-        let place = found.revision_pair();
-        let at_floor = || self.sources.get(found.key(), RevisionPair::last_of(floor));
-        let stays = place.main >= floor
-            || !found.is_tombstone() && (at > floor || at_floor()?.is_some_and(|seen| seen.revision_pair() == place));
+        let oldest_retained = self.retained.of(found.key());
+        let pair = found.revision_pair();
+        let at_oldest_retained = || self.sources.get(found.key(), RevisionPair::last_of(oldest_retained));
+        let stays = pair.main >= oldest_retained
+            || !found.is_tombstone()
+                && (at > oldest_retained || at_oldest_retained()?.is_some_and(|seen| seen.revision_pair() == pair));
         Ok(stays.then_some(PastVersion(found)))
     }
 

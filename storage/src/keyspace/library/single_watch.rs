@@ -251,8 +251,8 @@ impl Watch {
                 let revisions = events.chunk_by(|one, next| one.revision() == next.revision());
                 self.received.extend(revisions.filter_map(WatchBatch::of));
             }
-            WatchMessage::Compacted { floor, .. } => {
-                self.end = Some(Error::Compacted { asked: self.next_revision.0, floor: floor.0 });
+            WatchMessage::Compacted { floor: compacted, .. } => {
+                self.end = Some(Error::Compacted { asked: self.next_revision.0, floor: compacted.0 });
             }
             // After `Ended` the stream itself reports the error. Nobody asks for progress or cancels.
             _ => {}

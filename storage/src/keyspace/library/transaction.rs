@@ -241,10 +241,10 @@ impl Transaction {
 
         match self.keys.entry(Key::copy_of(&key)?) {
             Entry::Occupied(touched) => Ok(touched.into_mut()),
-            Entry::Vacant(place) => {
+            Entry::Vacant(entry) => {
                 let read = self.keyspace.get_at(key, self.revision);
                 let read = read.inspect_err(|error| _ = self.failure.get_or_insert_with(|| error.clone()))?;
-                Ok(place.insert(TouchedKey { value: read.as_ref().map(|kv| kv.value.clone()), read, lease: None }))
+                Ok(entry.insert(TouchedKey { value: read.as_ref().map(|kv| kv.value.clone()), read, lease: None }))
             }
         }
     }

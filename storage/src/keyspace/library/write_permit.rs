@@ -43,14 +43,14 @@ impl Keyspace {
             let limit = keyspace.inner.shared.queue.half_limit();
             let count = |permits| (permits < limit).then_some(permits + 1);
             let permits = &keyspace.inner.write_permits;
-            keyspace.room_with(|| permits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok()).await?;
+            keyspace.claim_capacity(|| permits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok()).await?;
             Ok(WritePermit { keyspace })
         })
     }
 
     /// Waits as [`reserve`](Keyspace::reserve) does, for one `txn_with_capacity`.
     pub(crate) async fn wait_for_capacity(&self) -> Result<(), Error> {
-        self.room_with(|| true).await
+        self.claim_capacity(|| true).await
     }
 
     /// Queues a transaction, also in a queue that has filled up meanwhile.
@@ -62,7 +62,7 @@ impl Keyspace {
     }
 
     /// Waits until there is room, and `claim` succeeds. A waiter holds nothing, so one that is not polled blocks no other.
-    async fn room_with(&self, claim: impl Fn() -> bool) -> Result<(), Error> {
+    async fn claim_capacity(&self, claim: impl Fn() -> bool) -> Result<(), Error> {
         let shared = &self.inner.shared;
         loop {
             let advanced = shared.queue.advanced.notified();

@@ -46,12 +46,12 @@ impl Keyspace {
 impl KeyspaceInner {
     pub(in crate::keyspace) fn end(&self, end: QueueEnd) {
         self.shared.queue.end(end);
-        let mut held = lock(&self.held);
-        held.threads.join(&self.shared);
+        let mut resources = lock(&self.resources);
+        resources.threads.join(&self.shared);
         self.hub.end();
         self.timers.end();
         self.turns.end();
-        if let Some(compactor) = held.compactor.take() {
+        if let Some(compactor) = resources.compactor.take() {
             compactor.thread().unpark();
             open::join(compactor, &self.shared);
         }
@@ -60,8 +60,8 @@ impl KeyspaceInner {
         // Nothing may be written after the lock is released, not even by redb on drop. Every commit is already
         // complete.
         self.shared.base().halt();
-        lock(&held.threads.monitor).release();
-        held.directory.release();
+        lock(&resources.threads.monitor).release();
+        resources.directory.release();
     }
 }
 

@@ -14,7 +14,7 @@ use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::{self, Opened};
 use crate::keyspace::lifecycle::stalls;
 use crate::keyspace::lifecycle::timers::Timers;
-use crate::keyspace::{HeldParts, Keyspace, KeyspaceInner, KeyspaceOwner};
+use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner, Resources};
 use crate::log::Log;
 
 impl Keyspace {
@@ -70,7 +70,7 @@ impl Keyspace {
             identity: directory.identity,
             opened: report,
             command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
-            held: Mutex::new(HeldParts { threads, compactor: None, directory }),
+            resources: Mutex::new(Resources { threads, compactor: None, directory }),
             is_closed: AtomicBool::new(false),
             refusals_at_close: OnceLock::new(),
             auto_compaction: Mutex::default(),

@@ -27,11 +27,11 @@ use crate::keyspace::Keyspace;
 use crate::locks::lock;
 use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
 const LAST_REPAIR_PAUSES: u32 = 20;
 /// A member sets the time back only after so many looks, by when it has read the others' clocks again.
-const CLOCK_LOOKS: u32 = 8;
+const CLOCK_CHECKS: u32 = 8;
 /// A store is quiet if it writes fewer frames than this within so many looks, which are a minute.
 const QUIET_FRAMES: u64 = 600;
 pub(crate) const QUIET_LOOKS: u32 = 120;
@@ -110,7 +110,7 @@ impl Monitor {
 
         let mut looked = shared.clock.monotonic();
         while !ended() {
-            let pause = if lock(monitor).is_settling { SETTLE_INTERVAL } else { LOOK_INTERVAL };
+            let pause = if lock(monitor).is_settling { SETTLE_INTERVAL } else { CHECK_INTERVAL };
             std::thread::park_timeout(pause);
 
             let now = shared.clock.monotonic();
@@ -193,7 +193,7 @@ impl Monitor {
         let is_due = time.awaits_correction(wall_ms) || time.needs_tick(shared.clock.wall_ms());
         self.looks_at_wrong_time = if is_due { self.looks_at_wrong_time + 1 } else { 0 };
 
-        if self.looks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_LOOKS } else { 0 } {
+        if self.looks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_CHECKS } else { 0 } {
             self.looks_at_wrong_time = 0;
             // If the queue is full, a later look tries again.
             drop(shared.queue.push(Queued::unanswered(time.set_back(wall_ms).unwrap_or_else(Command::time_tick))?));
@@ -348,12 +348,12 @@ impl Keyspace {
     /// Does now what the keyspace does twice a second: checks its files, and records the end of the WAL.
     #[doc(hidden)]
     pub fn look_after_files(&self) {
-        let held = lock(&self.inner.held);
+        let resources = lock(&self.inner.resources);
         if self.check_open().is_err() {
             return;
         }
 
-        let mut monitor = lock(&held.threads.monitor);
+        let mut monitor = lock(&resources.threads.monitor);
         monitor.look(&self.inner.shared);
         if monitor.is_settling {
             monitor.look(&self.inner.shared);

@@ -235,8 +235,8 @@ pub(crate) fn start(
     let sequencer = Sequencer::of(log.as_ref());
     let limits = Limits::new(options, if sequencer.is_shared() { LogKind::Shared } else { LogKind::Local });
     let head = Published::new(&state, member, sources, DiskUse::new(limits, &base, log.size_bytes()));
-    let room = DataVolume::new(&environment.fs, directory.base(), member, ballast);
-    let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, room, base));
+    let volume = DataVolume::new(&environment.fs, directory.base(), member, ballast);
+    let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, volume, base));
     let bounds = Bounds {
         bytes: options.recent_bytes,
         changes: options.recent_changes,

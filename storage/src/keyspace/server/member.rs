@@ -136,9 +136,9 @@ impl MemberDirectory {
         if !directory.fresh && !directory.identity.replicated {
             // The log is about to be deleted.
             let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
-            let carried = base.relocate_all();
+            let relocated = base.relocate_all();
             base.halt();
-            carried?;
+            relocated?;
         }
         Ok(MemberDirectory::new(directory, ballast, environment, options))
     }
@@ -277,14 +277,14 @@ impl MemberDirectory {
     /// the replacement: the log must never be older than the file.
     pub fn receive(
         &self,
-        pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+        chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
         arrived: impl FnOnce(Position) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let fs = &self.environment.fs;
         let file = self.directory.base();
         self.directory.remove_leftovers()?;
         let new = base::unfinished(&file);
-        let received = transfer::receive(fs, &new, self.options.cache_bytes, pieces).and_then(arrived);
+        let received = transfer::receive(fs, &new, self.options.cache_bytes, chunks).and_then(arrived);
         // Half a copy would fill the volume until the next try. The error of the copy says more than a second one.
         received.inspect_err(|_| drop(self.directory.remove_leftovers()))?;
         fs.rename(&new, &file).map_err(|error| Error::io(format!("rename {}", new.display()), &error))?;

@@ -149,11 +149,11 @@ impl SnapshotWalk {
         self.hash.update(&padding);
         let sha256 = self.hash.finalize_reset().into();
         if !(skip_hash_check && source.len == data_end) {
-            let carried: [u8; HASH_LEN] = source.array(data_end)?;
+            let stored_hash: [u8; HASH_LEN] = source.array(data_end)?;
             if source.len != data_end + HASH_LEN as u64 {
                 return Err(wrong(format!("it has {} bytes, {} expected", source.len, data_end + HASH_LEN as u64)));
             }
-            if carried != sha256 && !skip_hash_check {
+            if stored_hash != sha256 && !skip_hash_check {
                 return Err(wrong("it does not match the SHA-256 at its end"));
             }
         }

@@ -56,7 +56,7 @@ impl Page {
     /// The child page of a branch element. The element's key is unused, but must lie within the page.
     pub(super) fn child(&self, index: usize) -> Result<u64, String> {
         let at = HEADER_LEN + index * ELEMENT_LEN;
-        self.place(index, number::<4>(&self.bytes, at)?, number::<4>(&self.bytes, at + 4)?)?;
+        self.span(index, number::<4>(&self.bytes, at)?, number::<4>(&self.bytes, at + 4)?)?;
         number::<8>(&self.bytes, at + 8)
     }
 
@@ -79,20 +79,20 @@ impl Page {
     /// The `len` bytes at `offset` from the start of element `index`.
     fn slice(&self, index: usize, offset: u64, len: u64) -> Result<Bytes, String> {
         let wrong = |what: String| format!("page {}, element {index}: {what}", self.id);
-        let place = self.place(index, offset, len)?;
-        let Some(rest) = self.rest.as_ref().filter(|_| place.end > self.bytes.len()) else {
-            return Ok(self.bytes.slice(place));
+        let span = self.span(index, offset, len)?;
+        let Some(rest) = self.rest.as_ref().filter(|_| span.end > self.bytes.len()) else {
+            return Ok(self.bytes.slice(span));
         };
-        if place.len() > ITEM_BYTES_MAX {
+        if span.len() > ITEM_BYTES_MAX {
             return Err(wrong(format!("{len} bytes, {ITEM_BYTES_MAX} are allowed")));
         }
-        let mut bytes = vec![0; place.len()];
-        rest.file.read_at(rest.page_at + place.start as u64, &mut bytes).map_err(|error| wrong(error.to_string()))?;
+        let mut bytes = vec![0; span.len()];
+        rest.file.read_at(rest.page_at + span.start as u64, &mut bytes).map_err(|error| wrong(error.to_string()))?;
         Ok(bytes.into())
     }
 
     /// The place of those bytes, which must lie within the page.
-    fn place(&self, index: usize, offset: u64, len: u64) -> Result<Range<usize>, String> {
+    fn span(&self, index: usize, offset: u64, len: u64) -> Result<Range<usize>, String> {
         let from = (HEADER_LEN + index * ELEMENT_LEN) as u64 + offset;
         let page_len = self.rest.as_ref().map_or(self.bytes.len() as u64, |rest| rest.page_len);
         match (usize::try_from(from), usize::try_from(from + len)) {

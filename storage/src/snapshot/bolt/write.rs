@@ -148,7 +148,7 @@ impl BoltWriter {
 
     fn leaf(&mut self, flags: u64) -> ChildPage {
         let mut data = std::mem::take(&mut self.data);
-        let split = |(place, key_len): (Range<usize>, usize)| data.get(place).unwrap_or_default().split_at(key_len);
+        let split = |(span, key_len): (Range<usize>, usize)| data.get(span).unwrap_or_default().split_at(key_len);
         let mut entries: Vec<(&[u8], &[u8])> = self.entries.drain(..).map(split).collect();
         entries.sort_unstable_by_key(|(key, _)| *key);
         let page = self.begin_page(LEAF, entries.len(), data.len());

@@ -66,10 +66,10 @@ fn hash(file: &dyn File, len: u64, compare: bool, is_unwanted: &AtomicBool) -> O
     }
 
     let found: [u8; HASH_LEN] = hasher.finalize().into();
-    let mut carried = [0; HASH_LEN];
+    let mut stored_hash = [0; HASH_LEN];
     if compare {
-        read(len, &mut carried)?;
-        if found != carried {
+        read(len, &mut stored_hash)?;
+        if found != stored_hash {
             return Err(wrong("it does not match the SHA-256 at its end"));
         }
     }

@@ -34,14 +34,14 @@ pub(super) const MARK: u8 = b'm';
 pub(super) const SUMMARY: u8 = b's';
 
 /// The length of a place: main revision, separator, sub-revision.
-pub(super) const PLACE_LEN: usize = 17;
+pub(super) const REVISION_KEY_LEN: usize = 17;
 const BETWEEN: u8 = b'_';
 const TOMBSTONE: u8 = b't';
 
 /// A key and its value.
 pub(super) type BucketRow = (Vec<u8>, Vec<u8>);
 
-pub(super) fn place(at: RevisionPair, deletes: bool) -> Vec<u8> {
+pub(super) fn revision_key(at: RevisionPair, deletes: bool) -> Vec<u8> {
     let suffix: &[u8] = if deletes { &[TOMBSTONE] } else { &[] };
     [&at.main.0.to_be_bytes()[..], &[BETWEEN], &at.sub.to_be_bytes(), suffix].concat()
 }
@@ -49,7 +49,7 @@ pub(super) fn place(at: RevisionPair, deletes: bool) -> Vec<u8> {
 pub(super) fn read_revision_key(bytes: &[u8]) -> Result<RevisionPair, String> {
     let number = |at: usize| bytes.get(at..at + 8).and_then(|part| part.try_into().ok()).map(i64::from_be_bytes);
     match (number(0), bytes.get(8), number(9)) {
-        (Some(main), Some(&BETWEEN), Some(sub)) if bytes.len() == PLACE_LEN && main >= 0 && sub >= 0 => {
+        (Some(main), Some(&BETWEEN), Some(sub)) if bytes.len() == REVISION_KEY_LEN && main >= 0 && sub >= 0 => {
             Ok(RevisionPair { main: Revision(main), sub })
         }
         _ => Err(format!("{} bytes that are no revision", bytes.len())),
@@ -69,7 +69,7 @@ pub(super) fn read_numbers<const N: usize>(bytes: &[u8]) -> Result<[u64; N], Str
 pub(super) fn change_overhead_max(revision: Revision) -> u64 {
     let revision_len = u64::from(revision.0.max(1).ilog2() / 7 + 1);
     // Six tags, two lengths, two revisions, the version, the lease.
-    PLACE_LEN as u64 + 6 + 2 * 4 + 2 * revision_len + 9 + 10
+    REVISION_KEY_LEN as u64 + 6 + 2 * 4 + 2 * revision_len + 9 + 10
 }
 
 pub(super) fn push_change(out: &mut Vec<u8>, change: &Change) {
@@ -85,7 +85,7 @@ pub(super) fn push_change(out: &mut Vec<u8>, change: &Change) {
 
 /// The key and the value of a change in the bucket `key`.
 pub(in crate::snapshot) fn change_bytes(change: &Change) -> Vec<u8> {
-    let mut bytes = place(change.at, change.is_tombstone());
+    let mut bytes = revision_key(change.at, change.is_tombstone());
     push_change(&mut bytes, change);
     bytes
 }
@@ -100,11 +100,11 @@ pub(super) enum KeyRecord {
 }
 
 pub(super) fn read_record(key: &[u8], value: &[u8]) -> Result<KeyRecord, String> {
-    let (place, deletes) = match key.split_last() {
-        Some((&TOMBSTONE, place)) if place.len() == PLACE_LEN => (place, true),
+    let (revision_key, deletes) = match key.split_last() {
+        Some((&TOMBSTONE, revision_key)) if revision_key.len() == REVISION_KEY_LEN => (revision_key, true),
         _ => (key, false),
     };
-    let at = read_revision_key(place)?;
+    let at = read_revision_key(revision_key)?;
     if value.is_empty() {
         return Ok(KeyRecord::Reached(at.main));
     }
@@ -226,7 +226,7 @@ pub(super) fn meta(finished: Revision, scheduled: Revision, applied_index: u64) 
         ("term".into(), 1_u64.to_be_bytes().into()),
     ];
     for (name, main) in [("finishedCompactRev", finished), ("scheduledCompactRev", scheduled)] {
-        rows.extend((main.0 >= 0).then(|| (name.into(), place(RevisionPair { main, sub: 0 }, false))));
+        rows.extend((main.0 >= 0).then(|| (name.into(), revision_key(RevisionPair { main, sub: 0 }, false))));
     }
     rows
 }

@@ -14,7 +14,7 @@ use crate::*;
 
 const PAGE: usize = 4096;
 
-fn place(main: i64, sub: i64) -> Vec<u8> {
+fn revision_key(main: i64, sub: i64) -> Vec<u8> {
     [&main.to_be_bytes()[..], b"_", &sub.to_be_bytes()].concat()
 }
 
@@ -22,7 +22,7 @@ fn put(main: i64, sub: i64, key: &str, create: i64, version: i64, lease: i64) ->
     let value = format!("{key} at {main}");
     let record =
         [text(1, key), number(2, create), number(3, main), number(4, version), text(5, &value), number(6, lease)];
-    (place(main, sub), BoltItem::Value(record.concat()))
+    (revision_key(main, sub), BoltItem::Value(record.concat()))
 }
 
 fn text(field: u8, text: &str) -> Vec<u8> {
@@ -36,7 +36,7 @@ fn number(field: u8, number: i64) -> Vec<u8> {
 }
 
 fn deletion(main: i64, sub: i64, key: &str) -> (Vec<u8>, BoltItem) {
-    ([place(main, sub), b"t".to_vec()].concat(), BoltItem::Value(text(1, key)))
+    ([revision_key(main, sub), b"t".to_vec()].concat(), BoltItem::Value(text(1, key)))
 }
 
 fn lease(id: i64, ttl: i64, remaining: i64) -> (Vec<u8>, BoltItem) {
@@ -164,14 +164,17 @@ fn a_snapshot_comes_with_history_deletions_and_leases() {
 
 #[test]
 fn a_compaction_that_was_begun_counts_as_done() {
-    let meta = bucket("meta", [value("finishedCompactRev", place(3, 0)), value("scheduledCompactRev", place(5, 0))]);
+    let meta = bucket(
+        "meta",
+        [value("finishedCompactRev", revision_key(3, 0)), value("scheduledCompactRev", revision_key(5, 0))],
+    );
     let machine = Machine::new(&snapshot(&with(history(), meta)));
     assert!(machine.import("").unwrap().contains("revision=6 compacted=5 "));
     let keyspace = machine.open();
     assert_eq!(keys_at(&keyspace, 4), Err(Error::Compacted { asked: 4, floor: 5 }));
     assert_eq!(keys_at(&keyspace, 5).unwrap(), "a@3/2/2 c@4/4/1 ");
     // Compaction may have removed the last change there was: revisions do not go back.
-    let meta = bucket("meta", [value("finishedCompactRev", place(9, 0))]);
+    let meta = bucket("meta", [value("finishedCompactRev", revision_key(9, 0))]);
     let machine = Machine::new(&snapshot(&with(history(), meta)));
     assert!(machine.import("").unwrap().contains("revision=9 compacted=9 "));
     assert_eq!(machine.open().revision(), Revision(9));
@@ -239,7 +242,7 @@ fn records_that_cannot_be_are_refused_and_the_directory_never_starts() {
             "18 bytes that are no revision",
         ),
         (record(sound.clone(), BoltItem::Value(vec![0xFF; 3])), "revision 3, change 0"),
-        (record(place(4, 0), BoltItem::Value(bytes.clone())), "it says that it is of revision 3"),
+        (record(revision_key(4, 0), BoltItem::Value(bytes.clone())), "it says that it is of revision 3"),
         (record(sound, BoltItem::Bucket(Tree::new())), "a bucket where a value was expected"),
         (with(history(), bucket("key", [put(1, 0, "a", 1, 1, 0)])), "revision 1"),
         (with(history(), bucket("key", [put(3, 0, "", 3, 1, 0)])), "its key is empty"),
@@ -284,7 +287,7 @@ fn no_byte_that_is_changed_makes_an_import_panic() {
 fn a_revision_that_a_restore_has_raised_is_kept() {
     let mut tree = history();
     let Some(BoltItem::Bucket(keys)) = tree.get_mut("key".as_bytes()) else { panic!("a bucket") };
-    keys.insert(place(1_000_000_006, 0), BoltItem::Value(Vec::new()));
+    keys.insert(revision_key(1_000_000_006, 0), BoltItem::Value(Vec::new()));
     let machine = Machine::new(&snapshot(&tree));
     machine.import("").unwrap();
     assert_eq!(machine.open().revision(), Revision(1_000_000_006));

@@ -53,7 +53,7 @@ impl EtcdWriter {
             BucketSize {
                 entries: records,
                 bytes: stored.data_bytes + records * overhead,
-                key_len: rows::PLACE_LEN + 1,
+                key_len: rows::REVISION_KEY_LEN + 1,
             },
             size_of_rows(&rows::meta(state.revision, state.revision, members.applied_index)),
             // An id, and two fields of 11 bytes at most.
@@ -70,12 +70,12 @@ impl EtcdWriter {
     /// Records a revision that has no change. etcd's tools take the last record's revision for the store's. A deletion
     /// of the empty key reaches no watch, and at the compacted revision no hash.
     pub(in crate::snapshot) fn reached(&mut self, main: Revision) {
-        self.pages.add(&rows::place(RevisionPair { main, sub: 0 }, true), |_| ());
+        self.pages.add(&rows::revision_key(RevisionPair { main, sub: 0 }, true), |_| ());
     }
 
     /// Adds a change, the newest first.
     pub(in crate::snapshot) fn change(&mut self, change: &Change) {
-        self.pages.add(&rows::place(change.at, change.is_tombstone()), |out| rows::push_change(out, change));
+        self.pages.add(&rows::revision_key(change.at, change.is_tombstone()), |out| rows::push_change(out, change));
     }
 
     /// Ends the changes. At its start etcd compacts from `finished` to `scheduled`.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-use super::snapshots::{machine_with, pieces};
+use super::snapshots::{chunks, machine_with};
 use super::*;
 
 fn opened(machine: &Machine) -> Result<SnapshotFile, Error> {
@@ -47,7 +47,7 @@ fn alarms_and_the_times_of_revisions_come_back() {
         for alarm in alarms {
             keyspace.set_alarm(alarm, false).wait().unwrap();
         }
-        let taken = pieces(stream, || write(&keyspace, 3)).unwrap().concat();
+        let taken = chunks(stream, || write(&keyspace, 3)).unwrap().concat();
         let file = machine_with(&taken, seed + 100);
         file.clock.advance(machine.clock.wall_ms() - EPOCH_MS + 5000);
         let info = *opened(&file).unwrap().info();

@@ -54,8 +54,8 @@ impl Busy {
     /// Compacts to somewhere up to `upto`, `most` revisions further at most, and now and then waits until it is done.
     fn compact(&mut self, upto: Revision, most: u64) {
         let compacted = self.keyspace.status().compacted.0.max(1);
-        let room = (upto.0 - compacted).max(0) as u64;
-        let target = compacted + self.rng.below(room.min(most) + 1) as i64;
+        let compactable = (upto.0 - compacted).max(0) as u64;
+        let target = compacted + self.rng.below(compactable.min(most) + 1) as i64;
         if self.keyspace.compact(target).wait().is_ok() && self.rng.below(2) == 0 {
             self.keyspace.wait_swept(Revision(target)).unwrap();
         }
@@ -98,21 +98,21 @@ impl Picture {
 }
 
 /// The pieces of a snapshot, `meanwhile` being called between them.
-pub(super) fn pieces(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) -> Result<Vec<Bytes>, Error> {
-    let mut pieces = Vec::new();
+pub(super) fn chunks(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) -> Result<Vec<Bytes>, Error> {
+    let mut chunks = Vec::new();
     let mut remaining = stream.remaining_bytes();
     while let Some(chunk) = stream.next_piece()? {
         assert_eq!(stream.remaining_bytes(), remaining.saturating_sub(chunk.len() as u64));
-        pieces.push(chunk);
+        chunks.push(chunk);
         remaining = stream.remaining_bytes();
         meanwhile();
     }
     assert_eq!(remaining, 0);
-    Ok(pieces)
+    Ok(chunks)
 }
 
 fn whole(keyspace: &Keyspace) -> Vec<u8> {
-    pieces(keyspace.snapshot().in_steps_of(4000), || ()).unwrap().concat()
+    chunks(keyspace.snapshot().in_steps_of(4000), || ()).unwrap().concat()
 }
 
 /// The file, alone on a machine.
@@ -156,7 +156,7 @@ fn a_bump_hides_every_revision_from_before_and_keeps_what_keys_say() {
         while !refused {
             for message in stream.recv().unwrap() {
                 assert!(!matches!(message, WatchMessage::Events { .. }));
-                refused |= matches!(message, WatchMessage::Compacted { floor, .. } if floor == raised);
+                refused |= matches!(message, WatchMessage::Compacted { floor: lowest, .. } if lowest == raised);
             }
         }
     }
@@ -232,7 +232,7 @@ fn a_snapshot_without_its_hash_lacks_nothing_else() {
     let mut busy = Busy::new(4);
     busy.steps(200);
     let (hashed, bare) = (busy.keyspace.snapshot(), busy.keyspace.snapshot().without_hash());
-    let [hashed, bare] = [hashed, bare].map(|stream| pieces(stream, || ()).unwrap().concat());
+    let [hashed, bare] = [hashed, bare].map(|stream| chunks(stream, || ()).unwrap().concat());
     assert_eq!(hashed, [&bare[..], &Sha256::digest(&bare)].concat());
 }
 
@@ -261,11 +261,11 @@ fn compaction_ends_a_stalled_snapshot_and_waits_for_one_that_moves() {
     let mut taken: Vec<Bytes> = (0..3).map(|_| moving.next_piece().unwrap().unwrap()).collect();
     keyspace.compact(61).wait().unwrap();
     keyspace.wait_swept(Revision(41)).unwrap();
-    taken.extend(pieces(moving, || ()).unwrap());
+    taken.extend(chunks(moving, || ()).unwrap());
     let copy = restored(&machine_with(&taken.concat(), 2), 0).unwrap();
     assert_eq!(all_at(&copy, 41).unwrap(), expected);
     keyspace.wait_swept(Revision(61)).unwrap();
-    assert_eq!(pieces(stalled, || ()), Err(Error::Compacted { asked: 21, floor: 61 }));
+    assert_eq!(chunks(stalled, || ()), Err(Error::Compacted { asked: 21, floor: 61 }));
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_closed_directory_gives_the_snapshot_of_its_last_moment() {
         assert!(SnapshotStream::of_directory(&dir(), &machine.environment()).is_err(), "it is open");
         let after = machine.after_power_cut(CrashStyle::KeepNone);
         let stream = SnapshotStream::of_directory(&dir(), &after.environment()).unwrap();
-        let copy = machine_with(&pieces(stream, || ()).unwrap().concat(), 99);
+        let copy = machine_with(&chunks(stream, || ()).unwrap().concat(), 99);
         assert_eq!(picture(&restored(&copy, 0).unwrap()), picture(&busy.keyspace));
         // The file has no version that the sweep would drop.
         busy.keyspace.wait_swept(busy.keyspace.revision()).unwrap();
@@ -366,7 +366,7 @@ mod slow {
             let expected = picture(&busy.keyspace);
             let stream = busy.keyspace.snapshot().in_steps_of(3000);
             assert_eq!(stream.revision(), before.revision);
-            let taken = pieces(stream, || {
+            let taken = chunks(stream, || {
                 busy.steps(10);
                 if seed % 10 == 9 {
                     drop(busy.keyspace.compact(busy.keyspace.revision().0).wait());

@@ -118,8 +118,8 @@ fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded()
     let as_stored = store.keyspace.state_pieces(position).unwrap();
     let plain = store.keyspace.plain_state_pieces(position).unwrap();
     let fs = store.machine.environment().fs;
-    for (pieces, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
-        transfer::receive(&fs, file.as_ref(), 1 << 20, pieces).unwrap();
+    for (chunks, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
+        transfer::receive(&fs, file.as_ref(), 1 << 20, chunks).unwrap();
         assert_eq!(base::stored_format(&fs, file.as_ref()), Ok(format));
         let received = BaseReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
         received.verify().unwrap();

@@ -34,9 +34,9 @@ fn filled() -> Machine {
 /// Flips a bit in the last of these bytes, wherever the file has them.
 fn flip(machine: &Machine, bytes: &[u8]) {
     let file = machine.disk.contents(base_file()).unwrap();
-    let places: Vec<usize> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
-    assert!(!places.is_empty());
-    places.iter().for_each(|at| machine.disk.flip_bit(base_file(), 8 * (at + bytes.len()) as u64 - 2).unwrap());
+    let offsets: Vec<usize> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
+    assert!(!offsets.is_empty());
+    offsets.iter().for_each(|at| machine.disk.flip_bit(base_file(), 8 * (at + bytes.len()) as u64 - 2).unwrap());
 }
 
 fn is_corrupt<T>(outcome: Result<T, Error>) -> bool {

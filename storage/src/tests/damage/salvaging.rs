@@ -223,9 +223,9 @@ fn a_value_that_is_damaged_costs_its_key_and_nothing_else() {
     let machine = original.copy();
     let file = dir().join("base.redb");
     let image = machine.disk.contents(&file).unwrap();
-    let places = (0..image.len() - 600).filter(|at| image[*at..].starts_with(&needle)).collect::<Vec<_>>();
-    assert!(!places.is_empty());
-    places.iter().for_each(|at| machine.disk.flip_bit(&file, *at as u64 * 8).unwrap());
+    let offsets = (0..image.len() - 600).filter(|at| image[*at..].starts_with(&needle)).collect::<Vec<_>>();
+    assert!(!offsets.is_empty());
+    offsets.iter().for_each(|at| machine.disk.flip_bit(&file, *at as u64 * 8).unwrap());
     let report = salvaged(&machine).unwrap();
     let of_key: Vec<_> = report.lost.iter().filter(|lost| lost.keys == Some((key.clone(), key.clone()))).collect();
     assert!(of_key.iter().any(|lost| lost.revisions == Some((at.main, at.main)) && lost.what.contains("its value")));

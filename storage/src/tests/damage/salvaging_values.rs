@@ -153,10 +153,10 @@ impl Before {
             Machine { disk: self.machine.disk.restart(), clock: self.machine.clock.clone(), seed: self.machine.seed };
         let file = dir().join("base.redb");
         let image = machine.disk.contents(&file).unwrap();
-        let places: Vec<usize> =
+        let offsets: Vec<usize> =
             image.windows(needle.len()).enumerate().filter(|(_, part)| *part == needle).map(|(at, _)| at).collect();
-        places.iter().for_each(|at| machine.disk.flip_bit(&file, *at as u64 * 8).unwrap());
-        if places.is_empty() { None } else { Some(Salvage::of(machine)) }
+        offsets.iter().for_each(|at| machine.disk.flip_bit(&file, *at as u64 * 8).unwrap());
+        if offsets.is_empty() { None } else { Some(Salvage::of(machine)) }
     }
 }
 
@@ -285,8 +285,8 @@ fn a_byte_in_each_table_costs_both_keys_and_the_log_is_applied() {
     let file = dir().join("base.redb");
     let image = machine.disk.contents(&file).unwrap();
     for needle in [&before.hit.value[..], &other.value[..10]] {
-        let places = (0..image.len() - 10).filter(|at| image[*at..].starts_with(needle));
-        places.for_each(|at| machine.disk.flip_bit(&file, at as u64 * 8).unwrap());
+        let offsets = (0..image.len() - 10).filter(|at| image[*at..].starts_with(needle));
+        offsets.for_each(|at| machine.disk.flip_bit(&file, at as u64 * 8).unwrap());
     }
     let Salvage { report, answers } = Salvage::of(machine);
     let mut expected = before.answered.clone();
@@ -301,14 +301,14 @@ fn a_key_without_its_row_and_a_piece_of_its_value_is_not_put_together() {
     let before = Before::new(5000, Then::Revoke, false);
     let file = dir().join("base.redb");
     let image = before.machine.disk.contents(&file).unwrap();
-    let places =
+    let offsets =
         |needle: &[u8]| (0..image.len() - 20).filter(|at| image[*at..].starts_with(needle)).collect::<Vec<_>>();
-    let (names, pieces) = (places(HIT.as_bytes()), places(&before.hit.value[4900..4910]));
-    assert!(names.len() >= 2 && !pieces.is_empty());
+    let (names, chunks) = (offsets(HIT.as_bytes()), offsets(&before.hit.value[4900..4910]));
+    assert!(names.len() >= 2 && !chunks.is_empty());
     let mut without_log = 0;
     for name in names {
         let machine = Machine { disk: before.machine.disk.restart(), ..before.machine.clone() };
-        for at in pieces.iter().copied().chain([name]) {
+        for at in chunks.iter().copied().chain([name]) {
             machine.disk.flip_bit(&file, at as u64 * 8).unwrap();
         }
         let Salvage { report, answers } = Salvage::of(machine);
@@ -334,10 +334,10 @@ mod slow {
                 let before = Before::new(bytes, then, bytes == 400);
                 let file = dir().join("base.redb");
                 let image = before.machine.disk.contents(&file).unwrap();
-                let places: Vec<usize> =
+                let offsets: Vec<usize> =
                     (0..image.len() - HIT.len()).filter(|at| image[*at..].starts_with(HIT.as_bytes())).collect();
-                assert!(places.len() >= 2, "in index and in history");
-                for at in places {
+                assert!(offsets.len() >= 2, "in index and in history");
+                for at in offsets {
                     for byte in (at - 40..at + HIT.len() + 40).step_by(size(9, 3, 3)) {
                         let machine = Machine { disk: before.machine.disk.restart(), ..before.machine.clone() };
                         machine.disk.flip_bit(&file, byte as u64 * 8 + 3).unwrap();

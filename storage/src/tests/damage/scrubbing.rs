@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::tests::gate::within;
-use crate::tests::space::shrinking::Busy;
+use crate::tests::space::defragmentation::Busy;
 
 /// What a whole scrub did.
 pub(crate) fn scrub(keyspace: &Keyspace, bytes_max: usize) -> Result<ScrubStep, Error> {
@@ -114,9 +114,9 @@ fn with_keys(machine: &Machine) -> Keyspace {
 /// Alters a bit of the byte `within` each place of the file where these bytes are. Answers how many there are.
 fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8], within: usize) -> usize {
     let image = machine.disk.contents(file).unwrap();
-    let places: Vec<usize> = (0..image.len() - bytes.len()).filter(|at| image[*at..].starts_with(bytes)).collect();
-    places.iter().for_each(|at| machine.disk.flip_bit(file, (at + within) as u64 * 8 + 1).unwrap());
-    places.len()
+    let offsets: Vec<usize> = (0..image.len() - bytes.len()).filter(|at| image[*at..].starts_with(bytes)).collect();
+    offsets.iter().for_each(|at| machine.disk.flip_bit(file, (at + within) as u64 * 8 + 1).unwrap());
+    offsets.len()
 }
 
 #[test]

@@ -67,13 +67,13 @@ fn a_flipped_bit_in_a_value_and_a_cut_log_are_named() {
         let target = files_there.find(|file| file.starts_with(dir().join(name))).unwrap();
         let bytes = machine.disk.contents(&target).unwrap();
         // A value of the data, or a sector of a frame.
-        let places: Vec<usize> = bytes
+        let offsets: Vec<usize> = bytes
             .windows(24)
             .enumerate()
             .filter(|(_, window)| window.iter().all(|byte| *byte == b'v'))
             .map(|(at, _)| at)
             .collect();
-        let at = places[rng.below(places.len() as u64) as usize] + 12;
+        let at = offsets[rng.below(offsets.len() as u64) as usize] + 12;
         machine.disk.damage(&target, at as u64, b"w").unwrap();
         let before = files(&machine);
         let report = look(&machine).unwrap();

@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 
 use super::*;
 use crate::tests::gate::{Gate, within};
-use crate::tests::space::room::await_that;
+use crate::tests::space::full_disk::await_that;
 
 fn gated() -> (Machine, Gate, Keyspace) {
     let machine = Machine::new(1);

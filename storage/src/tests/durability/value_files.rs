@@ -31,13 +31,13 @@ fn fill(keyspace: &Keyspace, numbers: Range<u64>) {
 
 /// Files go at the start of a turn, so one more flush follows the last task. Returns the steps that carried values.
 fn settle(keyspace: &Keyspace) -> usize {
-    let mut carried = 0;
+    let mut relocated = 0;
     for _ in 0..2 {
         keyspace.delete_range(delete("nothing")).wait().unwrap();
         keyspace.freeze();
-        carried += std::iter::from_fn(|| keyspace.give_turn()).filter(|task| *task == "carry").count();
+        relocated += std::iter::from_fn(|| keyspace.give_turn()).filter(|task| *task == "carry").count();
     }
-    carried
+    relocated
 }
 
 fn filled() -> (Machine, Keyspace) {
@@ -137,8 +137,8 @@ fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
     drop_keys(&keyspace, 0..KEYS);
     assert_eq!(settle(&keyspace), 0);
     let mut right = 0;
-    let mut compare = |entry: Entry<'_>, pieces: &[&[u8]]| {
-        right += u64::from(pieces.concat() == value(entry.mod_revision as u64 - 2))
+    let mut compare = |entry: Entry<'_>, chunks: &[&[u8]]| {
+        right += u64::from(chunks.concat() == value(entry.mod_revision as u64 - 2))
     };
     listing.take(&keyspace, usize::MAX, &mut compare).unwrap();
     assert_eq!(right, KEYS);

@@ -16,7 +16,7 @@ fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening()
         let mut machine = Machine::new(seed);
         let mut keyspace = machine.open().unwrap();
         let mut seen: Vec<Vec<KeyValue>> = vec![Vec::new(); 2];
-        let mut floor = 1;
+        let mut compact_at = 1;
         for step in 0..400 {
             let name = format!("k{}", random.below(12));
             let changed = if random.chance(30) {
@@ -30,14 +30,14 @@ fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening()
             match random.below(30) {
                 0 => keyspace.flush().unwrap(),
                 1 => {
-                    floor = floor.max(1) + random.below((changed.0 - floor) as u64 + 1) as i64;
-                    match keyspace.compact(floor).wait() {
+                    compact_at = compact_at.max(1) + random.below((changed.0 - compact_at) as u64 + 1) as i64;
+                    match keyspace.compact(compact_at).wait() {
                         Ok(_) | Err(Error::Compacted { .. }) => {}
                         Err(error) => panic!("{error}"),
                     }
                 }
                 2 => {
-                    keyspace.wait_swept(Revision(floor)).unwrap();
+                    keyspace.wait_swept(Revision(compact_at)).unwrap();
                     keyspace.verify().unwrap();
                     sweeps += 1;
                 }
@@ -49,7 +49,7 @@ fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening()
                 }
                 _ => {}
             }
-            let revision = floor + random.below((changed.0 - floor) as u64 + 1) as i64;
+            let revision = compact_at + random.below((changed.0 - compact_at) as u64 + 1) as i64;
             assert_eq!(picture(&keyspace, revision), seen[revision as usize], "seed {seed} step {step} at {revision}");
             pictures += 1;
         }
@@ -68,10 +68,10 @@ fn a_sweep_leaves_one_version_of_each_key_and_no_deletion_below_the_floor() {
     for n in 0..5 {
         keyspace.delete_range(delete(&format!("k{n}"))).wait().unwrap();
     }
-    let floor = keyspace.put(put("last", "1")).wait().unwrap().revision;
-    keyspace.compact(floor.0).wait().unwrap();
-    keyspace.wait_swept(floor).unwrap();
-    let stored = keyspace.stored_changes(Revision(1), floor, usize::MAX).unwrap();
+    let compact_at = keyspace.put(put("last", "1")).wait().unwrap().revision;
+    keyspace.compact(compact_at.0).wait().unwrap();
+    keyspace.wait_swept(compact_at).unwrap();
+    let stored = keyspace.stored_changes(Revision(1), compact_at, usize::MAX).unwrap();
     let names: Vec<_> = stored.iter().map(|change| change.key.clone()).collect();
     assert_eq!(names, ["k5", "k6", "k7", "k8", "k9", "last"]);
     assert!(stored.iter().all(|change| !change.is_tombstone()));

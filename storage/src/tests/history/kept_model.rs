@@ -38,9 +38,9 @@ impl PastModel {
         let range = KeyRange::single(key(name));
         let is_spared = self.belongs_to_deletion(name, revision);
         let busy = view.gaps(&range).filter(|gap| gap.is_busy && !(gap.keeps_deletions && is_spared));
-        let floor = busy.map(|gap| gap.begins).fold(view.floor(), Revision::max).0;
-        let floor = floor.max(self.gaps.get(name).copied().unwrap_or(0));
-        revision >= floor || self.get(name, floor).is_some_and(|(seen, _)| seen == revision)
+        let oldest_retained = busy.map(|gap| gap.begins).fold(view.floor(), Revision::max).0;
+        let oldest_retained = oldest_retained.max(self.gaps.get(name).copied().unwrap_or(0));
+        revision >= oldest_retained || self.get(name, oldest_retained).is_some_and(|(seen, _)| seen == revision)
     }
 
     fn kept(&self, view: &HistoryView) -> Vec<(i64, Bytes)> {
@@ -52,14 +52,17 @@ impl PastModel {
     fn check(&self, keyspace: &Keyspace) -> i64 {
         let (view, compacted) = (keyspace.uneven_history(), keyspace.status().compacted.0);
         assert!(view.even_floor().0 <= compacted.max(1) && keyspace.history().floor() == view.even_floor());
-        let floor = view.floor().0;
+        let oldest_retained = view.floor().0;
         assert!(
-            (self.retained.0..=self.retained.1.max(1)).contains(&floor),
-            "{floor} is not within {:?}",
+            (self.retained.0..=self.retained.1.max(1)).contains(&oldest_retained),
+            "{oldest_retained} is not within {:?}",
             self.retained
         );
-        assert_eq!(view.check(Revision(floor - 1)), Err(Error::Compacted { asked: floor - 1, floor }));
-        for at in floor..=view.current().0 {
+        assert_eq!(
+            view.check(Revision(oldest_retained - 1)),
+            Err(Error::Compacted { asked: oldest_retained - 1, floor: oldest_retained })
+        );
+        for at in oldest_retained..=view.current().0 {
             let kept = |name: &&str| self.get(name, at).filter(|(revision, _)| self.is_kept(&view, name, *revision));
             let mut found = view.scan(&KeyRange::all(), Revision(at), 100).unwrap().0;
             for deletion in found.extract_if(.., |version| version.is_deletion()) {
@@ -67,7 +70,11 @@ impl PastModel {
             }
             let found: Vec<KeyValue> = found.iter().map(|version| view.fetch(version).unwrap()).collect();
             let brief: Vec<_> = found.iter().map(|kv| (kv.mod_revision, kv.value.clone())).collect();
-            assert_eq!(brief, KEYS.iter().filter_map(kept).collect::<Vec<_>>(), "at {at}, floor {floor}");
+            assert_eq!(
+                brief,
+                KEYS.iter().filter_map(kept).collect::<Vec<_>>(),
+                "at {at}, oldest retained {oldest_retained}"
+            );
             let ordinary = keyspace.range(&RangeRequest { at: At::Revision(at), ..RangeRequest::new(KeyRange::all()) });
             let expected =
                 if at < compacted { Err(Error::Compacted { asked: at, floor: compacted }) } else { Ok(found) };
@@ -98,12 +105,12 @@ impl PastModel {
             assert_eq!(in_order.into_iter().map(|(at, key)| (at.main.0, key)).collect::<Vec<_>>(), listed);
         }
         assert_eq!(listed, self.kept(&view));
-        for ((revision, _), (_, time_ms)) in self.changes.range((floor, "")..) {
+        for ((revision, _), (_, time_ms)) in self.changes.range((oldest_retained, "")..) {
             assert!(time_ms - view.time_of(Revision(*revision)).unwrap().unwrap() < 1000);
             assert!(view.revision_at(time_ms + 1000).unwrap() >= Some(Revision(*revision)));
             assert!(view.revision_at(time_ms - 1).unwrap() < Some(Revision(*revision)));
         }
-        floor
+        oldest_retained
     }
 }
 
@@ -113,7 +120,7 @@ struct Coverage {
     /// The compacted revisions that were kept at their ends.
     kept_revisions: i64,
     /// The steps after which base had such things.
-    differences: u64,
+    deltas: u64,
     busy_gaps: u64,
     gaps_without_deletions: u64,
     /// The stretches of the count that a start has taken from the file.
@@ -227,7 +234,7 @@ impl KeptLife<'_> {
         let allowed = if self.policy.bytes_max.is_some() { self.keyspace.status().compacted.0 } else { self.aged(0) };
         self.model.retained.1 = self.model.retained.1.max(allowed);
         let base = self.keyspace.inner.shared.view().sources.base;
-        self.seen.differences += u64::from(base.compression().bytes.differences.decoded > 0);
+        self.seen.deltas += u64::from(base.compression().bytes.differences.decoded > 0);
         self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
         let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
         self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
@@ -288,7 +295,7 @@ mod slow {
             check_life(seed, &mut seen);
         }
         println!("{seen:?}");
-        assert!(seen.kept_revisions > 100 && seen.differences > 300 && seen.busy_gaps > 100);
+        assert!(seen.kept_revisions > 100 && seen.deltas > 300 && seen.busy_gaps > 100);
         assert!(seen.gaps_without_deletions > 20 && seen.stored_counts > 100);
     }
 

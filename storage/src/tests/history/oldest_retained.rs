@@ -8,8 +8,8 @@ use crate::fs::sim::Prng;
 /// The overhead that base counts per version.
 const VERSION_BYTES: u64 = 40;
 
-fn dropped_by(base: &BaseReader, floor: Revision) -> u64 {
-    let (versions, bytes) = base.hidden_by(floor).unwrap();
+fn dropped_by(base: &BaseReader, oldest_retained: Revision) -> u64 {
+    let (versions, bytes) = base.hidden_by(oldest_retained).unwrap();
     versions * VERSION_BYTES + bytes
 }
 
@@ -35,24 +35,26 @@ fn the_floor_is_the_lowest_that_frees_enough() {
         let compacted = keyspace.revision().0;
         // A deletion counts its key of one byte twice.
         let changes = history(&keyspace, 2);
-        let deletions =
-            |floor| changes.iter().filter(|change| change.is_tombstone() && change.at.main.0 < floor).count();
-        let dropped: Vec<u64> =
-            (0..=compacted).map(|floor| dropped_by(&base, Revision(floor)) + deletions(floor) as u64).collect();
-        for floor in 0..compacted {
+        let deletions = |oldest_retained| {
+            changes.iter().filter(|change| change.is_tombstone() && change.at.main.0 < oldest_retained).count()
+        };
+        let dropped: Vec<u64> = (0..=compacted)
+            .map(|oldest_retained| dropped_by(&base, Revision(oldest_retained)) + deletions(oldest_retained) as u64)
+            .collect();
+        for oldest_retained in 0..compacted {
             for wanted in [1, 41, 300, 2000, u64::MAX] {
-                let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[floor as usize] >= wanted;
-                let lowest = (floor + 1..compacted).find(is_enough).unwrap_or(compacted);
+                let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[oldest_retained as usize] >= wanted;
+                let lowest = (oldest_retained + 1..compacted).find(is_enough).unwrap_or(compacted);
                 let chosen = base.oldest_retained_freeing(
                     wanted,
                     &KeyRange::all(),
                     Deleted,
-                    Revision(floor),
+                    Revision(oldest_retained),
                     Revision(compacted),
                 );
-                let freed = dropped[lowest as usize] - dropped[floor as usize];
+                let freed = dropped[lowest as usize] - dropped[oldest_retained as usize];
                 let (chosen, counted) = chosen.unwrap();
-                assert_eq!(chosen, Revision(lowest), "{wanted} bytes above {floor}");
+                assert_eq!(chosen, Revision(lowest), "{wanted} bytes above {oldest_retained}");
                 let most = if lowest == compacted { u64::MAX } else { freed };
                 assert!((freed.min(wanted)..=most).contains(&counted), "{counted} of {freed} bytes are counted");
             }

@@ -7,8 +7,8 @@ fn take(keyspace: &Keyspace, listing: &mut Listing, step: usize) -> Vec<KeyValue
     let mut taken = Vec::new();
     while listing.entries().len() > 0 {
         let (left, before) = (listing.entries().len(), taken.len());
-        let each = &mut |entry: Entry<'_>, pieces: &[&[u8]]| {
-            let value = pieces.concat();
+        let each = &mut |entry: Entry<'_>, chunks: &[&[u8]]| {
+            let value = chunks.concat();
             assert_eq!(entry.value_len, value.len());
             taken.push(KeyValue {
                 key: entry.key.clone(),
@@ -108,11 +108,11 @@ fn a_listing_holds_its_revision_until_that_is_compacted() {
     keyspace.wait_swept(revision).unwrap();
     assert_eq!(take(&keyspace, &mut released, 1000), expected, "everything at the compacted revision itself is there");
 
-    let floor = revision.next();
-    keyspace.compact(floor.0).wait().unwrap();
-    keyspace.wait_swept(floor).unwrap();
+    let compacted = revision.next();
+    keyspace.compact(compacted.0).wait().unwrap();
+    keyspace.wait_swept(compacted).unwrap();
     let taken = late.take(&keyspace, 1000, &mut |_, _| panic!("nothing is taken"));
-    assert_eq!(taken, Err(Error::Compacted { asked: revision.0, floor: floor.0 }));
+    assert_eq!(taken, Err(Error::Compacted { asked: revision.0, floor: compacted.0 }));
     assert_eq!(late.entries().len(), expected.len());
     assert_eq!(take(&keyspace, &mut kept, 1000), expected, "one that is not released reads what it pins");
 }

@@ -43,9 +43,9 @@ fn taken(keyspace: &Keyspace, first: Listing, mut rest: Option<ListingRest>) -> 
     let mut kvs = Vec::new();
     let mut next = Some(first);
     while let Some(mut listing) = next {
-        listing.take(keyspace, usize::MAX, &mut |entry, pieces| {
+        listing.take(keyspace, usize::MAX, &mut |entry, chunks| {
             let Entry { key, create_revision, mod_revision, version, lease, .. } = entry;
-            let value = pieces.concat().into();
+            let value = chunks.concat().into();
             kvs.push(KeyValue { key: key.clone(), create_revision, mod_revision, version, value, lease });
         })?;
         next = rest.as_mut().map_or(Ok(None), |rest| rest.next(keyspace))?;

@@ -225,10 +225,10 @@ fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
 
 /// Restores the snapshot, without its hash, as a new cluster, and renews the lease there.
 fn renew_after_restore(mut snapshot: SnapshotStream, lease: LeaseId) -> Option<i64> {
-    let pieces: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
+    let chunks: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
     let machine = Machine::new(7);
     let path = std::path::Path::new("/snapshot");
-    fs::FileSystem::open(&machine.disk, path, fs::OpenMode::CreateNew).unwrap().write_at(0, &pieces.concat()).unwrap();
+    fs::FileSystem::open(&machine.disk, path, fs::OpenMode::CreateNew).unwrap().write_at(0, &chunks.concat()).unwrap();
     let file = SnapshotFile::open(&machine.disk, path, true).unwrap();
     file.restore(&dir(), 0, &small(), &machine.environment()).unwrap();
 
@@ -256,7 +256,7 @@ fn a_lease_that_has_lost_keys_is_not_renewed_after_a_restore() {
 fn known_fault_a_lease_that_has_lost_keys_has_no_time_in_the_rows_of_etcd() {
     let (_log, _machines, second, lease) = with_half_expired_lease();
     let mut snapshot = second.snapshot();
-    let pieces: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
+    let chunks: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
 
     // etcd's row: the id in field 1 and the TTL in field 2. A time left would follow as field 3.
     let mut row = vec![0x08];
@@ -266,7 +266,7 @@ fn known_fault_a_lease_that_has_lost_keys_has_no_time_in_the_rows_of_etcd() {
         id >>= 7;
     }
     row.extend([id.to_le_bytes()[0], 0x10, 10]);
-    assert!(!pieces.concat().windows(row.len()).any(|bytes| bytes == row));
+    assert!(!chunks.concat().windows(row.len()).any(|bytes| bytes == row));
 }
 
 #[test]
@@ -345,15 +345,15 @@ fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_
     let (log, _, [sender, ..]) = three();
     let frame = log.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
     log.propose(frame.clone());
-    let pieces: Vec<_> = sender.state_pieces(Position(3)).unwrap().collect();
+    let chunks: Vec<_> = sender.state_pieces(Position(3)).unwrap().collect();
     let machine = Machine::new(400);
     let mut directory = lock(&machine).unwrap();
-    for missing in (0..pieces.len()).filter(|number| pieces[*number].as_ref().unwrap().len() > 1) {
-        let mut rest = pieces.clone();
+    for missing in (0..chunks.len()).filter(|number| chunks[*number].as_ref().unwrap().len() > 1) {
+        let mut rest = chunks.clone();
         rest.remove(missing).unwrap();
         assert!(matches!(directory.receive(rest.into_iter(), |_| Ok(())), Err(Error::Corrupt { .. })), "{missing}");
     }
-    directory.receive(pieces.into_iter(), |_| Ok(())).unwrap();
+    directory.receive(chunks.into_iter(), |_| Ok(())).unwrap();
     directory.become_member(1, MemberId(4)).unwrap();
     let receiver = directory.open(Box::new(log.clone())).unwrap();
     log.propose(frame);

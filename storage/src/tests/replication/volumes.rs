@@ -2,7 +2,7 @@
 
 use super::members::SharedLog;
 use super::*;
-use crate::tests::space::room::{await_no_alarm, await_that, compact_to_the_end, everything, fill};
+use crate::tests::space::full_disk::{await_no_alarm, await_that, compact_to_the_end, everything, fill};
 
 const MIB: u64 = 1 << 20;
 const SMALL_VOLUME: u64 = 32 * MIB;
@@ -30,7 +30,7 @@ fn fill_until_short(writer: &Keyspace, short: &Keyspace) {
     await_that("the volume is short", short, || short.is_volume_short());
 }
 
-fn await_room(member: &Keyspace) {
+fn await_space(member: &Keyspace) {
     member.barrier().unwrap();
     await_that("the volume has room", member, || !member.is_volume_short());
 }
@@ -48,7 +48,7 @@ fn a_short_volume_stops_only_the_clients_of_its_member() {
     assert!(!sound.is_volume_short());
     sound.delete_range(everything()).wait().unwrap();
     compact_to_the_end(sound);
-    await_room(short);
+    await_space(short);
     short.put(put("a", "")).wait().unwrap();
 }
 
@@ -65,10 +65,10 @@ fn equal_volumes_end_in_refused_puts_and_recover_by_deletion() {
         members[1].delete_range(everything()).wait().unwrap();
         compact_to_the_end(&members[1]);
         for member in &members {
-            await_room(member);
+            await_space(member);
             assert_eq!(member.status().alarms, []);
             member.defragment().wait().unwrap();
-            await_room(member);
+            await_space(member);
         }
     }
 }

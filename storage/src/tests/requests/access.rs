@@ -80,8 +80,8 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
         Op::Txn(Txn { compares: vec![compare], ..Txn::default() }),
     ] {
         let untaken = |op| Txn { failure: vec![op], ..Txn::default() };
-        let judged = keyspace.on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
-        assert_eq!(judged.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
+        let checked = keyspace.on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
+        assert_eq!(checked.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
     }
     assert_eq!(keyspace.on_behalf_of(named("ann")).compact(1).wait().unwrap(), Err(AccessError::Denied));
     assert_eq!(keyspace.status().applied, applied);

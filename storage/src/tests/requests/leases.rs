@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fs::sim::CrashStyle;
-use crate::tests::space::room::await_that;
+use crate::tests::space::full_disk::await_that;
 
 fn grant(keyspace: &Keyspace, id: i64, ttl: i64) {
     keyspace.lease_grant(Some(LeaseId(id)), ttl).wait().unwrap();
@@ -40,8 +40,8 @@ fn a_lease_that_runs_out_takes_its_keys_with_it_in_one_revision() {
     assert_eq!((get(&keyspace, "a"), get(&keyspace, "b"), left(&keyspace, 5)), (None, None, None));
     assert!(get(&keyspace, "gone").is_some());
     let deleted: Vec<_> = history(&keyspace, before.0 + 1).into_iter().filter(|change| change.is_tombstone()).collect();
-    let places: Vec<_> = deleted.iter().map(|change| (change.key.clone(), change.at.sub)).collect();
-    assert_eq!(places, [(Bytes::from("a"), 0), (Bytes::from("b"), 1)]);
+    let pairs: Vec<_> = deleted.iter().map(|change| (change.key.clone(), change.at.sub)).collect();
+    assert_eq!(pairs, [(Bytes::from("a"), 0), (Bytes::from("b"), 1)]);
     assert_eq!(deleted[0].at.main, deleted[1].at.main);
 }
 

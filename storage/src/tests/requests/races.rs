@@ -9,7 +9,7 @@ use crate::engine::lease_clock::KeepAlive;
 use crate::log::frame::FrameBuffer;
 use crate::log::{AppendError, Log, MemoryLog, StoredFrame, Trick};
 use crate::tests::gate::within;
-use crate::tests::space::room::await_that;
+use crate::tests::space::full_disk::await_that;
 
 /// A log whose appends can be held up, and are counted.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{OnceLock, Weak};
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::engine::shared::Shared;
 use crate::engine::space::Admission;
@@ -13,17 +13,17 @@ use crate::fs::{FileSystem, Volume};
 
 const MIB: u64 = 1 << 20;
 
-/// Holds the maintenance thread at its first measurement under a condition, while `door` is locked.
+/// Holds the maintenance thread at its first measurement under a condition, while `gate` is locked.
 #[derive(Clone, Debug)]
 struct HeldMaintenance {
     condition: fn(&Shared) -> bool,
     store: Arc<OnceLock<Weak<Shared>>>,
-    door: Arc<Mutex<()>>,
+    gate: Arc<Mutex<()>>,
 }
 
 impl HeldMaintenance {
     fn when(condition: fn(&Shared) -> bool) -> HeldMaintenance {
-        HeldMaintenance { condition, store: Arc::default(), door: Arc::default() }
+        HeldMaintenance { condition, store: Arc::default(), gate: Arc::default() }
     }
 
     fn open_store(&self, machine: &Machine, options: Options) -> Keyspace {
@@ -39,7 +39,7 @@ impl FsHooks for HeldMaintenance {
         let is_maintenance = std::thread::current().name() == Some("maintenance");
         let store = self.store.get().and_then(Weak::upgrade).filter(|_| is_maintenance);
         if store.is_some_and(|store| (self.condition)(&store)) {
-            drop(self.door.lock());
+            drop(self.gate.lock());
         }
         disk.volume(path)
     }
@@ -51,7 +51,7 @@ fn flushed_bytes_count_before_the_volume_is_measured_again() {
     let options = Options { quota_bytes: Some(4 * MIB), recent_bytes: 32 << 20, ..small() };
     let keyspace = hooks.open_store(&Machine::new(1), options);
 
-    let held = hooks.door.lock().unwrap();
+    let held = hooks.gate.lock().unwrap();
     keyspace.put(put("first", vec![1; 3_000_000])).wait().unwrap();
     keyspace.flush().unwrap();
     let second = keyspace.put(put("second", vec![1; 3_000_000]));
@@ -93,7 +93,7 @@ fn a_put_waits_for_the_reserve_of_deleted_keys() {
     keyspace.flush().unwrap();
     let limit = keyspace.data_limit().bytes;
 
-    let held = hooks.door.lock().unwrap();
+    let held = hooks.gate.lock().unwrap();
     keyspace.delete_range(everything()).wait().unwrap();
     let [small, large, huge] = [20_000, limit + 1, 32 * MIB].map(|bytes| shared.published().admit(bytes, 0));
     let lacking = shared.published().disk.lacking(20_000);
@@ -146,13 +146,13 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
     keyspace.close().unwrap();
     machine.clock.advance(3_600_000);
 
-    for (retention, floor) in [(Duration::from_secs(86_400), 1), (Duration::from_secs(60), 4)] {
+    for (retention, oldest_retained) in [(Duration::from_secs(86_400), 1), (Duration::from_secs(60), 4)] {
         // As the server opens it.
         let keyspace = Keyspace::builder(dir()).environment(machine.environment()).options(small()).open().unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();
         keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();
-        assert_eq!(keyspace.history().floor(), Revision(floor));
+        assert_eq!(keyspace.history().floor(), Revision(oldest_retained));
         keyspace.close().unwrap();
     }
 }

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::fs::hooked::{FsHooks, HookedFs};
 use crate::fs::sim::{CrashStyle, Prng};

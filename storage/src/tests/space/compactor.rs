@@ -1,6 +1,6 @@
 //! A full store takes the put that a Kubernetes apiserver makes before it compacts, and no other.
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::fs::sim::CrashStyle;
 

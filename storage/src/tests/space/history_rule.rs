@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::fs::FileSystem;
 use crate::tests::replication::members::SharedLog;

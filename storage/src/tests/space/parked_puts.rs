@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::engine::space::Admission;
 use crate::tests::gate::within;

@@ -1,6 +1,6 @@
 //! A volume that others fill while many changes are in memory takes them in several flushes.
 
-use super::room::{await_no_alarm, await_that, compact_to_the_end, fill_the_rest};
+use super::full_disk::{await_no_alarm, await_that, compact_to_the_end, fill_the_rest};
 use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 
@@ -79,20 +79,20 @@ fn a_power_cut_after_any_piece_of_a_flush_leaves_the_same_state() {
         others_fill(&machine);
         keyspace.freeze();
 
-        let mut pieces = 0;
+        let mut flushes = 0;
         while keyspace.part_waits() {
             let before = keyspace.inner.shared.view().sources.base.applied().position;
             assert_eq!(keyspace.give_turn(), Some("flush"));
             assert!(keyspace.inner.shared.view().sources.base.applied().position > before);
-            pieces += 1;
+            flushes += 1;
 
-            assert!(contents(&keyspace) == expected, "piece {pieces}");
+            assert!(contents(&keyspace) == expected, "flush {flushes}");
             let after = machine.after_power_cut(CrashStyle::KeepNone);
             after.disk.set_capacity(4096 * MIB);
             let again = Keyspace::open(&dir(), options(true), after.environment()).unwrap();
-            assert!(contents(&again) == expected, "a start after piece {pieces}");
+            assert!(contents(&again) == expected, "a start after flush {flushes}");
         }
-        assert!(pieces >= 3, "{pieces} pieces");
+        assert!(flushes >= 3, "{flushes} flushes");
         keyspace.verify().unwrap();
     }
 }

@@ -40,7 +40,7 @@ fn lists(stream: &WatchStream) -> Vec<Vec<Arc<Event>>> {
     stream.take().into_iter().filter_map(list).collect()
 }
 
-fn pieces(large: &LargeRevision) -> Vec<Vec<Arc<Event>>> {
+fn chunks(large: &LargeRevision) -> Vec<Vec<Arc<Event>>> {
     let mut reader = large.reader();
     std::iter::from_fn(|| (!reader.is_done()).then(|| reader.next_piece().unwrap())).collect()
 }
@@ -85,8 +85,8 @@ fn a_large_revision_comes_in_pieces_from_memory_and_from_the_file() {
         stream.create(with_previous(KeyRange::single(key("k07")), revision));
         stream.create(with_previous(KeyRange::single(key("other")), revision));
         let [all, single] = <[LargeRevision; 2]>::try_from(stream.catch_up_in_pieces().unwrap()).unwrap();
-        check(&pieces(&all), 3);
-        assert_eq!(pieces(&single).concat().iter().map(|event| &event.change.key).collect::<Vec<_>>(), ["k07"]);
+        check(&chunks(&all), 3);
+        assert_eq!(chunks(&single).concat().iter().map(|event| &event.change.key).collect::<Vec<_>>(), ["k07"]);
 
         all.finish();
         stream.cancel(single.id());
@@ -126,9 +126,9 @@ fn a_revision_of_very_many_keys_comes_in_pieces_too() {
 
     let stream = keyspace.watch_stream();
     stream.create(WatchSpec { prev_kv: false, ..with_previous(KeyRange::all(), revision) });
-    let pieces = pieces(&stream.catch_up_in_pieces().unwrap()[0]);
-    assert!(pieces.len() > 5);
-    assert!(pieces.concat().iter().map(|event| event.change.at.sub).eq(0..MANY as i64));
+    let chunks = chunks(&stream.catch_up_in_pieces().unwrap()[0]);
+    assert!(chunks.len() > 5);
+    assert!(chunks.concat().iter().map(|event| event.change.at.sub).eq(0..MANY as i64));
 }
 
 #[test]

@@ -176,12 +176,12 @@ fn all_changes_of_a_transaction_come_in_one_message_in_order() {
     keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
     let messages = read_until(&stream, |message| matches!(message, WatchMessage::Events { .. }));
     let Some(WatchMessage::Events { events, .. }) = messages.last() else { panic!("no events") };
-    let places: Vec<_> = events
+    let pairs: Vec<_> = events
         .iter()
         .map(|event| (event.change.key.clone(), event.change.is_tombstone(), event.change.at.sub))
         .collect();
     assert_eq!(
-        places,
+        pairs,
         [
             (Bytes::from("z"), false, 0),
             (Bytes::from("a"), false, 1),

@@ -46,7 +46,7 @@ impl AgeCompactor {
     }
 
     /// Reports a finished sweep, or runs a round if one is due. Returns what happened, if anything.
-    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+    pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
         let round = self.retention.round()?;
         let now = keyspace.now();
         if self.progress.sweep(keyspace.status().swept, now) {

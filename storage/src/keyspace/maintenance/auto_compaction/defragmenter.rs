@@ -15,30 +15,30 @@ use crate::locks::lock;
 
 pub(super) struct Defragmenter {
     settings: UpkeepSettings,
-    shrinking: Shrinking,
-    /// The time of the last request for a proposal, and so the start of `rewrite`.
+    policy: Shrinking,
+    /// The time of the last request for a proposal, and so the start of `running`.
     asked: Duration,
-    rewrite: Option<Pending<Shrunk>>,
+    running: Option<Pending<Shrunk>>,
 }
 
 impl Defragmenter {
     pub(super) fn new(settings: UpkeepSettings, now: Duration) -> Defragmenter {
-        Defragmenter { settings, shrinking: Shrinking::default(), asked: now, rewrite: None }
+        Defragmenter { settings, policy: Shrinking::default(), asked: now, running: None }
     }
 
-    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+    pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
         if let Some((shrunk, took)) = lock(&keyspace.inner.shared.unasked_rewrite).take() {
             return Some(UpkeepEvent::DefragmentedEarly(shrunk, took));
         }
 
         let now = keyspace.now();
-        let Some(rewrite) = &mut self.rewrite else { return self.ask(keyspace, now) };
-        let Poll::Ready(outcome) = Pin::new(rewrite).poll(&mut Context::from_waker(Waker::noop())) else { return None };
+        let Some(running) = &mut self.running else { return self.ask(keyspace, now) };
+        let Poll::Ready(outcome) = Pin::new(running).poll(&mut Context::from_waker(Waker::noop())) else { return None };
 
-        self.rewrite = None;
+        self.running = None;
         match outcome.clone().and_then(|_| self.sizes(keyspace)) {
-            Ok(sizes) => self.shrinking.done(self.asked, now, sizes),
-            Err(_) => self.shrinking.failed(now),
+            Ok(sizes) => self.policy.done(self.asked, now, sizes),
+            Err(_) => self.policy.failed(now),
         }
         Some(UpkeepEvent::Defragmented(outcome, now.saturating_sub(self.asked)))
     }
@@ -50,13 +50,13 @@ impl Defragmenter {
 
         self.asked = now;
         // If the free space is unknown, the next look tries again.
-        match self.shrinking.propose(now, self.sizes(keyspace).ok()?)? {
+        match self.policy.propose(now, self.sizes(keyspace).ok()?)? {
             Proposal::Flush => {
                 keyspace.inner.shared.request_flush();
                 None
             }
             proposal => {
-                self.rewrite = Some(keyspace.defragment());
+                self.running = Some(keyspace.defragment());
                 Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().base_bytes))
             }
         }

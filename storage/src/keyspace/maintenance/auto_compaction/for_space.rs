@@ -40,7 +40,7 @@ impl SpaceCompactor {
     }
 
     /// Compacts if puts wait for that, or tells them how little a compaction would free. Blocks on the disk.
-    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+    pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
         if self.settings.early == EarlyCompaction::Never {
             return None;
         }

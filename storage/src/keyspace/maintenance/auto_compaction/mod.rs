@@ -30,9 +30,9 @@ mod for_space;
 pub(crate) mod settings;
 
 /// The pause between two polls.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause while the store is nearly full. A put may then have to wait for the next poll.
-const LOOK_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(25);
+const POLL_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(25);
 /// The library's timeout for one compaction. A server passes its own `UpkeepSettings`.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the library checks whether to defragment.
@@ -51,17 +51,18 @@ impl Keyspace {
         let mut defragmenter = Defragmenter::new(settings, self.now());
         let run = move || {
             while !keyspace.inner.shared.queue.is_ending() {
-                let events = [by_age.look(&keyspace), for_space.look(&keyspace), defragmenter.look(&keyspace)];
+                let events =
+                    [by_age.poll_once(&keyspace), for_space.poll_once(&keyspace), defragmenter.poll_once(&keyspace)];
                 events.into_iter().flatten().for_each(&report);
 
-                let pause = keyspace.look_interval().min(settings.defragment_interval.unwrap_or(LOOK_INTERVAL));
+                let pause = keyspace.poll_interval().min(settings.defragment_interval.unwrap_or(POLL_INTERVAL));
                 std::thread::park_timeout(pause);
             }
         };
 
         self.expect_compaction(settings.early != EarlyCompaction::Never);
         let thread = open::spawn("compactor", &self.inner.shared, run, |_| ())?;
-        let earlier = lock(&self.inner.held).compactor.replace(thread);
+        let earlier = lock(&self.inner.resources).compactor.replace(thread);
         assert!(earlier.is_none(), "a keyspace has one upkeep thread");
         Ok(())
     }
@@ -86,7 +87,7 @@ impl Keyspace {
 
         // The first round runs before the open returns, so that a short-lived program compacts too.
         let mut by_age = AgeCompactor::new(settings);
-        if let Some(event) = by_age.look(self) {
+        if let Some(event) = by_age.poll_once(self) {
             report(event);
         }
         self.spawn_upkeep(settings, by_age, report)
@@ -107,13 +108,13 @@ impl Keyspace {
         self.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self), report)
     }
 
-    fn look_interval(&self) -> Duration {
+    fn poll_interval(&self) -> Duration {
         // `u64::MAX` means that this thread has not yet counted what an early compaction would free.
         let may_be_awaited = self.inner.shared.published().retention.compactable == u64::MAX;
         if may_be_awaited && Fullness::of(&self.space_use()).is_near_limit() {
-            LOOK_INTERVAL_NEAR_LIMIT
+            POLL_INTERVAL_NEAR_LIMIT
         } else {
-            LOOK_INTERVAL
+            POLL_INTERVAL
         }
     }
 

@@ -1,6 +1,6 @@
 //! Kept history stays within its bytes, yields to puts, and is in no snapshot.
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 
 fn keeping(machine: &Machine, options: &Options, bytes_max: u64) -> Keyspace {
@@ -24,8 +24,8 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     churn(&keyspace, 10, 15_000);
     assert_eq!(keyspace.history().floor(), Revision(1));
     churn(&keyspace, 100, 1000);
-    let (floor, (bytes, _)) = (keyspace.history().floor(), keyspace.history().bytes());
-    assert!(floor <= Revision(8) && bytes <= 200_000, "{bytes} bytes since {floor}");
+    let (oldest_retained, (bytes, _)) = (keyspace.history().floor(), keyspace.history().bytes());
+    assert!(oldest_retained <= Revision(8) && bytes <= 200_000, "{bytes} bytes since {oldest_retained}");
     keyspace.keep_history(None).unwrap();
     keyspace.wait_swept(keyspace.revision()).unwrap();
     assert_eq!((keyspace.history().floor(), keyspace.history().bytes()), (Revision(111), (0, 0)));

@@ -55,8 +55,8 @@ impl Busy {
                     self.leases.push(granted.wait().unwrap().id);
                 }
                 1 if !self.leases.is_empty() && self.random.chance(30) => {
-                    let place = self.random.below(self.leases.len() as u64) as usize;
-                    keyspace.lease_revoke(self.leases.swap_remove(place)).wait().unwrap();
+                    let index = self.random.below(self.leases.len() as u64) as usize;
+                    keyspace.lease_revoke(self.leases.swap_remove(index)).wait().unwrap();
                 }
                 2 => {
                     let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };

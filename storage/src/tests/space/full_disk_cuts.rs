@@ -1,6 +1,6 @@
 //! Power cuts on a full disk, while the ballast is given up and filled again.
 
-use super::room::*;
+use super::full_disk::*;
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind};
 
