@@ -13,7 +13,7 @@ pub struct Progress {
     pub failures: u64,
     /// The last proposal.
     pub proposed: Option<Revision>,
-    /// The last proposal that was carried out. Older versions cannot be read.
+    /// The last proposal that was applied. Older versions cannot be read.
     pub accepted: Option<Revision>,
     /// The time from proposing `accepted` to its acceptance.
     pub accepted_after: Duration,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 /// Schedules scrubs and limits their speed.
 ///
-/// The first scrub comes a minute after the start, or after one interval if that is less: damage that ended a process
-/// before is found again soon. Then one begins every interval, or when the one before has ended, if that took longer.
+/// The first scrub comes a minute after the start, or after one interval if that is less: corruption that ended a
+/// process before is found again soon. Then one begins every interval, or when the one before has ended, if that took
+/// longer.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrubbing {
     interval: Duration,

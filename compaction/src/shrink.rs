@@ -1,4 +1,4 @@
-//! Decides when to rewrite the database file, and when to flush so that the log can be released.
+//! Decides when to defragment the database file, and when to flush so that the log can be released.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Sizes {
     /// The size of the file.
     pub file: u64,
-    /// An estimate of its size after a rewrite.
+    /// An estimate of its size after a defragmentation.
     pub rewritten: u64,
     /// Free space on the volume.
     pub free: u64,
@@ -22,9 +22,9 @@ pub struct Sizes {
 pub enum Proposal {
     /// Flush, so that the log can be released.
     Flush,
-    /// Rewrite the file: more than half of it is free.
+    /// Defragment the file: more than half of it is free.
     RewriteAtWork,
-    /// Rewrite the file: it could be smaller, and the store is idle.
+    /// Defragment the file: it could be smaller, and the store is idle.
     RewriteAtRest,
 }
 
@@ -32,23 +32,23 @@ pub enum Proposal {
 ///
 /// | proposal | condition |
 /// |---|---|
-/// | `RewriteAtWork` | in six looks in a row, free pages outweigh used ones and take more than 32 MiB |
-/// | `RewriteAtRest` | after six looks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
-/// | `Flush` | after six looks without a change, if a flush releases log; once |
+/// | `RewriteAtWork` | in six checks in a row, free pages outweigh used ones and take more than 32 MiB |
+/// | `RewriteAtRest` | after six checks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
+/// | `Flush` | after six checks without a change, if a flush releases log; once |
 ///
 /// On a small volume, 6.25 % of the file plus the free space replaces the 32 and 4 MiB. Twice the size of the new file
-/// must be free. The next rewrite waits 10 times as long as the last one took, or 100 times at rest. The real size
-/// after a rewrite corrects the next estimate, so a file that stays large is not rewritten for ever. After a failure,
-/// no rewrite is proposed for ten minutes.
+/// must be free. The next defragmentation waits 10 times as long as the last one took, or 100 times at rest. The real
+/// size after a defragmentation corrects the next estimate, so a file that stays large is not defragmented for ever.
+/// After a failure, no defragmentation is proposed for ten minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shrinking {
-    /// The estimated size after the last rewrite.
+    /// The estimated size after the last defragmentation.
     estimate: u64,
     /// The real size after it.
     left: u64,
-    /// The earliest time for the next rewrite.
+    /// The earliest time for the next defragmentation.
     next: Duration,
-    /// The earliest time for the next rewrite at rest.
+    /// The earliest time for the next defragmentation at rest.
     next_at_rest: Duration,
     /// The current run of looks with few changes.
     calm: Option<Since>,
@@ -58,7 +58,7 @@ pub struct Shrinking {
     heavy: u32,
 }
 
-/// A run of consecutive looks, with the revision and the estimated size at its start.
+/// A run of consecutive checks, with the revision and the estimated size at its start.
 #[derive(Clone, Copy, Debug)]
 struct Since {
     looks: u32,
@@ -66,21 +66,21 @@ struct Since {
     rewritten: u64,
 }
 
-/// The smallest gain that justifies a rewrite.
+/// The smallest gain that justifies a defragmentation.
 const WORTH_BYTES: u64 = 32 << 20;
-/// The smallest gain that justifies a rewrite at rest.
+/// The smallest gain that justifies a defragmentation at rest.
 const WORTH_BYTES_AT_REST: u64 = 4 << 20;
 /// Caps both minimum gains at `1 / WORTH_SHARE` of the file plus the free space.
 const WORTH_SHARE: u64 = 16;
 /// At rest, the gain must also exceed `1 / WORTH_SHARE_AT_REST` of the used pages.
 const WORTH_SHARE_AT_REST: u64 = 8;
-/// The pause after a failed rewrite.
+/// The pause after a failed defragmentation.
 const PAUSE: Duration = Duration::from_secs(600);
-/// The pause after a rewrite, as a multiple of its duration.
+/// The pause after a defragmentation, as a multiple of its duration.
 const TIMES_AS_LONG: u32 = 10;
-/// The pause before a rewrite at rest, as a multiple of the last rewrite's duration.
+/// The pause before a defragmentation at rest, as a multiple of the last defragmentation's duration.
 const TIMES_AS_LONG_AT_REST: u32 = 100;
-/// The number of consecutive looks for which a condition must hold.
+/// The number of consecutive checks for which a condition must hold.
 const LOOKS: u32 = 6;
 /// The most revisions in a run of looks that count as few. With a look every ten seconds, this rate takes an hour to
 /// fill a part.
@@ -110,7 +110,7 @@ impl Shrinking {
         (log > 0 && still >= LOOKS).then_some(Proposal::Flush)
     }
 
-    /// The file was rewritten in the time since `begun`, and these are the sizes now.
+    /// The file was defragmented in the time since `begun`, and these are the sizes now.
     pub fn done(&mut self, begun: Duration, now: Duration, sizes: Sizes) {
         self.estimate = sizes.rewritten;
         self.left = sizes.file;
@@ -120,7 +120,7 @@ impl Shrinking {
         self.next_at_rest = now + took.saturating_mul(TIMES_AS_LONG_AT_REST);
     }
 
-    /// Records a failed rewrite.
+    /// Records a failed defragmentation.
     pub fn failed(&mut self, now: Duration) {
         self.next = now + PAUSE;
     }
@@ -174,7 +174,7 @@ mod tests {
         })
     }
 
-    /// True if a rewrite is proposed while there is much to do.
+    /// True if a defragmentation is proposed while there is much to do.
     fn at_work(mut shrinking: Shrinking, sizes: Sizes) -> bool {
         let first = first(&mut shrinking, 0, BUSY, sizes);
         assert!([None, Some((60, Proposal::RewriteAtWork))].contains(&first), "{first:?}");

@@ -10,7 +10,7 @@ use storage_types::Revision;
 use crate::early::GAIN_SHARE_MIN_FOR_WRITES;
 use crate::history::{KeptHistoryRule, Shortfall};
 
-/// Changes in memory are flushed before history is dropped if they take this share of the slack.
+/// Changes in memory are flushed before kept history is dropped if they take this share of the slack.
 const FLUSHED_SHARE: u64 = 4;
 /// Puts wait so long for a list, a watch or a backup that needs the revisions in their way.
 const READER_GRACE: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ const READER_GRACE: Duration = Duration::from_secs(3);
 pub enum Remedy {
     /// Replaces the estimate by a count, and lets the sweep reach the latest compaction.
     Flush,
-    /// Deletes compacted versions, and counts those that stay as history.
+    /// Deletes compacted versions, and counts those that stay as kept history.
     Sweep,
     /// Drops kept history, at most down to its reserves.
     DropKeptHistory,
@@ -52,7 +52,7 @@ impl Deficit {
     pub fn remedy(&self) -> Option<Remedy> {
         let yieldable = self.history.yieldable();
         if self.counted() == 0 {
-            // Flushing ever smaller parts would make many puts wait, and history would go soon after.
+            // Flushing ever smaller parts would make many puts wait, and kept history would be dropped soon after.
             let is_nearly_counted = self.unflushed <= self.slack / FLUSHED_SHARE && self.pending.is_none();
             return Some(if is_nearly_counted && self.lacking <= yieldable {
                 Remedy::DropKeptHistory
@@ -65,14 +65,14 @@ impl Deficit {
         self.pending.or(dropping).or((self.gain_needed() <= self.compactable).then_some(Remedy::Compact))
     }
 
-    /// The history to drop, if that is the next step.
+    /// The kept history to drop, if that is the next step.
     pub fn shortfall(&self) -> Option<Shortfall> {
         let lacking = self.lacking.min(self.history.yieldable());
         (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
-    /// The bytes that an early compaction must free. Compacted versions fill the history's reserves first. A tiny gain
-    /// would cost the clients all their revisions, again and again.
+    /// The bytes that an early compaction must free. Compacted versions fill the kept history's reserves first. A tiny
+    /// gain would cost the clients all their revisions, again and again.
     pub fn gain_needed(&self) -> u64 {
         let lacking = self.counted().saturating_sub(self.history.yieldable());
         lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN_FOR_WRITES).max(1)
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
     use crate::history::KeptBytes;
 
-    /// With reserves of 100, 900 bytes of history above them, and 2,000 that a compaction would free.
+    /// With reserves of 100, 900 bytes of kept history above them, and 2,000 that a compaction would free.
     fn deficit(lacking: u64, unflushed: u64) -> Deficit {
         let history = KeptHistoryRule::new(KeptBytes { replaced: 1000, deleted: 60 }, 3200, 6400);
         Deficit { lacking, unflushed, slack: 400, limit: 6400, pending: None, history, compactable: 2000 }

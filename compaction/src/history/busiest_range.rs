@@ -3,10 +3,10 @@
 /// A key or a folder can get a gap of its own if it has this share of the versions in question.
 const BUSY_SHARE: u64 = 16;
 /// A flush compares each key with every gap. From this number of busy gaps on, only wide ranges get one, which replaces
-/// the gaps within them. At twice the number, all keys lose history alike.
+/// the gaps within them. At twice the number, all keys lose kept history alike.
 const BUSY_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
-/// A step takes at most this share of a range's history. Then another range may be the busiest.
+/// A step takes at most this share of a range's kept history. Then another range may be the busiest.
 const STEP_SHARE: u64 = 4;
 /// A crowd of light keys is narrowed to a longer prefix if at most this share of its bytes lies outside that prefix.
 const OUTSIDE_SHARE: u64 = 8;
@@ -22,7 +22,7 @@ pub struct NamedBytes<'a> {
     pub bytes: u64,
 }
 
-/// The range that loses history next.
+/// The range that loses kept history next.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BusyRange {
     /// A key or a prefix; empty for all keys.
@@ -35,14 +35,14 @@ pub struct BusyRange {
 
 impl BusyRange {
     /// The bytes that it loses next, if `wanted` of `all` bytes must go. What the other ranges cannot give goes at once,
-    /// because each step counts the history again.
+    /// because each step counts the kept history again.
     pub fn loss(&self, wanted: u64, all: u64) -> u64 {
         let of_others = all.saturating_sub(self.step_bytes * STEP_SHARE);
         wanted.min(self.step_bytes).max(wanted.saturating_sub(of_others))
     }
 }
 
-/// Chooses the range for one step, in a history that has so many gaps for busy keys already.
+/// Chooses the range for one step, in a kept history that has so many gaps for busy keys already.
 pub fn busiest(names: Vec<NamedBytes<'_>>, busy_gaps: usize) -> BusyRange {
     match busy_gaps / BUSY_GAPS_MANY {
         0 => busiest_above(names, BUSY_SHARE),

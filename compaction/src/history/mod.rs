@@ -52,7 +52,7 @@ impl std::iter::Sum for KeptBytes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LossCause {
-    /// The history exceeded `HistoryPolicy::bytes_max`.
+    /// The kept history exceeded `HistoryPolicy::bytes_max`.
     Limit,
     /// A write needed its space.
     WaitingWrite,

@@ -1,7 +1,7 @@
 //! The one rule by which kept history is dropped before its time.
 //!
-//! History is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go first,
-//! and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
+//! Kept history is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go
+//! first, and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use super::{KeptBytes, LossCause, OldVersions};
 const LIMIT_SHARE: u64 = 8;
 /// With compressed values, kept history may by default take more, as long as this share of the data limit stays free.
 const FREE_SHARE: u64 = 4;
-/// The floor follows the clock in steps of this share of the retention, within bounds.
+/// The oldest retained revision follows the clock at intervals of this share of the retention, within bounds.
 const AGE_STEPS: u32 = 16;
 const AGE_STEP_MIN: Duration = Duration::from_secs(1);
 const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 /// Each reserve is this share of the data limit, up to a maximum.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
-/// Deletions cannot push the replaced versions below this share of the limit. Under Kubernetes most of the history is
-/// deleted pods, which would otherwise leave nothing to compare a changed object with.
+/// Deletions cannot push the replaced versions below this share of the limit. Under Kubernetes most of the kept history
+/// is deleted pods, which would otherwise leave nothing to compare a changed object with.
 const REPLACED_SHARE: u64 = 8;
 /// A drop for the limit takes this share of the limit more than it must, because each drop costs a commit.
 const SLACK_SHARE: u64 = 8;
@@ -47,13 +47,13 @@ pub struct KeptHistoryRule {
 /// The space that waiting writes lack, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shortfall {
-    /// Zero if no write waits for history.
+    /// Zero if no write waits for kept history to be dropped.
     pub lacking: u64,
     /// Freed on top, so that the next writes need not wait too.
     pub slack: u64,
 }
 
-/// The history that must go next.
+/// The kept history that must go next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
     /// Its kind.
@@ -65,7 +65,7 @@ pub struct Demand {
 }
 
 impl KeptHistoryRule {
-    /// The rule for so much history, its own limit, and the limit for all data.
+    /// The rule for so much kept history, its own limit, and the limit for all data.
     pub fn new(kept: KeptBytes, limit: u64, data_limit: u64) -> KeptHistoryRule {
         let reserve = (data_limit / RESERVE_SHARE).min(RESERVE_BYTES_MAX).min(limit / REPLACED_SHARE);
         KeptHistoryRule { kept, limit, reserve }
@@ -86,7 +86,7 @@ impl KeptHistoryRule {
         2 * self.reserve - (self.kept.total() - self.yieldable())
     }
 
-    /// The history that must go next, if any.
+    /// The kept history that must go next, if any.
     pub fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
         self.for_writes(shortfall).or_else(|| self.for_limit())
     }

@@ -23,7 +23,7 @@ pub use role::{Permission, Role};
 /// The name of the role that may do everything, and of the user who must have it.
 pub const ROOT: &str = "root";
 
-/// All users and roles at one place of the log.
+/// All users and roles at one position of the WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
     pub(crate) revision: u64,

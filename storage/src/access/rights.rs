@@ -15,11 +15,11 @@ pub enum Caller {
     /// No name. With authentication on, everything is refused.
     #[default]
     Nobody,
-    /// A name that holds as long as the user exists, such as a certificate's.
+    /// A name that is valid as long as the user exists, such as a certificate's.
     Named(#[serde(with = "shared_name")] Arc<str>),
-    /// A user who gave the password at this revision of users and roles. Holds until the password changes.
+    /// A user who gave the password at this revision of users and roles. Valid until the password changes.
     LoggedIn(#[serde(with = "shared_name")] Arc<str>, u64),
-    /// A user with a token that was signed at this revision. Holds until any user or role changes.
+    /// A user with a token that was signed at this revision. Valid until any user or role changes.
     Signed(#[serde(with = "shared_name")] Arc<str>, u64),
 }
 
@@ -51,7 +51,8 @@ impl Caller {
 }
 
 impl Access {
-    /// Checks that the caller has a name and a login that still holds. Errors: `UserEmpty`, `LoginVoid`, `OldRevision`.
+    /// Checks that the caller has a name and a login that is still valid. Errors: `UserEmpty`, `LoginVoid`,
+    /// `OldRevision`.
     pub fn check_named(&self, caller: &Caller) -> Judged<()> {
         self.find(caller).map(drop)
     }

@@ -27,7 +27,7 @@ pub enum ErrorKind {
     ReadRefused,
     /// The directory is open already, in this process or in another. The variant is `Io`.
     Locked,
-    /// The directory holds something else than the caller has asked for. The variant is `Io`.
+    /// The directory contains something else than the caller has asked for. The variant is `Io`.
     ForeignDirectory,
     /// A newer release wrote the directory. The variant is `Io` or `LogMismatch`.
     NewerFormat,

@@ -1,4 +1,4 @@
-//! The history that outlives a compaction: how much of it is kept, and where it has gaps.
+//! Kept history, the versions that outlive a compaction: how much of it is kept, and where it has gaps.
 
 use std::time::Duration;
 
@@ -8,27 +8,29 @@ pub(crate) use compaction::history::{KeptBytes, OldVersions};
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 
-/// How much compacted history a keyspace keeps.
+/// Which compacted versions a keyspace keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryPolicy {
     /// A version stays this long after it was replaced or deleted.
     pub retention: Duration,
     /// The bytes of kept history above which some of it is dropped. `None` means an eighth of the data limit. With
-    /// compressed values it means more, as long as current values and history fill at most three quarters of the limit.
+    /// compressed values it means more, as long as current values and kept history fill at most three quarters of the
+    /// limit.
     pub bytes_max: Option<u64>,
-    /// Keys with these prefixes keep no compacted history.
+    /// Keys with these prefixes have no kept history.
     pub skip: Vec<Key>,
 }
 
 impl HistoryPolicy {
-    /// Keeps the history of all keys for this long, within the default for `bytes_max`.
+    /// Keeps the compacted versions of all keys for this long, within the default for `bytes_max`.
     pub fn new(retention: Duration) -> HistoryPolicy {
         HistoryPolicy { retention, bytes_max: None, skip: Vec::new() }
     }
 }
 
-/// Keys whose history begins above the floor: they are skipped, were forgotten, or changed too much for the room.
+/// Keys whose kept history begins above the oldest retained revision: they are skipped, were forgotten, or changed too
+/// much for the available space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryGap {
@@ -36,9 +38,10 @@ pub struct HistoryGap {
     pub range: KeyRange,
     /// The lowest revision at which they can be read.
     pub begins: Revision,
-    /// True if they lost their older versions because they took the most room.
+    /// True if they lost their older versions because they took the most space.
     pub is_busy: bool,
-    /// True if they lost only replaced versions. Each deletion above the floor is still there, with its last version.
+    /// True if they lost only replaced versions. Each deletion above the oldest retained revision is still there, with
+    /// its last version.
     pub keeps_deletions: bool,
 }
 
@@ -67,7 +70,7 @@ impl OldestRetained {
         OldestRetained { of_all_keys: oldest_retained, gaps: Vec::new() }
     }
 
-    /// The revision below which the key has no history at all.
+    /// The revision below which the key has no kept history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
         let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
         gaps.map(|gap| gap.begins).fold(self.of_all_keys, Revision::max)
@@ -89,7 +92,7 @@ impl OldestRetained {
 pub struct HistoryLoss {
     /// The keys: one key, a prefix, or all.
     pub range: KeyRange,
-    /// Their history is complete only from this revision on.
+    /// Their kept history is complete only from this revision on.
     pub below: Revision,
     /// The stored bytes that were dropped.
     pub bytes: u64,

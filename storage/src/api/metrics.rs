@@ -40,7 +40,7 @@ pub struct Sweep {
     pub took: Duration,
     /// Versions that it dropped.
     pub versions_dropped: u64,
-    /// The compacted revision that it carried out.
+    /// The compacted revision that it swept up to.
     pub upto: Revision,
 }
 
@@ -126,7 +126,7 @@ pub struct Metrics {
     pub sweep_step: Distribution,
     /// Sweeps that reached their end, rests included, in milliseconds.
     pub sweep_run: Distribution,
-    /// Rows of history that the sweep visited.
+    /// Rows of the table `history` that the sweep visited.
     pub rows_swept: u64,
     /// Versions that the sweep dropped.
     pub dropped_by_sweep: u64,

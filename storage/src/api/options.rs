@@ -32,9 +32,9 @@ pub struct Options {
     /// The size of the data, as in a defragmented file, at which puts and grants are refused with `NoSpace`; `None` means that only the volume
     /// sets a limit.
     pub quota_bytes: Option<u64>,
-    /// Disk space held back for deletions and compaction on a full volume, in bytes; 0 means none.
+    /// Disk space that is reserved for deletions and compaction on a full volume, in bytes; 0 means none.
     pub ballast_bytes: u64,
-    /// If true, an alarm for want of room is raised by the keyspace, but cleared only by `set_alarm`.
+    /// If true, an alarm for lack of space is raised by the keyspace, but cleared only by `set_alarm`.
     pub sticky_no_space: bool,
     /// Settings that only tests change.
     #[doc(hidden)]
@@ -127,14 +127,14 @@ const BATCH_BYTES: usize = 1000 << 10;
 /// flush may need twice that.
 const RECENT_SHARE: u64 = 32;
 const RECENT_BYTES_MIN: u64 = 512 << 10;
-/// Each change may rewrite a page of its own, and half of them go into a flush: a fourteenth of the volume at worst.
+/// Each change may overwrite a page of its own, and half of them go into a flush: a fourteenth of the volume at worst.
 const VOLUME_BYTES_PER_CHANGE: u64 = 32 << 10;
 const RECENT_CHANGES_MIN: u64 = 512;
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 20;
 const SEGMENT_SHARE: u64 = 256;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 /// The ballast remains if others fill the volume. It is half of a small volume, so that the other half can be
-/// rewritten.
+/// defragmented.
 const BALLAST_SHARE: u64 = 2;
 const BALLAST_BYTES: u64 = 64 << 20;
 

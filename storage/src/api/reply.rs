@@ -75,7 +75,7 @@ pub enum OpReply {
 pub struct TxnReply {
     /// The revision that it made; the current one if nothing changed.
     pub revision: Revision,
-    /// True if the compares held.
+    /// True if all conditions were true.
     pub succeeded: bool,
     /// One answer per operation of the branch taken, in order.
     pub responses: Vec<OpReply>,
@@ -134,7 +134,7 @@ pub struct Status {
     pub used_bytes: u64,
     /// The bytes of disk that the database file takes.
     pub base_bytes: u64,
-    /// An estimate of its size after a rewrite.
+    /// An estimate of its size after a defragmentation.
     pub base_bytes_if_rewritten: u64,
     /// The id of this member.
     pub member: MemberId,
@@ -146,7 +146,7 @@ pub struct Status {
     pub opened: OpenReport,
 }
 
-/// The result of rewriting the database file.
+/// The result of a defragmentation of the database file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shrunk {
     /// The bytes of disk that it took before.
@@ -164,7 +164,7 @@ pub struct ScrubStep {
     pub frames: u64,
     /// Bytes that were read.
     pub bytes_read: u64,
-    /// Damage that causes no wrong answer: `Corrupt`, with the file; `Io` for a log that cannot be read.
+    /// Corruption that causes no wrong answer: `Corrupt`, with the file; `Io` for a log that cannot be read.
     pub damage: Vec<Error>,
     /// True if nothing is left: the next step begins anew.
     pub done: bool,
@@ -179,6 +179,6 @@ pub struct OpenReport {
     pub frames_replayed: u64,
     /// True if the directory was created by this open.
     pub created: bool,
-    /// Damage in the log that does not matter, because the database file has those changes.
+    /// Corruption in the log that does not matter, because the database file has those changes.
     pub damage: Vec<Error>,
 }

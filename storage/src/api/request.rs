@@ -101,7 +101,8 @@ pub enum At {
     /// The current revision.
     #[default]
     Latest,
-    /// Exactly this revision. Unlike in etcd's API, 0 does not mean the current revision.
+    /// This revision. 0 and below read the current revision, but fail like any other if they are below the compacted
+    /// one.
     Revision(i64),
 }
 

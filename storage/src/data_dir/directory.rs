@@ -1,4 +1,4 @@
-//! A data directory that this process holds: its lock, and the checks before opening it.
+//! A data directory that this process has locked: its lock, and the checks before opening it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
 use crate::log::{LocalLog, Log, LogEnd, Naming};
 
-/// A data directory that this process holds.
+/// A data directory that this process has locked.
 #[derive(Debug)]
 pub(crate) struct Directory {
     fs: Arc<dyn FileSystem>,
@@ -42,7 +42,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     /// Locks a directory, and initialises it if it is missing or holds the data of no store. Changes nothing if the
-    /// directory is locked, foreign, damaged, too new, or an unfinished import.
+    /// directory is locked, foreign, corrupt, too new, or an unfinished import.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Refusal> {
         if let Some(reason) = remains_of_store(fs.as_ref(), path)
             && Contents::read(fs.as_ref(), path).is_ok_and(|contents| contents.is_new())
@@ -63,7 +63,7 @@ impl Directory {
     }
 
     /// Locks a directory for an import or restore. It must be missing, empty, or an unfinished import, which is erased.
-    /// `open` refuses it until it is completed. Changes nothing if it is locked or holds anything else.
+    /// `open` refuses it until it is completed. Changes nothing if it is locked or contains anything else.
     pub(crate) fn open_for_import(
         fs: &Arc<dyn FileSystem>,
         path: &Path,
@@ -358,8 +358,8 @@ impl Directory {
         Entry::Ballast.path(&self.path)
     }
 
-    /// Removes the copy of an unfinished rewrite and syncs the directory. The previous process may have died between a
-    /// rename and its sync, and trimming the log relies on the renamed file.
+    /// Removes the copy of an unfinished defragmentation and syncs the directory. The previous process may have died
+    /// between a rename and its sync, and trimming the log relies on the renamed file.
     pub(crate) fn remove_leftovers(&self) -> Result<(), Error> {
         let path = Entry::BaseDraft.path(&self.path);
         let fail = |error| Error::io(format!("remove {}", path.display()), &error);
@@ -421,7 +421,7 @@ fn end_entry(of_member: bool) -> Entry {
     if of_member { Entry::RaftEnd } else { Entry::LogEnd }
 }
 
-/// Errors: `Corrupt` if the identity is damaged, or missing beside data; `Io`.
+/// Errors: `Corrupt` if the identity is corrupt, or missing beside data; `Io`.
 fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, Error> {
     let names = names(fs.as_ref(), path)?;
     match read_identity(fs.as_ref(), path, &names)? {

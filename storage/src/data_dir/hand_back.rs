@@ -1,4 +1,4 @@
-//! The moves of a hand-back: etcd's folder is built in a workshop, and then takes the place of our files.
+//! The moves of a hand-back: etcd's folder is built in a workshop, and then replaces our files.
 //!
 //! For a nested directory that is one exchange (`member_folder.rs`). A flat one first sets its files aside:
 //!

@@ -21,7 +21,7 @@ use crate::api::types::{LogId, MemberId};
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::Naming;
 
-/// The newest format. Those of a member are even: served alone, its directory would begin a second history.
+/// The newest format. Those of a member are even: served alone, its directory would diverge from its cluster.
 const FORMAT_MAX: u32 = 4;
 
 pub(super) const MAGIC: &[u8; 8] = b"STERNPST";

@@ -5,8 +5,8 @@
 //! nested   member/{snap, wal/, member, identity, base.redb, ...}
 //! ```
 //!
-//! The tools around etcd copy, delete and swap `member/`, so a server in etcd's place is nested. That folder is a flat
-//! directory with two more entries, which any release opens by its own path.
+//! The tools around etcd copy, delete and swap `member/`, so a server that replaces etcd is nested. That folder is a
+//! flat directory with two more entries, which any release opens by its own path.
 
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,7 @@ pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
     if is_nested { folder } else { dir.to_owned() }
 }
 
-/// [`locate`], but refuses a directory whose data is not all in one known place.
+/// [`locate`], but refuses a directory whose data is not all in one known location.
 pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, Refusal> {
     let folder = Entry::EtcdMember.path(dir);
     let store = locate(fs, dir);

@@ -1,4 +1,4 @@
-//! What the names in a directory tell: whether it holds data, and whether a first start would harm its files.
+//! What the names in a directory tell: whether it contains data, and whether a first start would harm its files.
 
 use std::path::{Path, PathBuf};
 
@@ -187,7 +187,7 @@ pub(super) fn stored_data(fs: &dyn FileSystem, path: &Path, names: &[String]) ->
         .or_else(|| file_in_logs(fs, path, LocalLog::owns_file))
 }
 
-/// A file that holds none of our data, but that a start would overwrite, remove or stumble over.
+/// A file that contains none of our data, but that a start would overwrite, remove or stumble over.
 fn reserved_name(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let is_reserved = |name: &&String| match Entry::named(name) {
         Some(Entry::Log | Entry::FormerLog | Entry::Raft) => fs.list(&path.join(name)).is_err(),
@@ -228,7 +228,7 @@ pub(super) fn is_placeholder(name: &str) -> bool {
     name == LOST_AND_FOUND || name.starts_with('.')
 }
 
-/// True if `entry`, the lock file or the new identity, holds something that no start has written.
+/// True if `entry`, the lock file or the new identity, contains something that no start has written.
 fn is_foreign(fs: &dyn FileSystem, dir: &Path, entry: Entry) -> bool {
     let file = entry.path(dir);
     match fs.metadata(&file) {

@@ -70,7 +70,7 @@ impl Migration {
         unless_missing(self.fs.remove_tree(&self.workshop)).map_err(|error| Error::io(doing, &error))
     }
 
-    /// Puts the finished directory in the place of etcd's. Returns where etcd's files are now.
+    /// Replaces etcd's directory with the finished one. Returns where etcd's files are now.
     pub fn take_over(&self) -> Result<PathBuf, Error> {
         let fs = self.fs.as_ref();
         let exchange = || MemberFolder { fs, dir: &self.dir }.replace_with(&self.workshop);

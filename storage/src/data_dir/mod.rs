@@ -1,6 +1,6 @@
 //! The data directory: its entries, its state, and every move of its files.
 //!
-//! [`Entry`] is the table of names, [`locate`] finds the folder with our files, and [`inspect`] says what it holds.
+//! [`Entry`] is the table of names, [`locate`] finds the folder with our files, and [`inspect`] says what it contains.
 //! [`Migration`], [`Nesting`], [`HandBack`] and [`Replacement`] move entries. Each can be cut off at any step and run again.
 //!
 //! A directory has one of two [layouts](Layout): our files lie in the directory itself, or in its folder `member/`.

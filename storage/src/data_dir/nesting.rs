@@ -45,7 +45,8 @@ impl<'a> Nesting<'a> {
         Nesting { fs, dir, folder: Entry::EtcdMember.path(dir) }
     }
 
-    /// Moves the files of a complete directory, or the rest of them. Errors: `Io`, also if another process holds it.
+    /// Moves the files of a complete directory, or the rest of them. Errors: `Io`, also if another process has locked
+    /// it.
     pub fn run(&self) -> Result<NestingOutcome, Error> {
         let Nesting { fs, dir, folder } = self;
         let _moving = lock_for_moves(*fs, dir)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::api::error::Error;
 use crate::fs::HeldHere;
 
-/// [`Error`] is a closed enum in which these cases look alike. Each case holds the error that callers see.
+/// [`Error`] is a closed enum in which these cases look alike. Each case contains the error that callers see.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// Another handle or process has the directory open.
@@ -15,7 +15,7 @@ pub(crate) enum Refusal {
     NewerFormat(Error),
     /// It is not the kind of directory that the caller has asked for.
     Foreign(Error),
-    /// The disk failed, or the data is damaged.
+    /// The disk failed, or the data is corrupt.
     Failure(Error),
 }
 

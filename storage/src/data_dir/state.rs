@@ -1,4 +1,4 @@
-//! What a data directory holds, as the facts from which a start or a command decides.
+//! What a data directory contains, as the facts from which a start or a command decides.
 
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub struct DirState {
 /// What the identity file says about a directory, or what its absence means.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Contents {
-    /// The directory is missing, or holds nothing that a first start would hide or overwrite.
+    /// The directory is missing, or contains nothing that a first start would hide or overwrite.
     Empty,
     /// A first start did not end. It has stored no data.
     Creating,
@@ -45,7 +45,7 @@ pub enum Contents {
         /// `raft/` has files, so a member may have lost its identity.
         has_raft_log: bool,
     },
-    /// The identity is damaged. The error is `Corrupt`.
+    /// The identity is corrupt. The error is `Corrupt`.
     Corrupt(Error),
     /// The path is no directory or cannot be read, or a newer release wrote the identity.
     Unreadable(Error),
@@ -127,7 +127,7 @@ impl DirState {
         matches!(self.contents, Contents::Single | Contents::Member)
     }
 
-    /// True if an identity file was read, even a damaged one.
+    /// True if an identity file was read, even a corrupt one.
     pub fn has_identity(&self) -> bool {
         !matches!(self.contents, Contents::Empty | Contents::Foreign { .. } | Contents::Unreadable(_))
     }

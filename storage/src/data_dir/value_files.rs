@@ -12,7 +12,7 @@ use crate::log::{LocalLog, ValueFiles};
 
 impl ValueFiles {
     /// Those of a database file. They are a member's if only `raft/` has a log. Both directories have one only during a
-    /// conversion, which carries all values first.
+    /// conversion, which first relocates all values into the database file.
     pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
         let has_log = |folder: &Path| file_in(fs.as_ref(), folder, LocalLog::owns_file).is_some();
         let raft = Entry::Raft.path(parent(base));

@@ -3,7 +3,7 @@
 //! [`Ballasted`] wraps a file system and retries such writes with the released space. Freeing space needs some space
 //! first, and the ballast provides it even if other programs fill the volume.
 //!
-//! The file holds no data and is never synced. After a crash it may have any length, and regrows as space allows.
+//! The file contains no data and is never synced. After a crash it may have any length, and regrows as space allows.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -20,7 +20,7 @@ const RELEASED_BYTES_MIN: u64 = 128 << 10;
 const METADATA_BYTES_MAX: u64 = 16 << 20;
 /// The ballast grows by at least this much, unless less is missing.
 const TAKEN_BYTES_MIN: u64 = 64 << 10;
-/// The ballast is allocated in pieces: Btrfs frees no part of an allocation until all of it is cut off, and XFS refuses
+/// The ballast is allocated in chunks: Btrfs frees no part of an allocation until all of it is cut off, and XFS refuses
 /// one that needs all free space.
 const CHUNK_BYTES: u64 = 1 << 20;
 
@@ -30,7 +30,7 @@ pub(crate) struct Ballast {
     path: Arc<Path>,
     /// The target size in bytes.
     target: u64,
-    /// The bytes to hold beyond the target for now.
+    /// The bytes to reserve beyond the target for now.
     extra: AtomicU64,
     held: Mutex<HeldBlocks>,
     /// The running calls of every [`Ballasted`] with this ballast.
@@ -150,7 +150,7 @@ impl Ballast {
     }
 }
 
-/// Errors here are not fatal: the file holds no data, and the size stays correct.
+/// Errors here are not fatal: the file contains no data, and the size stays correct.
 impl HeldBlocks {
     /// Truncates the file to `bytes`; true on success.
     fn cut(&mut self, bytes: u64) -> bool {

@@ -1,4 +1,4 @@
-//! Holds back the repairs of a start until the start is accepted, so that a refused start changes no byte.
+//! Delays the repairs of a start until the start is accepted, so that a refused start changes no byte.
 //!
 //! Opening the log cuts a torn frame, and redb marks its file. Both happen before anybody knows whether the two fit.
 //!
@@ -23,7 +23,7 @@ struct Repair {
 /// What becomes of a repair that finds the disk full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnFull {
-    /// The next `carry_out` goes on with it.
+    /// The next `carry_out` continues it.
     Repeat,
     /// The failure stays, as any other does: a sync is never repeated.
     Fail,
@@ -39,7 +39,7 @@ pub(crate) struct Repairs {
 
 impl Repairs {
     /// Runs `open` on a file system that records writes, syncs and removals. Any later change through that file system
-    /// or its files carries the recorded ones out first.
+    /// or its files applies the recorded ones first.
     ///
     /// Until then, only the handle that made a `write_at`, `set_len` or `allocate` sees it. `open` must neither create
     /// nor rename.

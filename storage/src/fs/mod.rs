@@ -107,9 +107,9 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     fn process_id(&self) -> u32 {
         std::process::id()
     }
-    /// The size and the free bytes of the volume that holds `path`, which must exist.
+    /// The size and the free bytes of the volume that contains `path`, which must exist.
     fn volume(&self, path: &Path) -> io::Result<Volume>;
-    /// A path for the same place that stays valid when the process changes its working directory.
+    /// A path for the same location that stays valid when the process changes its working directory.
     fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
         Ok(path.to_owned())
     }
@@ -123,7 +123,7 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
         let _ = path;
         false
     }
-    /// The physical sector of the disk under `path`, in bytes. A power cut during a write may damage a whole sector.
+    /// The physical sector of the disk under `path`, in bytes. A power cut during a write may corrupt a whole sector.
     /// 4096 if it is not known.
     fn sector_bytes(&self, path: &Path) -> u64 {
         let _ = path;
@@ -140,7 +140,7 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
         let _ = path;
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Removes a directory and all that it holds. Follows no symbolic link.
+    /// Removes a directory and all that it contains. Follows no symbolic link.
     fn remove_tree(&self, path: &Path) -> io::Result<()> {
         if self.is_symlink(path) {
             return self.remove(path);
@@ -170,7 +170,7 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
 pub trait File: Send + Sync + Debug {
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// True if the file holds no byte.
+    /// True if the file contains no byte.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

@@ -9,7 +9,7 @@ use crate::fs::File;
 
 const PAGE: u64 = 4096;
 
-/// Holds the written pages in memory. They are few: a header and the state of redb's allocator.
+/// Keeps the written pages in memory. They are few: a header and the state of redb's allocator.
 #[derive(Debug)]
 pub(crate) struct Overlay {
     file: Arc<dyn File>,
@@ -34,7 +34,7 @@ impl Overlay {
         self.changes.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A page as the file holds it, zeros beyond.
+    /// A page as the file contains it, zeros beyond.
     fn original(&self, number: u64, from_file: u64) -> io::Result<Vec<u8>> {
         let mut page = vec![0; to_usize(PAGE)];
         let there = to_usize(from_file.saturating_sub(number * PAGE).min(PAGE));

@@ -81,7 +81,7 @@ impl Import {
     /// Starts an import into `dir`, which must be missing, empty, or left by an unfinished import. `compacted` is the
     /// lowest readable revision; -1 if nothing was ever compacted.
     ///
-    /// Errors: `Io`, also if the directory holds anything else, with nothing touched; `NoSpace`.
+    /// Errors: `Io`, also if the directory contains anything else, with nothing touched; `NoSpace`.
     pub fn begin(
         dir: &Path,
         compacted: Revision,

@@ -1,4 +1,4 @@
-//! A new data directory with everything that is intact in a damaged one.
+//! A new data directory with everything that is intact in a corrupt one.
 //!
 //! Until the salvage ends, the new directory's identity marks it as incomplete. After a crash the server refuses such a
 //! directory, and another salvage starts over.
@@ -47,12 +47,13 @@ pub struct SalvageReport {
 /// missing, empty, or left by a salvage that did not end. Revisions and versions stay; the new directory has ids of its
 /// own.
 ///
-/// All copied data matches its checksums. Frames of the log are applied up to the first that is damaged, or that
+/// All copied data matches its checksums. Frames of the log are applied up to the first that is corrupt, or that
 /// depends on missing data. If a version is missing, older revisions count as compacted. If a key's newest version is
 /// missing, the key is left out, so that no old value is served as current.
 ///
 /// Memory: `cache_bytes`, and half of `recent_bytes` for sorting. Disk: the new directory, and a copy of `index`.
-/// Errors: `Io`, also if `to` holds anything else, with nothing touched; `Corrupt` if nothing can be read; `NoSpace`.
+/// Errors: `Io`, also if `to` contains anything else, with nothing touched; `Corrupt` if nothing can be read;
+/// `NoSpace`.
 pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environment) -> Result<SalvageReport, Error> {
     if to.starts_with(from) {
         let reason = format!("{} lies within {}", to.display(), from.display());
@@ -167,7 +168,7 @@ impl SalvageWork<'_> {
         Err(Error::corrupt(place, format!("{reason}; {advice}")))
     }
 
-    /// Opens the intact part of the log after `held`. Also returns the damage that ends this part, if any.
+    /// Opens the intact part of the log after `held`. Also returns the corruption that ends this part, if any.
     fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
         let fs = ReadOnlyFs::over(&self.environment.fs);
         let dir = self.source.log();

@@ -15,7 +15,7 @@ use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
 use crate::log::{Held, LocalLog, Log, frames};
 use crate::recent::rows::Applied;
 
-/// The contents of a data directory, and its damage.
+/// The contents of a data directory, and its corruption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerifyReport {
     /// The revision of the database file; the log may have newer ones.
@@ -33,7 +33,7 @@ pub struct VerifyReport {
     /// The bytes of a torn last frame, which a crash interrupted. It was never acknowledged, and the next start removes
     /// it.
     pub torn_bytes: u64,
-    /// The first damage of the log and of the database file; empty if there is none.
+    /// The first corruption of the log and of the database file; empty if there is none.
     pub damage: Vec<Error>,
 }
 
@@ -41,12 +41,12 @@ pub struct VerifyReport {
 /// its totals, `index` against `history`, attached keys against leases. In the log: each frame and segment, the chain
 /// of digests, and the commands that a start would apply.
 ///
-/// Cost: three reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
-/// directory cannot be checked: `Io`, also if another process holds it or a newer release wrote its database file;
-/// `Corrupt` if its identity is damaged or missing.
+/// Cost: three reads of the database file, one of the log, and a lookup per row. Corruption is in the report. Errors if
+/// the directory cannot be checked: `Io`, also if another process has locked it or a newer release wrote its database
+/// file; `Corrupt` if its identity is corrupt or missing.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
-    // The file of a newer release is not damaged.
+    // The file of a newer release is not corrupt.
     Damaged::new(fs, directory.base(), cache_bytes).features()?;
     let mut report = VerifyReport::default();
     let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
@@ -70,7 +70,7 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
     Ok(report)
 }
 
-/// Puts the database file before a place that is only one of its tables.
+/// Puts the database file before a location that is only one of its tables.
 fn name_the_file(error: &mut Error, directory: &Directory) {
     let base = directory.base().display().to_string();
     let log = directory.log().display().to_string();
@@ -113,7 +113,7 @@ fn verify_base(
     let rows = catch_redb_panic(move || BaseReader::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
     let pages =
         || catch_redb_panic(move || base::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
-    // Row errors locate the damage, so pages are checked only if all rows are intact.
+    // Row errors locate the corruption, so pages are checked only if all rows are intact.
     report.damage.extend(rows.and_then(|done| done).and_then(|()| pages()).err());
     Some(applied)
 }
@@ -123,7 +123,7 @@ pub(crate) fn held_by(Applied { position, digest, .. }: Applied) -> Held {
     Held { position, digest }
 }
 
-/// The log, unless it ends too early. If its beginning is damaged, the part that the database file lacks.
+/// The log, unless it ends too early. If its beginning is corrupt, the part that the database file lacks.
 pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option<Held>) -> Result<LocalLog, Error> {
     let mut log = look_at_frames(fs, directory, held).map_err(|error| log_end::explain(fs, directory, error))?;
     log_end::check(fs, directory, &mut log).map(|()| log)

@@ -67,8 +67,8 @@ impl ClosedKeyspace {
 
 impl SnapshotStream {
     /// Begins a snapshot of a single node's data directory that no process has open, and changes nothing there. Changes
-    /// that only the log has are kept in memory. Errors: `Io`, also if another process holds it or if it is a member's
-    /// (see [`StoppedMember`]); `Corrupt`, `LogMismatch`.
+    /// that only the log has are kept in memory. Errors: `Io`, also if another process has locked it or if it is a
+    /// member's (see [`StoppedMember`]); `Corrupt`, `LogMismatch`.
     pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
         let directory = Directory::open_read_only(&environment.fs, dir)?;
         if directory.identity.replicated {

@@ -128,7 +128,7 @@ impl SnapshotFile {
     }
 
     /// The raft index of the first request in etcd's write-ahead log in `wal_dir` that this file lacks. There is none
-    /// after an orderly stop of etcd. Errors: `Io`, also if `wal_dir` holds no such log; `Corrupt`.
+    /// after an orderly stop of etcd. Errors: `Io`, also if `wal_dir` contains no such log; `Corrupt`.
     pub fn first_missing_request(&self, fs: &dyn FileSystem, wal_dir: &Path) -> Result<Option<u64>, Error> {
         match &self.reader {
             FormatReader::Etcd(file) => wal::first_missing(fs, wal_dir, file.applied_entries()?),
@@ -136,7 +136,7 @@ impl SnapshotFile {
         }
     }
 
-    /// A digest that tells two states of one history apart, whenever and on whichever member they were saved. It covers
+    /// A digest that tells two states of one store apart, whenever and on whichever member they were saved. It covers
     /// the changes since the compacted revision, the number of keys, leases, users and roles. Errors: `Corrupt`, `Io`.
     pub fn state_digest(&self) -> Result<Digest, Error> {
         let info = self.info();
@@ -207,8 +207,8 @@ impl SnapshotFile {
     ///
     /// The server refuses the directory until this call has returned. Memory: as `Import`.
     ///
-    /// Errors: `Io`, also if the directory holds anything else; `Corrupt` if the file changed since it was opened, or
-    /// `bump` is below 0 or too large; `NoSpace`.
+    /// Errors: `Io`, also if the directory contains anything else; `Corrupt` if the file changed since it was opened,
+    /// or `bump` is below 0 or too large; `NoSpace`.
     pub fn restore(
         &self,
         dir: &Path,
@@ -235,7 +235,7 @@ impl SnapshotFile {
         })?;
         let compacted = if bump == 0 { info.compacted } else { revision };
 
-        // A damaged file must leave no trace, and only a directory that the import creates can be removed again.
+        // A corrupt file must leave no trace, and only a directory that the import creates can be removed again.
         let lacks = |path: &Path| matches!(environment.fs.metadata(path), Ok(None));
         let is_new = lacks(dir) && dir.parent().is_none_or(|parent| parent.as_os_str().is_empty() || !lacks(parent));
         if !is_new {
@@ -243,7 +243,7 @@ impl SnapshotFile {
         }
         let mut import = Import::begin(dir, compacted, options, environment)?;
         let filled = self.fill(&mut import, progress);
-        // A wrong hash explains any other damage.
+        // A wrong hash explains any other corruption.
         if let Err(error) = self.await_hash() {
             import.discard();
             return Err(error);

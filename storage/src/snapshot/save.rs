@@ -1,4 +1,4 @@
-//! Takes a snapshot piece by piece while writes go on.
+//! Takes a snapshot chunk by chunk while writes go on.
 //!
 //! Changes are read newest first, which makes a compaction up to the snapshot's revision harmless. Compaction drops a
 //! version only if a newer one exists, and a deletion only with all older versions. So every missing version is
@@ -24,10 +24,10 @@ const STEP_BYTES: usize = 1 << 20;
 /// The leases, marks or counted keys of one step.
 const STEP_ROWS: usize = if cfg!(test) { 3 } else { 4096 };
 
-/// Produces a snapshot file of the keyspace at one revision, in pieces of bounded size.
+/// Produces a snapshot file of the keyspace at one revision, in chunks of bounded size.
 ///
-/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: up to 16 MiB for the numbers
-/// of versions, three times a piece of 1 MiB or of the largest value, and 24 bytes per lease.
+/// Each chunk uses a new view, so a slow reader blocks no write and pins no pages. Memory: up to 16 MiB for the numbers
+/// of versions, three times a chunk of 1 MiB or of the largest value, and 24 bytes per lease.
 pub struct SnapshotStream {
     origin: SnapshotOrigin,
     state: SavedState,
@@ -39,7 +39,7 @@ pub struct SnapshotStream {
     keys: u64,
     /// Keys from this one on remain to be counted; `None` at the end.
     uncounted: Option<Bytes>,
-    /// The marks that the file still has room for.
+    /// The marks that the file still has space for.
     marks_left: usize,
     /// `None` if the caller hashes.
     hash: Option<Sha256>,
@@ -61,8 +61,8 @@ enum SaveStage {
 }
 
 impl Keyspace {
-    /// Begins a snapshot at the current revision. It holds every version that can be read from the compacted revision
-    /// on, the leases, alarms, users and roles, and when revisions were reached.
+    /// Begins a snapshot at the current revision. It contains every version that can be read from the compacted
+    /// revision on, the leases, alarms, users and roles, and when revisions were reached.
     pub fn snapshot(&self) -> SnapshotStream {
         SnapshotStream::new(SnapshotOrigin::open(self))
     }
@@ -93,14 +93,14 @@ impl SnapshotStream {
         SnapshotStream { step_bytes, ..self }
     }
 
-    /// Leaves out the last piece. The caller must append the SHA-256 of all pieces; hashing is half of the work, so a
+    /// Leaves out the last chunk. The caller must append the SHA-256 of all chunks; hashing is half of the work, so a
     /// second thread makes a snapshot faster.
     pub fn without_hash(self) -> SnapshotStream {
         SnapshotStream { hash: None, ..self }
     }
 
     /// Turns the snapshot into the file `member/snap/db` of an etcd with these members: it has no hash, and no alarms,
-    /// which may name other members. Call it before the first piece. Errors: as `next_piece`.
+    /// which may name other members. Call it before the first chunk. Errors: as `next_piece`.
     pub fn into_etcd_database(mut self, members: &EtcdMembers) -> Result<SnapshotStream, Error> {
         let stored = self.origin.view(&self.state)?.0.sizes(self.state.compacted);
         self.state.alarms.clear();
@@ -119,9 +119,9 @@ impl SnapshotStream {
         self.state.revision
     }
 
-    /// The next piece of the file; `None` at its end. The last piece is the 32-byte SHA-256 of all others, which total
+    /// The next chunk of the file; `None` at its end. The last chunk is the 32-byte SHA-256 of all others, which total
     /// a multiple of 512 bytes. Does blocking disk I/O. Errors: `Compacted` if compaction passed the snapshot's
-    /// revision while no piece was taken for 30 seconds, or while puts lacked space; `Io`, `Corrupt`.
+    /// revision while no chunk was taken for 30 seconds, or while puts lacked space; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
         loop {
@@ -178,7 +178,7 @@ impl SnapshotStream {
             self.writer.end_changes(self.state.compacted, compacted);
             return Ok(SaveStage::Keys);
         }
-        // The caller is busy with the previous piece, and would be idle during a count at the end.
+        // The caller is busy with the previous chunk, and would be idle during a count at the end.
         if self.changes.below != before {
             self.count_keys(&sources)?;
         }

@@ -1,4 +1,4 @@
-//! Places where tests can make the product fail. Without the feature `failpoints` all of them are empty.
+//! Points at which tests can make the product fail. Without the feature `failpoints` all of them are empty.
 
 /// `failpoint!(Name)`: a test may panic or sleep here. `failpoint!(Name, Err)`: a test may also inject an error; the
 /// enclosing function then returns the second argument applied to that error.

@@ -36,7 +36,7 @@ impl<T> Selector<T> {
         }
 
         let current = current.map(|kv| codec.object(&kv)).transpose()?.filter(|object| self.matches(object));
-        // A value that does not decode counts as a match: the caller may hold the version before it.
+        // A value that does not decode counts as a match: the caller may have the version before it.
         let previous = previous.map(|kv| codec.object(&kv).ok());
         let previous = previous.filter(|object| object.as_ref().is_none_or(|object| self.matches(object)));
 

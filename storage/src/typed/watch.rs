@@ -45,7 +45,7 @@ pub enum ObjectEvent<T> {
 /// The changes of objects: each once and in order, in bounded memory. Dropping the watch cancels it.
 ///
 /// Read it with [`next_event`](ObjectWatch::next_event), as a [`Stream`], or in a blocking `for` loop. `Undecodable`
-/// takes the place of one event. `Store` is the last item.
+/// replaces one event. `Store` is the last item.
 #[derive(Debug)]
 pub struct ObjectWatch<T> {
     watch: Watch,

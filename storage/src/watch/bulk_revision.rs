@@ -59,7 +59,7 @@ struct BulkRevision {
 }
 
 impl BulkRevision {
-    /// Reads the revision in pieces. Errors: `Io`, `Corrupt`.
+    /// Reads the revision in chunks. Errors: `Io`, `Corrupt`.
     fn read(sources: &Sources, revision: Revision, registry: &WatcherRegistry) -> Result<Self, Error> {
         let mut bulk = BulkRevision::default();
         let mut kept_bytes = 0;

@@ -1,4 +1,4 @@
-//! A revision whose events are too large for memory, and which a watch therefore reads in pieces.
+//! A revision whose events are too large for memory, and which a watch therefore reads in chunks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::watch::{Event, STEP_BYTES, WatchStream};
 
 /// Every change weighs more than this.
 const CHANGE_BYTES_MIN: usize = 256;
-/// The changes of one read. Few, because one previous version may fill a piece.
+/// The changes of one read. Few, because one previous version may fill a chunk.
 const READ_CHANGES_MAX: usize = 64;
 
 /// The events of one large revision for one watch; at least one. See [`WatchStream::catch_up_in_pieces`].
@@ -33,12 +33,12 @@ pub struct RevisionReader {
     watch: CatchUpReader,
     /// The oldest revision that the events are read from.
     needed: Revision,
-    /// The places of the next change to look at, and of the watch's last change.
+    /// The revision pairs of the next change to read, and of the watch's last change.
     next: RevisionPair,
     last: RevisionPair,
 }
 
-/// The watches that have events at `revision`, in the order of their ids. Reads the changes in pieces.
+/// The watches that have events at `revision`, in the order of their ids. Reads the changes in chunks.
 pub(super) fn find(
     stream: &WatchStream,
     view: &View,

@@ -41,7 +41,7 @@ fn bounds(range: &KeyRange) -> (Bytes, Option<Bytes>) {
     (range.start.bytes().clone(), end)
 }
 
-/// True if `a` ends after `b`, or both at the same place.
+/// True if `a` ends after `b`, or both at the same key.
 fn at_least(a: &Option<Bytes>, b: &Option<Bytes>) -> bool {
     match (a, b) {
         (None, _) => true,
@@ -107,7 +107,7 @@ impl<T: Copy + Ord> RangeTree<T> {
         }
     }
 
-    /// Calls `visit` with the items of every range that holds `key`.
+    /// Calls `visit` with the items of every range that contains `key`.
     pub(super) fn stab<'a>(&'a self, key: &[u8], visit: &mut dyn FnMut(&'a WatcherSet<T>)) {
         let mut stack: Vec<usize> = self.root.into_iter().collect();
         while let Some(index) = stack.pop() {

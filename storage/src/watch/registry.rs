@@ -52,7 +52,7 @@ impl WatcherRegistry {
         self.by_key.contains_key(key)
     }
 
-    /// Calls `visit` with the watches of the key, and of each range that holds it.
+    /// Calls `visit` with the watches of the key, and of each range that contains it.
     pub(super) fn matching<'a>(&'a self, key: &Bytes, visit: &mut dyn FnMut(&'a WatcherSet<Watcher>)) {
         self.by_key.get(key).into_iter().for_each(&mut *visit);
         self.by_range.stab(key, visit);

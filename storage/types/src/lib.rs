@@ -30,7 +30,7 @@ impl fmt::Display for Revision {
     }
 }
 
-/// The limit at which puts are refused for want of room. It counts the same bytes as [`SpaceUse::used_bytes`].
+/// The limit at which puts are refused for lack of space. It counts the same bytes as [`SpaceUse::used_bytes`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataLimit {
     /// The limit in bytes.

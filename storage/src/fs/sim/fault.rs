@@ -42,7 +42,7 @@ pub enum Op {
 pub enum FaultKind {
     /// An input/output error; nothing was done.
     Io,
-    /// No room; nothing was done.
+    /// No space; nothing was done.
     NoSpace,
     /// An input/output error after partial work. A write stores only its first sectors. A sync stores some sectors and
     /// marks the rest clean without storing them, as kernels do. Other operations fail as with `Io`.

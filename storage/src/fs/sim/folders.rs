@@ -1,4 +1,4 @@
-//! The changes that move or remove a directory of the simulated disk, with all that it holds.
+//! The changes that move or remove a directory of the simulated disk, with all that it contains.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

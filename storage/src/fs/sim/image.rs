@@ -13,7 +13,7 @@ type ImagePage = Arc<[u8; PAGE_LEN]>;
 /// The page shared by all allocated but unwritten pages.
 static ZERO: LazyLock<ImagePage> = LazyLock::new(|| Arc::new([0; PAGE_LEN]));
 
-/// A length and the pages that take room; a page that is absent is a hole.
+/// A length and the pages that take space; a page that is absent is a hole.
 #[derive(Clone, Default)]
 pub(super) struct Image {
     pub(super) len: u64,
@@ -113,7 +113,7 @@ impl Image {
         pages_of(offset, len).filter(|page| !self.pages.contains_key(page)).count() as u64 * PAGE
     }
 
-    /// The pages that take room, with their numbers.
+    /// The pages that take space, with their numbers.
     pub(super) fn pages(&self) -> impl ExactSizeIterator<Item = (u64, &[u8])> {
         self.pages.iter().map(|(number, bytes)| (*number, bytes.as_slice()))
     }
@@ -131,7 +131,7 @@ fn pages_of(offset: u64, len: u64) -> std::ops::Range<u64> {
     if len == 0 { 0..0 } else { offset / PAGE..offset.saturating_add(len).div_ceil(PAGE) }
 }
 
-/// The page of `at`, the place in it, and how much of `want` fits there.
+/// The page of `at`, the offset in it, and how much of `want` fits there.
 fn chunk(at: u64, want: usize) -> (u64, usize, usize) {
     let from = usize::try_from(at % PAGE).unwrap_or(0);
     (at / PAGE, from, want.min(PAGE_LEN - from))

@@ -19,7 +19,7 @@ pub enum CrashStyle {
     Sectors,
     /// A random part of the 4-KiB pages, lengths, names.
     Pages,
-    /// Like `Sectors`, but the first sector of a file, which holds its header, is torn byte by byte.
+    /// Like `Sectors`, but the first sector of a file, which contains its header, is torn byte by byte.
     HeaderBytes,
 }
 

@@ -3,7 +3,7 @@
 //! It has `MAGIC`, the format, the body, and the CRC-32 of all that. Numbers are big-endian `u64`, and a list or a string
 //! begins with its length. The body has:
 //!
-//! - the step, the style as its place in `STYLES`, the marks and the account;
+//! - the step, the style as its index in `STYLES`, the marks and the account;
 //! - the capacity, the sector and the directories;
 //! - the files, each with path, length, pages and unreadable pages. A page is its number and its bytes, or none for zeros.
 
@@ -23,7 +23,7 @@ use crate::locks::lock;
 
 const MAGIC: &[u8] = b"sternpost power cut\n";
 const FORMAT: u64 = 1;
-/// All styles. A file has the place in this list.
+/// All styles. A file stores the index in this list.
 pub(super) const STYLES: [CrashStyle; 5] =
     [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::HeaderBytes];
 

@@ -1,4 +1,4 @@
-//! Names, locks, room, faults and counts: everything of a simulated disk but the files' bytes.
+//! Names, locks, space, faults and counts: everything of a simulated disk but the files' bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -84,7 +84,7 @@ impl DiskState {
         }
     }
 
-    /// Counts an operation and decides its fate: an error, a partial failure that the caller carries out, or nothing.
+    /// Counts an operation and decides its fate: an error, a partial failure that the caller executes, or nothing.
     pub(super) fn begin(&mut self, op: Op, path: &Path, bytes: u64) -> io::Result<Option<FaultKind>> {
         if self.frozen {
             return Err(fault::frozen());
@@ -153,7 +153,7 @@ impl DiskState {
         let missing = path.ancestors().filter(|dir| parent(dir) != *dir && !dir.as_os_str().is_empty());
         let missing: Vec<_> = missing.filter(|dir| !self.dirs.contains(*dir)).map(Path::to_owned).collect();
 
-        // The new directory is durable, and so is what has made room for it.
+        // The new directory is durable, and so is the removal or rename that freed its name.
         self.make_durable(|change| match change {
             NameChange::Folder(change) => missing.iter().any(|dir| change.overlaps(dir)),
             _ => false,

@@ -11,7 +11,7 @@
 //! [`Tape::reorder`] changes the order of steps, because operations of two threads on different files could have
 //! interleaved differently. The caller must ensure that the new order is possible.
 //!
-//! Limits: a tape holds the bytes of every write, so it is for histories that fit into memory. A fault of kind
+//! Limits: a tape holds the bytes of every write, so it is for workloads that fit into memory. A fault of kind
 //! `Partial` changes the disk without a record: record without faults. New directories are durable at once.
 
 use std::collections::BTreeMap;

@@ -15,6 +15,6 @@ pub(super) use linux::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub(super) use portable::*;
 
-/// True if this build should have the fallback. Tests hold the real file system against it.
+/// True if this build should have the fallback. Tests compare the real file system with it.
 #[cfg(test)]
 pub(super) const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), feature = "portable"));

@@ -61,7 +61,7 @@ pub(in crate::fs) fn physical_sector_bytes(_path: &Path) -> Option<u64> {
     None
 }
 
-/// No direct I/O. macOS's `F_NOCACHE` still reads cached pages, so it cannot show what the disk holds.
+/// No direct I/O. macOS's `F_NOCACHE` still reads cached pages, so it cannot show what the disk contains.
 pub(in crate::fs) fn open_direct(_path: &Path) -> Option<(File, u64)> {
     None
 }

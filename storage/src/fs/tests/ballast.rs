@@ -13,7 +13,7 @@ fn path(name: &str) -> PathBuf {
     Path::new("/data").join(name)
 }
 
-/// A disk of so many KiB with a ballast that should hold `target`.
+/// A disk of so many KiB with a ballast that should reserve `target`.
 fn disk(capacity: u64, target: u64) -> (SimFs, Arc<Ballast>, Ballasted) {
     let disk = SimFs::new();
     disk.set_capacity(capacity * KIB);
@@ -66,7 +66,7 @@ fn the_ballast_is_filled_up_again_as_far_as_the_volume_goes() {
     file.set_len(0).unwrap();
     restore(&disk, &ballast);
     assert_eq!(ballast.bytes(), 1024 * KIB);
-    // One that should hold less gives back what is too much.
+    // One that should reserve less gives back what is too much.
     let (smaller, _) = on(&disk, 256);
     restore(&disk, &smaller);
     assert_eq!((smaller.bytes(), disk.volume(&path("")).unwrap().free), (256 * KIB, 1792 * KIB));

@@ -1,4 +1,4 @@
-//! The file systems, held against what the seam promises.
+//! The file systems, checked against what their traits promise.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests may panic")]
 
 mod ballast;

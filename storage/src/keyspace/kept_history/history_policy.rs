@@ -1,4 +1,4 @@
-//! Keeps history past compactions, and forgets it for single keys.
+//! Keeps versions after their compaction, and forgets them for single keys.
 
 use crate::api::error::Error;
 use crate::api::history::HistoryPolicy;
@@ -11,12 +11,12 @@ use crate::keyspace::server::on_behalf::revision;
 
 impl Keyspace {
     /// Keeps versions for [`Keyspace::history`] after they are compacted; `None` drops them again. All other reads and
-    /// watches answer as before. History is dropped early above its limit, and if that lets a put through: first
+    /// watches answer as before. Kept history is dropped early above its limit, and if that lets a put through: first
     /// in the range with the most bytes, the last versions of deleted keys last, and never a small reserve. Such a put
     /// waits, and later writes pass it unless they concern its keys or its lease.
     ///
     /// The directory stores the policy until the next call, and meanwhile has format 5 or later. Blocks until the policy is
-    /// durable. Errors: `NoSpace`, and the policy takes effect once there is room; the error that ended the keyspace.
+    /// durable. Errors: `NoSpace`, and the policy takes effect once there is space; the error that ended the keyspace.
     pub fn keep_history(&self, policy: Option<HistoryPolicy>) -> Result<(), Error> {
         let shared = &self.inner.shared;
         shared.publish_base(|head| head.retention.ask_for(policy));
@@ -28,7 +28,7 @@ impl Keyspace {
         })
     }
 
-    /// Ends the history of `range` below `upto`, or below the compacted revision if that is higher. To hide those
+    /// Ends the kept history of `range` below `upto`, or below the compacted revision if that is higher. To hide those
     /// versions from `range` and from watches too, it compacts up to `upto`: [`crate::HistoryView::last_replaced`] gives
     /// the least revision that hides all old versions. `wait_swept` waits for their removal, and
     /// [`Keyspace::erase_forgotten`] takes their bytes out of the files.

@@ -1,4 +1,4 @@
-//! Reads history: any revision from the floor on, compacted or not.
+//! Reads the kept history: any revision from the oldest retained one on, compacted or not.
 
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
@@ -20,7 +20,7 @@ use crate::read::{FoundVersion, Sources};
 /// The keys that are read under one lock of a part.
 const STEP_KEYS: usize = 1024;
 
-/// The history at one moment. It pins pages of the database file: take a new view for each piece of work.
+/// The kept history at one moment. It pins pages of the database file: take a new view for each task.
 ///
 /// Its reads block on the disk, and may fail with `Io` or `Corrupt`. They fail with `Stopped` once the keyspace is
 /// closed; a view does not keep it open.
@@ -45,7 +45,7 @@ impl PastVersion {
         self.0.key()
     }
 
-    /// The revision, and the number of the change within it.
+    /// The revision pair of this version.
     pub fn place(&self) -> RevisionPair {
         self.0.revision_pair()
     }
@@ -67,8 +67,8 @@ impl PastVersion {
 }
 
 impl Keyspace {
-    /// A view of the history. Without `keep_history` its floor is the compacted revision. Only skipped and forgotten
-    /// keys lack versions above the floor.
+    /// A view of the kept history. Without `keep_history` its oldest retained revision is the compacted revision. Only
+    /// skipped and forgotten keys lack versions above that revision.
     pub fn history(&self) -> HistoryView {
         let mut view = self.uneven_history();
         view.retained.of_all_keys = view.even_floor();
@@ -76,9 +76,10 @@ impl Keyspace {
         view
     }
 
-    /// The same, as far back as any key has history. When room is short, the keys that change most lose their history
-    /// first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`] for them.
-    /// A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version before each.
+    /// The same, as far back as any key has kept history. When space is short, the keys that change most lose their
+    /// kept history first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`]
+    /// for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version
+    /// before each.
     #[doc(hidden)]
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
@@ -100,23 +101,23 @@ impl Keyspace {
 }
 
 impl HistoryView {
-    /// The lowest revision that can be read.
+    /// The oldest retained revision: the lowest that this view can read.
     pub fn floor(&self) -> Revision {
         self.retained.of_all_keys
     }
 
-    /// The lowest revision at which no key has lost its history for being busy.
+    /// The lowest revision at which no key has lost its kept history for being busy.
     pub fn even_floor(&self) -> Revision {
         self.retained.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
     }
 
-    /// The floor of `Keyspace::uneven_history`.
+    /// The oldest retained revision of `Keyspace::uneven_history`.
     pub fn quiet_floor(&self) -> Revision {
         self.quiet_floor
     }
 
-    /// The time from which on the history is there if it begins at this revision, in milliseconds since 1970. For a
-    /// revision without a time it is the first known time; `None` if there is none.
+    /// The time from which on the kept history is there if it begins at this revision, in milliseconds since 1970. For
+    /// a revision without a time it is the first known time; `None` if there is none.
     pub fn time_since(&self, revision: Revision) -> Result<Option<u64>, Error> {
         self.keyspace.while_open(|| self.sources.time_since(revision))
     }
@@ -142,7 +143,7 @@ impl HistoryView {
         self.retained.gaps.iter().filter(move |gap| meets(&gap.range))
     }
 
-    /// Checks that a revision can be read. Errors: `Compacted`, with the floor; `Future`; `Stopped`.
+    /// Checks that a revision can be read. Errors: `Compacted`, with the oldest retained revision; `Future`; `Stopped`.
     pub fn check(&self, revision: Revision) -> Result<(), Error> {
         self.keyspace.check_open()?;
         check_at(At::Revision(revision.0), self.floor(), self.current)
@@ -175,7 +176,8 @@ impl HistoryView {
         self.keyspace.while_open(|| self.sources.time_of(revision))
     }
 
-    /// The newest version of a key at or below a place, unless that version ended below the key's floor.
+    /// The newest version of a key at or below a revision pair, unless that version ended below the key's oldest
+    /// retained revision.
     pub fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<PastVersion>, Error> {
         self.keyspace.while_open(|| {
             let found = self.sources.get(key, at.min(RevisionPair::last_of(self.current)))?;
@@ -226,8 +228,9 @@ impl HistoryView {
         self.keyspace.while_open(|| self.sources.key_value(&version.0))
     }
 
-    /// The first `limit` places within `window` at which `wanted` keys of a range changed, with those keys. `get` tells
-    /// whether a version is still readable. Walks all versions of the range, but no value. Errors: those of `permit`.
+    /// The first `limit` revision pairs within `window` at which `wanted` keys of a range changed, with those keys.
+    /// `get` tells whether a version is still readable. Walks all versions of the range, but no value. Errors: those of
+    /// `permit`.
     pub fn places(
         &self,
         range: &KeyRange,
@@ -271,7 +274,7 @@ impl HistoryView {
     }
 
     /// Visits the first `limit` changes of all keys within `window`, in the order of revisions. `get` tells whether a
-    /// version is still readable. Returns the place of the last change, unless there were fewer.
+    /// version is still readable. Returns the revision pair of the last change, unless there were fewer.
     pub fn changes_in_order(
         &self,
         window: (Bound<RevisionPair>, Bound<RevisionPair>),
@@ -317,7 +320,7 @@ impl HistoryView {
         })
     }
 
-    /// The key that changed at a place, if that version is still stored.
+    /// The key that changed at a revision pair, if that version is still stored.
     pub fn key_at(&self, at: RevisionPair) -> Result<Option<Bytes>, Error> {
         let mut found = None;
         let window = (Bound::Included(at), Bound::Included(at));

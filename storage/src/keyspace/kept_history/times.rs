@@ -15,7 +15,7 @@ impl Keyspace {
         Ok(self.while_open(|| self.inner.shared.view().sources.mark_at(time_ms))?.map(|(_, revision)| revision))
     }
 
-    /// The time of day by which the history is dated, in milliseconds since 1970.
+    /// The time of day by which the kept history is dated, in milliseconds since 1970.
     #[doc(hidden)]
     pub fn wall_ms(&self) -> u64 {
         self.inner.shared.clock.wall_ms()

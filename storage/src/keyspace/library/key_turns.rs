@@ -4,7 +4,8 @@
 //! retries: the comparison of each write keeps it safe.
 //!
 //! No turn depends on a poll. It begins with a read, no await lies between that and the write, and the store's reply ends
-//! it. If the next in line is not polled in time, all lines are cleared. The waiters that are polled then line up again.
+//! it. If the head of a queue is not polled in time, all queues are cleared. The waiters that are polled then queue
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::poll_fn;
@@ -20,7 +21,7 @@ use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
 
-/// The next in line has between one and two such periods to take its turn.
+/// The head of a queue has between one and two such periods to take its turn.
 const GRACE: Duration = Duration::from_millis(25);
 
 pub(crate) struct KeyTurns {
@@ -62,7 +63,7 @@ struct Waiter {
     is_late: bool,
 }
 
-/// A place in the lines of some keys, and then the turn at them. Dropping it gives either up.
+/// A slot in the queues of some keys, and then the turn at them. Dropping it gives either up.
 pub(crate) struct Turn {
     all: Arc<KeyTurns>,
     ticket: Ticket,
@@ -137,7 +138,8 @@ impl Lines {
         }
     }
 
-    /// The first in the lines of these keys who may go on. Each is checked once: it may wait at thousands of keys.
+    /// The first waiters in the queues of these keys who may go on. Each is checked once: it may wait at thousands of
+    /// keys.
     fn next_at<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> BTreeSet<Ticket> {
         let free = keys.filter_map(|key| self.by_key.get(key)).filter(|line| line.holder.is_none());
         let mut first: BTreeSet<Ticket> = free.filter_map(|line| line.waiting.first().copied()).collect();

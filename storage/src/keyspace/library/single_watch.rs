@@ -28,7 +28,7 @@ pub struct Watch {
     stream: Arc<WatchStream>,
     receiving: Option<Receiving>,
     splits_revisions: bool,
-    /// The revision that is being read in pieces.
+    /// The revision that is being read in chunks.
     large: Option<(LargeRevision, RevisionReader)>,
     timers: Arc<Timers>,
     progress: Option<ProgressTimer>,
@@ -56,7 +56,7 @@ pub struct WatchBatch {
     pub revision: Revision,
     /// The events, in the order of the transaction that made them.
     pub events: Vec<Arc<Event>>,
-    /// True if further events of this revision follow. Only a watch [in pieces](Watch::in_pieces) has such batches.
+    /// True if further events of this revision follow. Only a watch [in chunks](Watch::in_pieces) has such batches.
     pub is_partial: bool,
 }
 
@@ -144,7 +144,7 @@ impl Watch {
     }
 
     /// Delivers a revision with over 3 MiB of events, such as a mass deletion, in batches of about 512 KiB, so that the
-    /// watch never holds it whole. All but the last are [partial](WatchBatch::is_partial): after one of those, a later
+    /// watch never loads it whole. All but the last are [partial](WatchBatch::is_partial): after one of those, a later
     /// watch must resume at that same revision.
     #[must_use]
     pub fn in_pieces(self) -> Watch {

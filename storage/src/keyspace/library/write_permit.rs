@@ -1,4 +1,4 @@
-//! Writes that wait for room in the queue, instead of failing with `TooManyRequests`.
+//! Writes that wait for capacity in the queue, instead of failing with `TooManyRequests`.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
-/// A place in the queue for one write; see [`Keyspace::reserve`]. Dropping it frees the place.
+/// A slot in the queue for one write; see [`Keyspace::reserve`]. Dropping it frees the slot.
 #[derive(Debug)]
 #[must_use = "it writes nothing by itself"]
 pub struct WritePermit {
@@ -19,10 +19,10 @@ pub struct WritePermit {
 }
 
 impl Keyspace {
-    /// Waits for room in the queue, and reserves it for one write. This slows a bulk load to the pace of the disk.
+    /// Waits for capacity in the queue, and reserves it for one write. This slows a bulk load to the pace of the disk.
     ///
-    /// It waits while the queue is half full, so that other writes still find room, and while puts wait for disk space.
-    /// Unused permits are limited to half of the queue too. Begins when it is polled. Errors: `Stopped`.
+    /// It waits while the queue is half full, so that other writes still find a slot, and while puts wait for disk
+    /// space. Unused permits are limited to half of the queue too. Begins when it is polled. Errors: `Stopped`.
     ///
     /// ```
     /// # use storage::{Keyspace, Put};
@@ -61,7 +61,8 @@ impl Keyspace {
         }
     }
 
-    /// Waits until there is room, and `claim` succeeds. A waiter holds nothing, so one that is not polled blocks no other.
+    /// Waits until the queue has capacity, and `claim` succeeds. A waiter reserves nothing, so one that is not polled
+    /// blocks no other.
     async fn claim_capacity(&self, claim: impl Fn() -> bool) -> Result<(), Error> {
         let shared = &self.inner.shared;
         loop {

@@ -108,7 +108,7 @@ impl KeyspaceBuilder {
 
     /// Keeps compacted versions for [`Keyspace::history`]. The directory stores the policy.
     ///
-    /// By default the stored policy stays, and drops history from the first write on. A new directory has none.
+    /// By default the stored policy stays, and drops kept history from the first write on. A new directory has none.
     pub fn history(self, policy: HistoryPolicy) -> KeyspaceBuilder {
         KeyspaceBuilder { history: KeptHistoryChoice::Replace(Some(policy)), ..self }
     }
@@ -163,7 +163,7 @@ impl KeyspaceBuilder {
         keyspace.allow_commands_up_to(self.command_bytes);
         if let KeptHistoryChoice::Replace(policy) = self.history {
             match keyspace.keep_history(policy) {
-                // A full disk must not stop the open: the policy follows when there is room.
+                // A full disk must not stop the open: the policy follows when there is space.
                 Ok(()) | Err(Error::NoSpace) => {}
                 Err(error) => return Err(OpenError::Store(error)),
             }

@@ -23,7 +23,7 @@ impl Keyspace {
     /// the first write or [`Keyspace::keep_history`].
     ///
     /// Errors, with nothing touched: `Io` if the directory is open already, foreign, unreadable or of a newer
-    /// format; `Corrupt`, `LogMismatch` if it is damaged.
+    /// format; `Corrupt`, `LogMismatch` if it is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         Ok(Keyspace::new(opened, &environment))

@@ -1,4 +1,4 @@
-//! Holds a WAL against the record of how far it has reached, and names the revisions that it lacks.
+//! Compares a WAL with the record of how far it has reached, and names the revisions that it lacks.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(crate) fn lack(log: &LocalLog, recorded: LogEnd) -> Option<String> {
     }
 }
 
-/// Adds to the damage of a log that cannot be opened which revisions only the log had.
+/// Extends the error of a corrupt WAL with the revisions that only the WAL had.
 pub(crate) fn explain(fs: &Arc<dyn FileSystem>, directory: &Directory, error: Error) -> Error {
     let Error::Corrupt { place, reason } = &error else { return error };
     let Ok(Some(LogEnd { revision: reached, segment, .. })) = directory.log_end() else { return error };

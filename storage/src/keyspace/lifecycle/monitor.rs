@@ -57,7 +57,7 @@ pub(crate) struct Monitor {
     counted_from: Position,
 }
 
-/// A file that is held open only to see whether it keeps its name.
+/// A file that is kept open only to see whether it keeps its name.
 #[derive(Debug)]
 struct SmallFile {
     path: PathBuf,

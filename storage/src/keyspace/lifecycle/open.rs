@@ -143,7 +143,7 @@ fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -
     }
 }
 
-/// Opens the directory's own log. Tolerates damage in flushed frames; reads the position of base only in that case.
+/// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of base only in that case.
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;

@@ -6,8 +6,8 @@ use crate::api::error::Error;
 use crate::api::error_kind::ErrorKind;
 use crate::data_dir::Refusal;
 
-/// Why [`KeyspaceBuilder::open`](crate::KeyspaceBuilder::open) failed. Each case holds the error, whose text names the
-/// directory or file. The first three cases leave the directory unchanged.
+/// Why [`KeyspaceBuilder::open`](crate::KeyspaceBuilder::open) failed. Each case contains the error, whose text names
+/// the directory or file. The first three cases leave the directory unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -15,10 +15,10 @@ pub enum OpenError {
     Locked(Error),
     /// A newer release wrote the directory.
     NewerFormat(Error),
-    /// The path is not the directory of a single keyspace. It holds, for example, the data of another store or of a
+    /// The path is not the directory of a single keyspace. It contains, for example, the data of another store or of a
     /// cluster's member, or an unfinished import.
     Foreign(Error),
-    /// The disk failed or is full, or the data is damaged.
+    /// The disk failed or is full, or the data is corrupt.
     Store(Error),
 }
 

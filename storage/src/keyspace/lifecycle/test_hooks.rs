@@ -36,7 +36,7 @@ impl Keyspace {
         self.inner.shared.published().sources.frozen.is_some()
     }
 
-    /// Holds or releases the queue. Commands that arrive while it is held form one frame.
+    /// Pauses or resumes the queue. Commands that arrive while it is paused form one frame.
     #[doc(hidden)]
     pub fn hold(&self, held: bool) {
         self.inner.shared.queue.hold(held);

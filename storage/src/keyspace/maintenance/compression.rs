@@ -6,14 +6,14 @@ use crate::base::copy::transfer::StatePieces;
 use crate::keyspace::Keyspace;
 
 impl Keyspace {
-    /// Compresses values from now on, or stops that. With it, kept history stores an old version as its difference
-    /// from the next one. No answer changes, and the limits for data and history count the stored bytes.
+    /// Compresses values from now on, or stops that. With it, kept history stores an old version as a delta
+    /// from the next one. No answer changes, and the limits for data and kept history count the stored bytes.
     ///
     /// A new directory does not compress, an imported or restored one does. The directory stores the setting, and the
     /// next [`Keyspace::defragment`] applies it to the older values too. Releases without the feature
     /// `compressed-values` open the directory only after that has been done with `false`.
     ///
-    /// Blocks until the setting is durable. Errors: `NoSpace`, and the setting takes effect once there is room; the
+    /// Blocks until the setting is durable. Errors: `NoSpace`, and the setting takes effect once there is space; the
     /// error that ended the keyspace.
     pub fn compress_values(&self, is_on: bool) -> Result<(), Error> {
         let shared = &self.inner.shared;

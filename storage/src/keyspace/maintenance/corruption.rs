@@ -9,7 +9,7 @@ impl Keyspace {
     /// The worst corruption that a read or a scrub has found in the database file. Meanwhile [`Keyspace::status`] lists
     /// the alarm CORRUPT, which no client can clear.
     ///
-    /// An altered value fails only the reads and writes that need its row. After any other damage the keyspace is
+    /// An altered value fails only the reads and writes that need its row. After any other corruption the keyspace is
     /// read-only: writes fail with `CorruptAlarm`, and reads are right or fail with `Corrupt`.
     ///
     /// The directory stores the verdict, and the next open then scrubs the whole file. The verdict ends when such a

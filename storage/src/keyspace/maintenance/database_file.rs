@@ -23,7 +23,7 @@ impl Keyspace {
 
     /// Copies the live data to a new, smaller database file, and resolves when that is done. Reads and writes go on
     /// meanwhile. The copy begins after acknowledged changes are flushed and compacted versions are deleted. If a
-    /// rewrite is running already, its result is the answer.
+    /// defragmentation is running already, its result is the answer.
     ///
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {

@@ -1,7 +1,7 @@
 //! Removes the bytes of forgotten and compacted versions from the files of the data directory.
 //!
 //! The order matters. The sweep deletes the rows. The log then gives up its segments, and some become value files. The
-//! rewrite copies the living values out of those, and leaves the free pages behind.
+//! defragmentation copies the living values out of those, and leaves the free pages behind.
 
 use std::fmt;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Erasure {
-    /// That of the rewrite of the database file.
+    /// That of the defragmentation of the database file.
     pub rewritten: Result<Shrunk, Error>,
     /// The files that may still have the bytes; empty after a success.
     pub remains: Vec<Remains>,

@@ -13,18 +13,18 @@ use crate::keyspace::pending::Pending;
 use crate::recent::Part;
 
 impl Keyspace {
-    /// Checks the whole database file: each row against its checksum, each table against its totals, index against
-    /// history, and attached keys against leases. Errors: `Corrupt`, with the table; `Io`.
+    /// Checks the whole database file: each row against its checksum, each table against its totals, the table `index`
+    /// against `history`, and attached keys against leases. Errors: `Corrupt`, with the table; `Io`.
     pub fn verify(&self) -> Result<(), Error> {
         let base = self.inner.shared.view().sources.base;
         base.verify()
     }
 
     /// Reads about `bytes_max` of the database file and the log from the disk, past every cache, and checks them as
-    /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or rewritten.
-    /// The caller decides the pace. A flush may wait for one step.
+    /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or
+    /// defragmented. The caller decides the pace. A flush may wait for one step.
     ///
-    /// Errors that end the writes: `Corrupt`, with the file and the place, for more than altered values; `Io`.
+    /// Errors that end the writes: `Corrupt`, with the file and the location, for more than altered values; `Io`.
     /// Others: `Stopped`, `CorruptAlarm`, and the error that ended the keyspace before.
     #[doc(hidden)]
     pub fn scrub_step(&self, bytes_max: usize) -> Pending<ScrubStep> {

@@ -16,7 +16,7 @@ const STEP_MARKS: usize = 1024;
 
 /// Keeps the changes from a revision on stored, whatever is compacted, skipped or forgotten meanwhile.
 ///
-/// Once a compaction has passed the hold, the hold ends if puts lack space, or if no method was called for 30 seconds.
+/// Once a compaction has passed the pin, the pin ends if puts lack space, or if no method was called for 30 seconds.
 /// Its methods then fail with `Compacted`.
 #[derive(Debug)]
 pub struct ChangeHold {
@@ -25,7 +25,7 @@ pub struct ChangeHold {
 }
 
 impl Keyspace {
-    /// Holds the changes from the compacted revision on.
+    /// Pins the changes from the compacted revision on.
     #[doc(hidden)]
     pub fn hold_changes(&self) -> ChangeHold {
         let shared = &self.inner.shared;
@@ -62,7 +62,7 @@ impl ChangeHold {
         self.hold.revision()
     }
 
-    /// Keeps the hold from ending for idleness. Returns true if it delays a compaction. Errors: `Compacted`.
+    /// Keeps the pin from ending for idleness. Returns true if it delays a compaction. Errors: `Compacted`.
     pub fn renew(&self) -> Result<bool, Error> {
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
@@ -70,7 +70,7 @@ impl ChangeHold {
         if head.renew(&self.hold, now) { Ok(self.revision() < head.compacted) } else { Err(self.ended(head.compacted)) }
     }
 
-    /// Releases the changes below a revision. The hold never moves back. Errors: `Compacted`.
+    /// Releases the changes below a revision. The pin never moves back. Errors: `Compacted`.
     pub fn advance(&mut self, to: Revision) -> Result<(), Error> {
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
@@ -83,13 +83,13 @@ impl ChangeHold {
     }
 
     /// As `Keyspace::stored_changes`, but no change is missing. Errors: `Compacted`, also if `from` lies below the
-    /// hold; `Io`, `Corrupt`.
+    /// pin; `Io`, `Corrupt`.
     pub fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         if from < self.revision() {
             return Err(Error::Compacted { asked: from.0, floor: self.revision().0 });
         }
         let view = self.keyspace.inner.shared.view();
-        // A hold that still lasts has lasted while the view was taken.
+        // A pin that still lasts has lasted while the view was taken.
         self.renew()?;
         view.sources.changes(from, upto, max_bytes)
     }

@@ -28,7 +28,7 @@ use crate::recent::PartData;
 use crate::recent::rows::WriterRow;
 
 impl Keyspace {
-    /// As `barrier`, without blocking. On a shared log it waits as long as there is no majority.
+    /// As `barrier`, without blocking. On a shared log it waits as long as there is no quorum.
     #[doc(hidden)]
     pub fn caught_up(&self) -> Pending<()> {
         let keyspace = self.unowned();
@@ -112,7 +112,8 @@ impl MemberDirectory {
         Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Member)
     }
 
-    /// True if `dir` is the complete directory of a single node, which [`MemberDirectory::lock`] rewrites. Changes nothing.
+    /// True if `dir` is the complete directory of a single node, which [`MemberDirectory::lock`] converts. Changes
+    /// nothing.
     pub fn is_single_node(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Single)
     }

@@ -74,7 +74,7 @@ impl Keyspace {
         lock(&self.inner.shared.sequencer.agreement()?.fingerprints).changes_between(after, upto)
     }
 
-    /// Resolves when a frame shows that its writer has another log than this member. Only a majority can tell which of
+    /// Resolves when a frame shows that its writer has another log than this member. Only a quorum can tell which of
     /// the two is wrong. A single node never gets such a frame.
     #[doc(hidden)]
     pub fn other_history_seen(&self) -> Pending<()> {

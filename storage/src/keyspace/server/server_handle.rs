@@ -75,7 +75,7 @@ impl ServerHandle<'_> {
         self.0.inner.shared.base().value_files().open_files().check_directory().is_err()
     }
 
-    /// The last correction of the history's times since the previous call.
+    /// The last correction of the kept history's times since the previous call.
     #[doc(hidden)]
     pub fn take_clock_correction(self) -> Option<ClockCorrection> {
         self.0.inner.shared.published().clock_correction.take()

@@ -54,7 +54,7 @@ impl Entry {
     }
 }
 
-/// A place in a bucket.
+/// A position in a bucket.
 #[derive(Debug)]
 pub(in crate::snapshot) struct Cursor<'b> {
     bolt: &'b Bolt,

@@ -82,7 +82,7 @@ struct Meta {
 }
 
 impl Bolt {
-    /// Opens the database in the first `len` bytes of `file`. Errors: a one-line description of the damage.
+    /// Opens the database in the first `len` bytes of `file`. Errors: a one-line description of the corruption.
     pub(super) fn open(file: Arc<dyn File>, len: u64) -> Result<Bolt, String> {
         let meta = newest_meta(file.as_ref(), len)?;
         let bolt = Bolt { file, page_size: meta.page_size, pages: meta.pages, root: meta.root, txid: meta.txid };
@@ -98,7 +98,7 @@ impl Bolt {
         self.txid == WRITTEN_TXID
     }
 
-    /// The bucket that holds all others.
+    /// The bucket that contains all others.
     pub(super) fn root(&self) -> Bucket {
         Bucket::Page(self.root)
     }
@@ -154,7 +154,7 @@ impl Bolt {
 }
 
 /// The valid meta page with the higher transaction id. The offset of the second depends on the page size, so all sizes
-/// are tried if the first is damaged.
+/// are tried if the first is corrupt.
 fn newest_meta(file: &dyn File, len: u64) -> Result<Meta, String> {
     let first = read_meta(file, len, 0);
     let second = match &first {

@@ -91,7 +91,7 @@ impl Page {
         Ok(bytes.into())
     }
 
-    /// The place of those bytes, which must lie within the page.
+    /// The span of those bytes, which must lie within the page.
     fn span(&self, index: usize, offset: u64, len: u64) -> Result<Range<usize>, String> {
         let from = (HEADER_LEN + index * ELEMENT_LEN) as u64 + offset;
         let page_len = self.rest.as_ref().map_or(self.bytes.len() as u64, |rest| rest.page_len);

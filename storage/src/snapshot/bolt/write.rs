@@ -53,7 +53,7 @@ pub(in crate::snapshot) struct BoltWriter {
     root_page: u64,
     /// The keys and values of the open leaf.
     data: Vec<u8>,
-    /// Each entry's place in `data`, and the length of its key.
+    /// Each entry's span in `data`, and the length of its key.
     entries: Vec<(Range<usize>, usize)>,
     /// The pages that have no parent yet, from the leaves up.
     levels: Vec<Vec<ChildPage>>,
@@ -61,7 +61,7 @@ pub(in crate::snapshot) struct BoltWriter {
 }
 
 impl BoltWriter {
-    /// Begins a file with room for these buckets.
+    /// Begins a file with space for these buckets.
     pub(in crate::snapshot) fn new(buckets: impl Iterator<Item = BucketSize>) -> BoltWriter {
         let root_page = 2 + buckets.map(BucketSize::pages_max).sum::<u64>();
         let mut writer = BoltWriter { root_page, ..BoltWriter::default() };

@@ -52,7 +52,7 @@ impl EtcdFile {
         }
         let has_hash = hash_len > 0;
         let hash = HashCheck::start(Arc::clone(&file), len, has_hash && !skip_hash_check)?;
-        // A wrong hash explains any other damage.
+        // A wrong hash explains any other corruption.
         let (etcd, mut contents) =
             EtcdFile::check_buckets(file, len).map_err(|error| hash.wait().err().unwrap_or(error))?;
 
@@ -231,7 +231,7 @@ impl EtcdFile {
         Ok(all)
     }
 
-    /// Visits each key and value of a bucket, and adds the place to any damage. A missing bucket is empty.
+    /// Visits each key and value of a bucket, and adds the location to any corruption error. A missing bucket is empty.
     fn each(&self, name: &str, mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>) -> Result<(), Error> {
         let Some(bucket) = self.bolt.find(&self.bolt.root(), name.as_bytes()).map_err(wrong)? else { return Ok(()) };
         let mut entries = self.bolt.entries(&bucket);

@@ -33,7 +33,7 @@ pub(super) const LEASE_LEFT: u8 = b'l';
 pub(super) const MARK: u8 = b'm';
 pub(super) const SUMMARY: u8 = b's';
 
-/// The length of a place: main revision, separator, sub-revision.
+/// The length of a revision key: main revision, separator, sub-revision.
 pub(super) const REVISION_KEY_LEN: usize = 17;
 const BETWEEN: u8 = b'_';
 const TOMBSTONE: u8 = b't';

@@ -2,7 +2,7 @@
 
 macro_rules! points {
     ($($(#[$doc:meta])* $name:ident $fails:literal,)*) => {
-        /// A place in the code; `can_fail` says whether a call can fail there.
+        /// A point in the code; `can_fail` says whether a call can fail there.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Point {
             $($(#[$doc])* $name,)*
@@ -27,7 +27,7 @@ points! {
     Creating true,
     /// The log is about to be read.
     OpenLog true,
-    /// A log was read and judged; a torn end is about to be cut.
+    /// A log was read and checked; a torn end is about to be cut.
     CutTail true,
     /// Base is about to be opened.
     OpenBase true,
@@ -73,7 +73,7 @@ points! {
     Trim true,
     /// A segment is removed, the directory not synced.
     TrimSync true,
-    /// Room for a part is about to be looked for.
+    /// The space for a flush is about to be measured.
     Reserve true,
     /// A part is about to be written.
     Flush true,
@@ -93,13 +93,13 @@ points! {
     Sweep true,
     /// A step of the sweep has removed something, its cursor is where it was.
     SweepCursor true,
-    /// A rewrite of base is about to begin.
+    /// A defragmentation is about to begin.
     RewriteBegin true,
-    /// A step of a rewrite is about to copy rows.
+    /// A step of a defragmentation is about to copy rows.
     RewriteRows true,
-    /// A step of a rewrite is about to copy changes.
+    /// A step of a defragmentation is about to copy changes.
     RewriteChanges true,
-    /// A rewrite is about to copy the small tables.
+    /// A defragmentation is about to copy the small tables.
     RewriteFinish true,
     /// A copy is complete and about to get base's name.
     Rename true,
@@ -119,7 +119,7 @@ points! {
     CatchUp true,
     /// A step of catching up was read, not queued.
     CaughtUp true,
-    /// A piece of a snapshot is about to be made.
+    /// A chunk of a snapshot is about to be made.
     SnapshotPiece true,
     /// A version is about to be added to a new data directory.
     Import true,

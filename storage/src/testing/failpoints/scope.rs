@@ -78,7 +78,7 @@ impl Scope {
         self.armed().clear();
     }
 
-    /// How often a place was passed.
+    /// How often a point was passed.
     pub fn passed(&self, point: Point) -> u64 {
         self.passed.get(point as usize).map_or(0, |passed| passed.load(Ordering::Relaxed))
     }

@@ -1,4 +1,4 @@
-//! What a snapshot carries beside keys and leases, and the format before that.
+//! What a snapshot contains beside keys and leases, and the format before that.
 
 use std::path::Path;
 

@@ -97,7 +97,7 @@ impl Picture {
     }
 }
 
-/// The pieces of a snapshot, `meanwhile` being called between them.
+/// The chunks of a snapshot, `meanwhile` being called between them.
 pub(super) fn chunks(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) -> Result<Vec<Bytes>, Error> {
     let mut chunks = Vec::new();
     let mut remaining = stream.remaining_bytes();

@@ -147,7 +147,7 @@ impl Before {
         Before { machine, hit, answered, in_base, revision, flushed }
     }
 
-    /// A salvage after each place where these bytes lie was damaged, by one byte.
+    /// A salvage after each offset at which these bytes lie was damaged, by one byte.
     fn hit(&self, needle: &[u8]) -> Option<Salvage> {
         let machine =
             Machine { disk: self.machine.disk.restart(), clock: self.machine.clock.clone(), seed: self.machine.seed };

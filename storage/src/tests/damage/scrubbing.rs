@@ -111,7 +111,7 @@ fn with_keys(machine: &Machine) -> Keyspace {
     keyspace
 }
 
-/// Alters a bit of the byte `within` each place of the file where these bytes are. Answers how many there are.
+/// Alters a bit of the byte `within` each occurrence of these bytes in the file. Answers how many there are.
 fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8], within: usize) -> usize {
     let image = machine.disk.contents(file).unwrap();
     let offsets: Vec<usize> = (0..image.len() - bytes.len()).filter(|at| image[*at..].starts_with(bytes)).collect();

@@ -70,7 +70,7 @@ fn a_panic_of_the_hub_ends_the_keyspace() {
     stream.create(WatchSpec { prev_kv: true, ..WatchSpec::new(KeyRange::all()) });
     // It reads what the key was before from the disk.
     gate.set("hub", Meets::Panic);
-    // Carried out, or refused if the hub was quicker.
+    // Applied, or refused if the hub was quicker.
     drop(keyspace.put(put("a", "2")).wait());
     let other = keyspace.clone();
     within("a compaction", move || drop(other.compact(other.revision().0).wait()));

@@ -102,7 +102,7 @@ fn a_full_disk_refuses_writes_keeps_reads_and_recovers() {
     assert!(refused > 3, "the disk never filled up");
     assert_eq!(get(&keyspace, "a").unwrap().value, "1");
     machine.disk.set_capacity(u64::MAX);
-    // Room has come back: what waits is flushed, then the alarm goes.
+    // Space has come back: what waits is flushed, then the alarm goes.
     while keyspace.flush().is_err() || !keyspace.status().alarms.is_empty() {
         std::thread::yield_now();
     }

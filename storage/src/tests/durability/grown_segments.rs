@@ -114,7 +114,7 @@ mod slow {
         keyspace.wait_swept(revision).unwrap();
 
         (0..2).for_each(|_| keyspace.flush().unwrap());
-        // The last long segment leaves the log first, and is a value file until its values are carried.
+        // The last long segment leaves the log first, and is a value file until its values are relocated.
         await_lengths(&machine, &[".seg", ".new"], &[4]);
         await_lengths(&machine, &[".val"], &[4, 16, 64]);
         keyspace.close().unwrap();

@@ -1,4 +1,4 @@
-//! Large values that stay in the log: written once, carried, removed, damaged, and on a disk that fills up.
+//! Large values that stay in the log: written once, relocated, removed, damaged, and on a disk that fills up.
 
 use std::ops::Range;
 use std::path::Path;
@@ -29,7 +29,7 @@ fn fill(keyspace: &Keyspace, numbers: Range<u64>) {
     numbers.for_each(|number| drop(keyspace.put(put(&number.to_string(), value(number))).wait().unwrap()));
 }
 
-/// Files go at the start of a turn, so one more flush follows the last task. Returns the steps that carried values.
+/// Files go at the start of a turn, so one more flush follows the last task. Returns the steps that relocated values.
 fn settle(keyspace: &Keyspace) -> usize {
     let mut relocated = 0;
     for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! When room is short, the keys that change most lose their history first, and no reader is misled by that.
+//! When space is short, the keys that change most lose their kept history first, and no reader is misled by that.
 
 use super::*;
 use crate::tests::compression::object;

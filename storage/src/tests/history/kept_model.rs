@@ -1,4 +1,5 @@
-//! Kept history equals a model at every revision from the floor on, whatever is compacted, forgotten, compressed, rewritten or cut off.
+//! Kept history equals a model at every revision from the oldest retained one on, whatever is compacted, forgotten,
+//! compressed, defragmented or cut off.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,14 +10,14 @@ use crate::tests::compression::object;
 
 const KEYS: [&str; 7] = ["a", "a/1", "a/2", "b", "skip/1", "skip/2", "z"];
 
-/// All changes ever made, and bounds for the floors.
+/// All changes ever made, and bounds for the oldest retained revisions.
 #[derive(Default)]
 struct PastModel {
     /// Revision and key to value and time.
     changes: BTreeMap<(i64, &'static str), (Option<Bytes>, u64)>,
-    /// The floor that was seen last, and the highest that a policy allowed.
+    /// The oldest retained revision that was seen last, and the highest that a policy allowed.
     retained: (i64, i64),
-    /// The floors of forgotten and skipped keys.
+    /// The oldest retained revisions of forgotten and skipped keys.
     gaps: BTreeMap<&'static str, i64>,
 }
 
@@ -48,7 +49,7 @@ impl PastModel {
         kept.map(|(revision, name)| (*revision, Bytes::from(*name))).collect()
     }
 
-    /// Returns the floor.
+    /// Returns the oldest retained revision.
     fn check(&self, keyspace: &Keyspace) -> i64 {
         let (view, compacted) = (keyspace.uneven_history(), keyspace.status().compacted.0);
         assert!(view.even_floor().0 <= compacted.max(1) && keyspace.history().floor() == view.even_floor());
@@ -220,7 +221,7 @@ impl KeptLife<'_> {
         }
     }
 
-    /// Returns the floor that the policy asks for, were the clock `late_ms` late.
+    /// Returns the oldest retained revision that the policy asks for, were the clock `late_ms` late.
     fn aged(&self, late_ms: u64) -> i64 {
         let then = self.machine.clock.wall_ms() - self.policy.retention.as_millis() as u64 - late_ms;
         let aged = self.model.changes.iter().rfind(|(_, (_, time_ms))| *time_ms <= then);
@@ -253,7 +254,7 @@ impl KeptLife<'_> {
         assert_eq!(self.keyspace.space_use().history_bytes, counts.map(|count| count.bytes.total()).sum::<u64>());
     }
 
-    /// At rest the floor has followed the clock, and only readable versions are stored.
+    /// At rest the oldest retained revision has followed the clock, and only readable versions are stored.
     fn settle(&mut self) {
         for _ in 0..3 {
             self.keyspace.rest();

@@ -1,4 +1,4 @@
-//! The choice of a floor, against a count over the whole index.
+//! The choice of the oldest retained revision, against a count over the whole index.
 
 use super::*;
 use crate::api::history::OldVersions::Deleted;

@@ -109,7 +109,7 @@ fn commands_that_find_no_room_in_the_log_have_failed() {
     let options = Options { recent_bytes: 16 << 20, recent_changes: 100_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     machine.disk.set_capacity(0);
-    // A put would be refused before it is queued; what makes room is not.
+    // A put would be refused before it is queued; a command that frees space is not.
     let nothing = || keyspace.delete_range(delete("a")).wait();
     let refused = (0..3000).find_map(|_| nothing().err());
     assert_eq!((refused, keyspace.metrics().failed), (Some(Error::NoSpace), 1));

@@ -1,4 +1,4 @@
-//! Users and roles: judged at the place in the log, durable, and closed after damage.
+//! Users and roles: checked at the write's position in the WAL, durable, and closed after corruption.
 
 use super::*;
 use crate::access::{Access, AccessChange, AccessError, Caller, Judged, PasswordHash, Permission, Role, User};

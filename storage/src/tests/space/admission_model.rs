@@ -124,7 +124,7 @@ impl Life {
         }
     }
 
-    /// Deletes a range. If other programs have taken the reserves, each refusal names the size of the next piece.
+    /// Deletes a range. If other programs have taken the reserves, each refusal names the size of the next chunk.
     fn delete(&self, range: KeyRange) {
         let mut chunk = range.clone();
         loop {

@@ -1,4 +1,5 @@
-//! Base is rewritten: nothing that can be seen changes, no write or reader waits for it, and whatever happens on the way nothing is lost.
+//! The database file is defragmented: nothing that can be seen changes, no write or reader waits for it, and whatever
+//! happens on the way nothing is lost.
 
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op as DiskOp, Prng};
@@ -351,7 +352,7 @@ mod slow {
                 operations += 1;
                 drop(keyspace);
                 machine.open().unwrap().verify().unwrap();
-                // Faults that struck nothing: the rewrite has fewer operations.
+                // Faults that struck nothing: the defragmentation has fewer operations.
                 if shrunk.is_ok() && nth > 100 {
                     break;
                 }

@@ -1,4 +1,4 @@
-//! Base is rewritten again and again while parts are flushed, the disk fills up, or the power goes.
+//! The database file is defragmented again and again while parts are flushed, the disk fills up, or the power goes.
 
 use std::sync::atomic::AtomicBool;
 
@@ -10,7 +10,8 @@ use crate::tests::gate::{Gate, within};
 /// What was acknowledged: revision and value.
 type Acknowledged = Vec<(Revision, String)>;
 
-/// Puts until something fails or enough were done, while base is rewritten all the time. Answers also how many rewrites were done.
+/// Puts until something fails or enough were done, while the database file is defragmented all the time. Answers also
+/// how many defragmentations were done.
 fn work(keyspace: &Keyspace, dead: &(dyn Fn() -> bool + Sync), puts: usize) -> (Acknowledged, u64) {
     let (done, mut acknowledged) = (AtomicBool::new(false), Vec::new());
     let defragmentations = std::thread::scope(|scope| {
@@ -99,7 +100,8 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
     gate.hold_at_sync("maintenance");
     let asked = keyspace.defragment();
     gate.somebody_waits();
-    // The flush that the rewrite asked for must not take a later put: that would leave only one part for all others.
+    // The flush that the defragmentation asked for must not take a later put: that would leave only one part for all
+    // others.
     keyspace.rest();
     assert!(machine.disk.metadata(&dir().join("base.new")).unwrap().is_some());
     (gate, keyspace, asked)
@@ -157,7 +159,7 @@ mod slow {
             // In many steps.
             let options = Options { cache_bytes: 32 << 10, ..small() };
             let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
-            // Only the copy can do without ballast. A commit that carries values needs it, as a flush does.
+            // Only the copy can do without ballast. A commit that relocates values needs it, as a flush does.
             keyspace.inner.shared.base().value_files().close();
             for n in 0..300 {
                 keyspace.put(put(&format!("key {n}"), vec![1; 1000])).wait().unwrap();

@@ -1,4 +1,5 @@
-//! A full disk is survived: what makes room always has some, the alarm goes by itself, and what an operator said stays.
+//! A full disk is survived: the commands that free space always find enough, the alarm goes by itself, and what an
+//! operator said stays.
 
 use std::path::Path;
 use std::time::Instant;

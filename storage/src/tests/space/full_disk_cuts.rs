@@ -13,8 +13,8 @@ struct Told {
 }
 
 impl Told {
-    /// One more key, once there is room: where there is none, all keys are deleted. False if the power is gone, which a put that is refused
-    /// for want of room does not find out.
+    /// One more key, once there is space: where there is none, all keys are deleted. False if the power is gone, which
+    /// a put that is refused for lack of space does not find out.
     fn put(&mut self, keyspace: &Keyspace, disk: &SimFs) -> bool {
         assert!(self.puts < 100_000, "the power stays: {self:?}");
         let mut on = true;

@@ -36,7 +36,7 @@ fn compact_and_settle(keyspace: &Keyspace) {
     keyspace.wait_swept(keyspace.revision()).unwrap();
 }
 
-/// The length of the value that the history has for a key at a revision.
+/// The length of the value that the kept history has for a key at a revision.
 fn kept_len(keyspace: &Keyspace, name: &str, revision: Revision) -> Option<usize> {
     let view = keyspace.uneven_history();
     let version = view.get(name.as_bytes(), RevisionPair::last_of(revision)).unwrap()?;

@@ -1,4 +1,4 @@
-//! A put that waits for history to go holds up only the commands that concern its keys or its lease.
+//! A put that waits for kept history to be dropped blocks only the commands that concern its keys or its lease.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -11,7 +11,7 @@ use crate::tests::gate::within;
 const QUOTA: u64 = 4 << 20;
 const LARGE: usize = 1_500_000;
 
-/// A store that lacks the room for a large put until its history goes. Nothing goes before `run_maintenance`.
+/// A store that lacks the space for a large put until its kept history goes. Nothing goes before `run_maintenance`.
 fn full_of_history(machine: &Machine, options: Options) -> Keyspace {
     let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
     let options = Options { quota_bytes: Some(QUOTA), recent_bytes: 32 << 20, tuning, ..options };

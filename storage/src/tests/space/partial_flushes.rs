@@ -5,7 +5,7 @@ use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 
 const MIB: u64 = 1 << 20;
-/// The stored keys take 5 MiB, so a flush may rewrite more than the ballast.
+/// The stored keys take 5 MiB, so a flush may overwrite more than the ballast.
 const STORED_KEYS: usize = 2000;
 
 fn options(by_turns: bool) -> Options {

@@ -1,4 +1,4 @@
-//! Catching up: fair, once only, and never below the floor.
+//! Catching up: fair, once only, and never below the compacted revision.
 
 use super::*;
 use crate::tests::gate::{Gate, Meets};

@@ -89,7 +89,7 @@ fn a_watch_overtaken_by_compaction_is_ended_with_the_floor() {
         &messages[..],
         [WatchMessage::Refused { error: Error::WatchIdTaken(_), .. }, WatchMessage::Canceled { .. }]
     ));
-    // From the floor on everything is there.
+    // From the compacted revision on everything is there.
     stream.create(WatchSpec { start: StartAt::Revision(8), ..spec("a") });
     let mut count = 0;
     let messages = read_until(&stream, |message| {

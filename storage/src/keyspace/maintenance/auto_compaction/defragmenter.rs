@@ -1,4 +1,4 @@
-//! Carries out the proposals of `Shrinking`, without waiting for a rewrite: puts may need a compaction meanwhile.
+//! Executes the proposals of `Shrinking`, without waiting for a defragmentation: puts may need a compaction meanwhile.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -49,7 +49,7 @@ impl Defragmenter {
         }
 
         self.asked = now;
-        // If the free space is unknown, the next look tries again.
+        // If the free space is unknown, the next poll tries again.
         match self.policy.propose(now, self.sizes(keyspace).ok()?)? {
             Proposal::Flush => {
                 keyspace.inner.shared.request_flush();

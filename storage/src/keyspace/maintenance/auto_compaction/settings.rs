@@ -15,7 +15,7 @@ use crate::keyspace::Keyspace;
 pub struct UpkeepSettings {
     /// The revisions that stay while there is space.
     pub retention: Policy,
-    /// True if those that an open watch has yet to read stay too. A server lets no client hold up all others.
+    /// True if those that an open watch has yet to read stay too. A server lets no client block all others.
     pub spares_watches: bool,
     /// Whether a full store is compacted regardless of the retention.
     pub early: EarlyCompaction,
