@@ -200,7 +200,7 @@ impl Directory {
         self.keep_etcd_out()?;
         self.keep_etcd_out_of_parent()?;
         self.remove_leftovers()?;
-        let repaired = lock(&self.repairs).drain(..).try_for_each(|repairs| repairs.carry_out());
+        let repaired = lock(&self.repairs).drain(..).try_for_each(|repairs| repairs.apply());
         repaired.map_err(|error| Error::io("recovering", &error))
     }
 

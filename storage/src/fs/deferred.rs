@@ -23,7 +23,7 @@ struct Repair {
 /// What becomes of a repair that finds the disk full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnFull {
-    /// The next `carry_out` continues it.
+    /// The next `apply` continues it.
     Repeat,
     /// The failure stays, as any other does: a sync is never repeated.
     Fail,
@@ -55,7 +55,7 @@ impl Repairs {
     }
 
     /// Makes the recorded changes, once. An error names the file.
-    pub(crate) fn carry_out(&self) -> io::Result<()> {
+    pub(crate) fn apply(&self) -> io::Result<()> {
         if self.is_recording() {
             return Err(io::Error::other("no file may be created or renamed before the start is accepted"));
         }
@@ -115,7 +115,7 @@ struct DeferredFs {
 impl DeferredFs {
     fn change(&self, path: &Path, change: fn(&dyn FileSystem, &Path) -> io::Result<()>) -> io::Result<()> {
         if !self.repairs.is_recording() {
-            return self.repairs.carry_out().and_then(|()| change(&*self.fs, path));
+            return self.repairs.apply().and_then(|()| change(&*self.fs, path));
         }
         let fs = Arc::clone(&self.fs);
         let own = path.to_owned();
@@ -126,7 +126,7 @@ impl DeferredFs {
 
 impl FileSystem for DeferredFs {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.repairs.carry_out().and_then(|()| self.fs.create_dir(path))
+        self.repairs.apply().and_then(|()| self.fs.create_dir(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -139,7 +139,7 @@ impl FileSystem for DeferredFs {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         if mode == OpenMode::CreateNew {
-            self.repairs.carry_out()?;
+            self.repairs.apply()?;
         }
         let file = self.fs.open(path, mode)?;
         if mode == OpenMode::Read || self.repairs.are_applied() {
@@ -150,7 +150,7 @@ impl FileSystem for DeferredFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.repairs.carry_out().and_then(|()| self.fs.rename(from, to))
+        self.repairs.apply().and_then(|()| self.fs.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -162,7 +162,7 @@ impl FileSystem for DeferredFs {
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
-        self.repairs.carry_out().and_then(|()| self.fs.lock(path, note))
+        self.repairs.apply().and_then(|()| self.fs.lock(path, note))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
@@ -202,7 +202,7 @@ impl DeferredFile {
 
     /// The real file, after the recorded changes.
     fn repaired(&self) -> io::Result<&dyn File> {
-        self.repairs.carry_out().map(|()| &*self.file)
+        self.repairs.apply().map(|()| &*self.file)
     }
 
     fn record(&self, on_full: OnFull, change: impl Fn(&dyn File) -> io::Result<()> + Send + 'static) {

@@ -133,9 +133,9 @@ fn a_repair_that_finds_neither_space_nor_ballast_is_made_when_space_returns() {
     let write =
         |fs: Arc<dyn FileSystem>| fs.open(&path("ours"), OpenMode::ReadWrite).unwrap().write_at(0, b"a").unwrap();
     let ((), repairs) = crate::fs::Repairs::record(&fs, write);
-    assert_eq!(repairs.carry_out().unwrap_err().kind(), ErrorKind::StorageFull);
+    assert_eq!(repairs.apply().unwrap_err().kind(), ErrorKind::StorageFull);
 
     others.set_len(0).unwrap();
-    repairs.carry_out().unwrap();
+    repairs.apply().unwrap();
     assert_eq!(disk.contents(path("ours")).unwrap(), b"a");
 }

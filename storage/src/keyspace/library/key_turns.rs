@@ -25,14 +25,14 @@ use crate::locks::lock;
 const GRACE: Duration = Duration::from_millis(25);
 
 pub(crate) struct KeyTurns {
-    lines: Mutex<Lines>,
+    queues: Mutex<WaitQueues>,
     timers: Arc<Timers>,
 }
 
 /// No waker may run or be dropped under its lock.
 #[derive(Default)]
-struct Lines {
-    by_key: HashMap<Key, Line>,
+struct WaitQueues {
+    by_key: HashMap<Key, WaitQueue>,
     waiters: BTreeMap<Ticket, Waiter>,
     last_ticket: Ticket,
     has_watchdog: bool,
@@ -44,7 +44,7 @@ struct Lines {
 type Ticket = u64;
 
 #[derive(Default)]
-struct Line {
+struct WaitQueue {
     holder: Option<Holder>,
     waiting: BTreeSet<Ticket>,
 }
@@ -81,7 +81,7 @@ struct Watchdog(Option<Arc<KeyTurns>>);
 
 impl KeyTurns {
     pub(crate) fn new(timers: Arc<Timers>) -> Arc<KeyTurns> {
-        Arc::new(KeyTurns { lines: Mutex::default(), timers })
+        Arc::new(KeyTurns { queues: Mutex::default(), timers })
     }
 
     /// Ends the timers, which may be other than the keyspace's, and with them all waiting.
@@ -91,7 +91,7 @@ impl KeyTurns {
 
     /// Waits for the earlier callers with one of these keys.
     pub(crate) async fn take(self: &Arc<Self>, keys: &[Key]) -> Turn {
-        let ticket = lock(&self.lines).next_ticket();
+        let ticket = lock(&self.queues).next_ticket();
         let mut turn = Turn { all: Arc::clone(self), ticket, held: Vec::new() };
 
         poll_fn(|context| turn.poll_take(keys, context)).await;
@@ -99,18 +99,18 @@ impl KeyTurns {
     }
 }
 
-impl Lines {
+impl WaitQueues {
     fn next_ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
         self.last_ticket
     }
 
     fn is_next(&self, ticket: Ticket, keys: &[Key]) -> bool {
-        let mut lines = keys.iter().filter_map(|key| self.by_key.get(key));
-        lines.all(|line| match line.holder {
+        let mut queues = keys.iter().filter_map(|key| self.by_key.get(key));
+        queues.all(|queue| match queue.holder {
             // A closure that updates its own key would wait for itself.
             Some(holder) => holder.ticket == ticket || holder.computing == Some(thread::current().id()),
-            None => line.waiting.first().is_none_or(|first| *first >= ticket),
+            None => queue.waiting.first().is_none_or(|first| *first >= ticket),
         })
     }
 
@@ -126,14 +126,14 @@ impl Lines {
 
     fn leave(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.waiters.remove(&ticket)?;
-        waiter.keys.iter().for_each(|key| self.change_line(key, |line| _ = line.waiting.remove(&ticket)));
+        waiter.keys.iter().for_each(|key| self.change_line(key, |queue| _ = queue.waiting.remove(&ticket)));
         Some(waiter)
     }
 
-    fn change_line(&mut self, key: &Key, change: impl FnOnce(&mut Line)) {
-        let Some(line) = self.by_key.get_mut(key) else { return };
-        change(line);
-        if line.holder.is_none() && line.waiting.is_empty() {
+    fn change_line(&mut self, key: &Key, change: impl FnOnce(&mut WaitQueue)) {
+        let Some(queue) = self.by_key.get_mut(key) else { return };
+        change(queue);
+        if queue.holder.is_none() && queue.waiting.is_empty() {
             self.by_key.remove(key);
         }
     }
@@ -141,8 +141,8 @@ impl Lines {
     /// The first waiters in the queues of these keys who may go on. Each is checked once: it may wait at thousands of
     /// keys.
     fn next_at<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> BTreeSet<Ticket> {
-        let free = keys.filter_map(|key| self.by_key.get(key)).filter(|line| line.holder.is_none());
-        let mut first: BTreeSet<Ticket> = free.filter_map(|line| line.waiting.first().copied()).collect();
+        let free = keys.filter_map(|key| self.by_key.get(key)).filter(|queue| queue.holder.is_none());
+        let mut first: BTreeSet<Ticket> = free.filter_map(|queue| queue.waiting.first().copied()).collect();
         first.retain(|ticket| self.waiters.get(ticket).is_some_and(|waiter| self.is_next(*ticket, &waiter.keys)));
         first
     }
@@ -164,20 +164,20 @@ impl Lines {
 impl Turn {
     fn poll_take(&mut self, keys: &[Key], context: &Context<'_>) -> Poll<()> {
         let all = Arc::clone(&self.all);
-        let mut lines = lock(&all.lines);
-        let earlier = lines.leave(self.ticket);
-        if lines.is_off || lines.is_next(self.ticket, keys) {
-            lines.hold(self, keys);
-            drop((lines, earlier));
+        let mut queues = lock(&all.queues);
+        let earlier = queues.leave(self.ticket);
+        if queues.is_off || queues.is_next(self.ticket, keys) {
+            queues.hold(self, keys);
+            drop((queues, earlier));
             return Poll::Ready(());
         }
 
-        keys.iter().for_each(|key| _ = lines.by_key.entry(key.clone()).or_default().waiting.insert(self.ticket));
-        lines
+        keys.iter().for_each(|key| _ = queues.by_key.entry(key.clone()).or_default().waiting.insert(self.ticket));
+        queues
             .waiters
             .insert(self.ticket, Waiter { keys: keys.to_vec(), waker: context.waker().clone(), is_late: false });
-        let has_watchdog = std::mem::replace(&mut lines.has_watchdog, true);
-        drop((lines, earlier));
+        let has_watchdog = std::mem::replace(&mut queues.has_watchdog, true);
+        drop((queues, earlier));
 
         if !has_watchdog {
             // A task that cannot run is dropped, and that ends all waiting.
@@ -189,10 +189,10 @@ impl Turn {
     /// Takes further keys. False, with none taken, if it is somebody else's turn at one.
     pub(crate) fn try_add(&mut self, keys: &[Key]) -> bool {
         let all = Arc::clone(&self.all);
-        let mut lines = lock(&all.lines);
-        let is_next = lines.is_next(self.ticket, keys);
+        let mut queues = lock(&all.queues);
+        let is_next = queues.is_next(self.ticket, keys);
         if is_next {
-            lines.hold(self, keys);
+            queues.hold(self, keys);
         }
         is_next
     }
@@ -200,8 +200,8 @@ impl Turn {
     /// Awaits a queued write. The turn ends with the reply, whether or not this future is polled again.
     pub(crate) async fn end_with<T>(self, mut write: Pending<T>) -> Result<T, Error> {
         for key in &self.held {
-            lock(&self.all.lines)
-                .change_line(key, |line| line.holder = Some(Holder { ticket: self.ticket, computing: None }));
+            lock(&self.all.queues)
+                .change_line(key, |queue| queue.holder = Some(Holder { ticket: self.ticket, computing: None }));
         }
         let turn = Arc::new(Mutex::new(Some(self)));
 
@@ -223,14 +223,14 @@ fn end(turn: &Mutex<Option<Turn>>) {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut lines = lock(&self.all.lines);
-        let waiter = lines.leave(self.ticket);
-        self.held.iter().for_each(|key| lines.change_line(key, |line| line.holder = None));
+        let mut queues = lock(&self.all.queues);
+        let waiter = queues.leave(self.ticket);
+        self.held.iter().for_each(|key| queues.change_line(key, |queue| queue.holder = None));
 
         let keys = self.held.iter().chain(waiter.iter().flat_map(|waiter| &waiter.keys));
-        let next = lines.next_at(keys);
-        let wakers: Vec<Waker> = next.iter().filter_map(|next| Some(lines.waiters.get(next)?.waker.clone())).collect();
-        drop(lines);
+        let next = queues.next_at(keys);
+        let wakers: Vec<Waker> = next.iter().filter_map(|next| Some(queues.waiters.get(next)?.waker.clone())).collect();
+        drop(queues);
 
         wakers.into_iter().for_each(Waker::wake);
     }
@@ -248,13 +248,13 @@ impl Watchdog {
         while let Some(all) = self.0.clone()
             && all.timers.sleep(GRACE).await.is_ok()
         {
-            let mut lines = lock(&all.lines);
-            let cleared = if lines.has_late_waiter() { lines.clear() } else { Vec::new() };
-            if lines.waiters.is_empty() {
-                lines.has_watchdog = false;
+            let mut queues = lock(&all.queues);
+            let cleared = if queues.has_late_waiter() { queues.clear() } else { Vec::new() };
+            if queues.waiters.is_empty() {
+                queues.has_watchdog = false;
                 self.0 = None;
             }
-            drop(lines);
+            drop(queues);
 
             cleared.into_iter().for_each(|waiter| waiter.waker.wake());
         }
@@ -264,10 +264,10 @@ impl Watchdog {
 impl Drop for Watchdog {
     fn drop(&mut self) {
         let Some(all) = self.0.take() else { return };
-        let mut lines = lock(&all.lines);
-        lines.is_off = true;
-        let cleared = lines.clear();
-        drop(lines);
+        let mut queues = lock(&all.queues);
+        queues.is_off = true;
+        let cleared = queues.clear();
+        drop(queues);
 
         cleared.into_iter().for_each(|waiter| waiter.waker.wake());
     }

@@ -1,8 +1,8 @@
-//! The thread that looks after the files of an open keyspace, twice a second.
+//! The thread that checks the files of an open keyspace, twice a second.
 //!
 //! | it finds | it does |
 //! |---|---|
-//! | no database file | ends the keyspace, which stays readable, and looks for its return |
+//! | no database file | ends the keyspace, which stays readable, and waits for its return |
 //! | a segment that is gone or truncated | has the log repair itself |
 //! | a value file, the identity, the lock, the ballast or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
@@ -30,11 +30,11 @@ use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
 const LAST_REPAIR_PAUSES: u32 = 20;
-/// A member sets the time back only after so many looks, by when it has read the others' clocks again.
+/// A member sets the time back only after so many checks, by when it has read the others' clocks again.
 const CLOCK_CHECKS: u32 = 8;
-/// A store is quiet if it writes fewer frames than this within so many looks, which are a minute.
+/// A store is quiet if it writes fewer frames than this within so many checks, which are a minute.
 const QUIET_FRAMES: u64 = 600;
-pub(crate) const QUIET_LOOKS: u32 = 120;
+pub(crate) const QUIET_CHECKS: u32 = 120;
 
 #[derive(Debug)]
 pub(crate) struct Monitor {
@@ -47,13 +47,13 @@ pub(crate) struct Monitor {
     lock_note: String,
     /// The lock on a new lock file. The directory holds that of the first one.
     later_lock: Option<Box<dyn HeldLock>>,
-    /// The newest frame at the last look.
+    /// The newest frame at the last check.
     frame: Option<FrameMark>,
-    /// The last look has found something amiss.
+    /// The last check has found something amiss.
     is_settling: bool,
-    looks_at_wrong_time: u32,
-    looks: u32,
-    /// The position when `looks` was 0.
+    checks_at_wrong_time: u32,
+    checks: u32,
+    /// The position when `checks` was 0.
     counted_from: Position,
 }
 
@@ -95,8 +95,8 @@ impl Monitor {
             later_lock: None,
             frame: None,
             is_settling: false,
-            looks_at_wrong_time: 0,
-            looks: 0,
+            checks_at_wrong_time: 0,
+            checks: 0,
             counted_from: shared.published().position,
         })
     }
@@ -108,15 +108,15 @@ impl Monitor {
             return;
         }
 
-        let mut looked = shared.clock.monotonic();
+        let mut checked = shared.clock.monotonic();
         while !ended() {
             let pause = if lock(monitor).is_settling { SETTLE_INTERVAL } else { CHECK_INTERVAL };
             std::thread::park_timeout(pause);
 
             let now = shared.clock.monotonic();
-            if now > looked && !ended() {
-                looked = now;
-                lock(monitor).look(shared);
+            if now > checked && !ended() {
+                checked = now;
+                lock(monitor).check_once(shared);
             }
         }
 
@@ -135,7 +135,7 @@ impl Monitor {
         self.values.open_files()
     }
 
-    fn look(&mut self, shared: &Shared) {
+    fn check_once(&mut self, shared: &Shared) {
         self.files().review_loss(|| self.are_needed_files_in_place(), || self.values.have_retired_names());
         if shared.failure().is_none()
             && let Err(error) = self.look_after_files(shared)
@@ -191,11 +191,11 @@ impl Monitor {
         let time = shared.published().time;
         let wall_ms = shared.clock.latest_wall_ms();
         let is_due = time.awaits_correction(wall_ms) || time.needs_tick(shared.clock.wall_ms());
-        self.looks_at_wrong_time = if is_due { self.looks_at_wrong_time + 1 } else { 0 };
+        self.checks_at_wrong_time = if is_due { self.checks_at_wrong_time + 1 } else { 0 };
 
-        if self.looks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_CHECKS } else { 0 } {
-            self.looks_at_wrong_time = 0;
-            // If the queue is full, a later look tries again.
+        if self.checks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_CHECKS } else { 0 } {
+            self.checks_at_wrong_time = 0;
+            // If the queue is full, a later check tries again.
             drop(shared.queue.push(Queued::unanswered(time.set_back(wall_ms).unwrap_or_else(Command::time_tick))?));
         }
         Ok(())
@@ -249,7 +249,7 @@ impl Monitor {
             && self.values.are_retired_in_place()
     }
 
-    /// A later look tries again after an error.
+    /// A later check tries again after an error.
     fn put_back_other_files(&mut self) {
         let outcomes = [self.lock_again(), self.put_back_identity(), self.put_back_end_file()];
         for error in outcomes.into_iter().filter_map(Result::err) {
@@ -313,9 +313,9 @@ impl Monitor {
             (head.position, head.sources.base.applied().position)
         };
 
-        self.looks = (self.looks + 1) % QUIET_LOOKS;
-        let is_quiet = self.looks == 0 && position.0 - self.counted_from.0 < QUIET_FRAMES;
-        if self.looks == 0 {
+        self.checks = (self.checks + 1) % QUIET_CHECKS;
+        let is_quiet = self.checks == 0 && position.0 - self.counted_from.0 < QUIET_FRAMES;
+        if self.checks == 0 {
             self.counted_from = position;
         }
 
@@ -328,7 +328,7 @@ impl Monitor {
         }
 
         // A request that finds nothing to flush has the log release its files.
-        let has_outgrown_segment = self.looks == 0 && self.files().has_outgrown_segment();
+        let has_outgrown_segment = self.checks == 0 && self.files().has_outgrown_segment();
         let shortens_log = has_outgrown_segment || (is_quiet && self.files().grown_len() > 0);
         if shortens_log || (flushed < position && (is_quiet || self.files().is_cut())) {
             shared.request_flush();
@@ -354,9 +354,9 @@ impl Keyspace {
         }
 
         let mut monitor = lock(&resources.threads.monitor);
-        monitor.look(&self.inner.shared);
+        monitor.check_once(&self.inner.shared);
         if monitor.is_settling {
-            monitor.look(&self.inner.shared);
+            monitor.check_once(&self.inner.shared);
         }
     }
 }

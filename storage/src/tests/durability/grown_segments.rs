@@ -3,7 +3,7 @@
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::CrashStyle;
-use crate::keyspace::lifecycle::monitor::QUIET_LOOKS;
+use crate::keyspace::lifecycle::monitor::QUIET_CHECKS;
 
 const MIB: u64 = 1 << 20;
 /// Each put is a frame that may leave its value in the log, and is not bulky.
@@ -44,7 +44,7 @@ fn after_a_burst_an_idle_store_has_one_short_segment_and_the_usual_ballast() {
     await_lengths(&machine, &["ballast"], &[64 + 48]);
 
     keyspace.flush().unwrap();
-    (0..QUIET_LOOKS).for_each(|_| super::lost_files::look(&keyspace));
+    (0..QUIET_CHECKS).for_each(|_| super::lost_files::look(&keyspace));
     await_lengths(&machine, &[".seg", ".new"], &[4]);
     await_lengths(&machine, &["ballast"], &[64]);
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::fs::{FileSystem, OpenMode};
-use crate::keyspace::lifecycle::monitor::QUIET_LOOKS;
+use crate::keyspace::lifecycle::monitor::QUIET_CHECKS;
 
 /// From 4000 bytes on, a value stays in its segment.
 const SMALL: usize = 100;
@@ -259,7 +259,7 @@ fn a_quiet_keyspace_flushes_after_a_minute_of_looks() {
     fill(&keyspace, 0..5, SMALL);
     let flushed = |head: &crate::engine::shared::Published| head.sources.base.applied().revision;
 
-    (1..QUIET_LOOKS).for_each(|_| look(&keyspace));
+    (1..QUIET_CHECKS).for_each(|_| look(&keyspace));
     assert!(keyspace.inner.shared.published().sources.frozen.is_none());
     assert_eq!(flushed(&keyspace.inner.shared.published()), Revision(1));
 
