@@ -2,7 +2,7 @@
 //!
 //! A read takes a view: the current revision, both memtables (`recent`), and a read transaction of the database file.
 //! For each key, the newest version at or below the requested revision wins, and a tombstone hides the key. Later
-//! writes have higher revisions, so they cannot change the result. A read touches neither the WAL nor the committer's
+//! writes have higher revisions, so they cannot change the result. A read logs nothing, and never enters the committer's
 //! queue.
 //!
 //! `range` returns keys and values. `list` returns the keys, and reads their values when the caller takes them.

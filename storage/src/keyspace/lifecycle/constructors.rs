@@ -18,19 +18,19 @@ use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner, Resources};
 use crate::log::Log;
 
 impl Keyspace {
-    /// Opens the keyspace in `dir`, creating it if `dir` is missing or holds the data of no store.
-    /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart. No kept history is dropped before
-    /// the first write or [`Keyspace::keep_history`].
+    /// Opens the keyspace in `dir`. Creates it if `dir` is missing, or contains no store's data. [`Keyspace::builder`]
+    /// does the same with defaults, and has an error type that tells the causes apart. No kept history is dropped
+    /// before the first write or [`Keyspace::keep_history`].
     ///
-    /// Errors, with nothing touched: `Io` if the directory is open already, foreign, unreadable or of a newer
-    /// format; `Corrupt`, `LogMismatch` if it is corrupt.
+    /// Errors, with nothing changed: `Io` if the directory is open already, foreign, unreadable or of a newer format;
+    /// `Corrupt` or `LogMismatch` if its data is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
 
-    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a
-    /// creation there never ended. Changes nothing. Errors: `Io`, `Corrupt`.
+    /// True if `open` would create a keyspace in `dir`: the directory is missing, contains no store's data, or has an
+    /// unfinished creation. Changes nothing. Errors: `Io`, `Corrupt`.
     #[doc(hidden)]
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())

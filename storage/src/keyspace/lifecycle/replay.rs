@@ -13,9 +13,8 @@
 //! the flushed position to the same `State::apply` that the committer uses. `apply` is deterministic, so every change
 //! gets its former revision and version triple again, and the memtables are rebuilt.
 //!
-//! The rest of this file is for speed. Each put needs the previous version of its key, and lookups in WAL order would
-//! read pages at random. So each step first prefetches the keys of many frames in key order. A long replay prepares the
-//! next step on another thread.
+//! Each put needs the previous version of its key, and lookups in WAL order would read pages at random. So each step
+//! first prefetches the keys of many frames in key order. A long replay prepares the next step on another thread.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};

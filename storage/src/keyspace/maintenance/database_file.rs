@@ -41,8 +41,8 @@ impl Keyspace {
         self.inner.shared.base().free_bytes()
     }
 
-    /// Makes [`Options::recent_bytes`] an upper limit. Below it, the changes in memory take 25 % of the live data, and at
-    /// least the standard size. The setting is not stored.
+    /// Makes [`Options::recent_bytes`](crate::Options::recent_bytes) an upper limit. Below it, the changes in memory
+    /// take 25 % of the live data, and at least the standard size. The setting is not stored.
     #[doc(hidden)]
     pub fn size_recent_by_data(&self) {
         self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);

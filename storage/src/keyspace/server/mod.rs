@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `on_behalf.rs` | writes that are checked against a user's permissions |
 //! | `listing.rs`, `long_listing.rs` | ranges whose values, or whose keys too, are read in chunks |
-//! | `member.rs`, `member_checks.rs` | a keyspace on Raft's log. `MemberDirectory` pins value files before Raft can trim them |
+//! | `member.rs`, `member_checks.rs` | a keyspace on Raft's log; pinning its value files before Raft trims them |
 //! | `change_hold.rs` | a pin that keeps changes from the sweep until a backup has read them |
 //! | `key_sizes.rs` | the sizes for `top`, from a walk of the index in steps that the caller paces |
 
