@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_kept_until_a_proposal_is_carried_out() {
+    fn a_failure_is_kept_until_a_proposal_is_applied() {
         let mut progress = Progress::default();
         progress.propose(Revision(10), seconds(1));
         progress.fail("no".to_owned());

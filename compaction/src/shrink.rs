@@ -28,7 +28,7 @@ pub enum Proposal {
     RewriteAtRest,
 }
 
-/// Decides from the sizes at regular intervals. Each call of `propose` is one look.
+/// Decides from the sizes at regular intervals. Each call of `propose` is one check.
 ///
 /// | proposal | condition |
 /// |---|---|
@@ -50,18 +50,18 @@ pub struct Shrinking {
     next: Duration,
     /// The earliest time for the next defragmentation at rest.
     next_at_rest: Duration,
-    /// The current run of looks with few changes.
+    /// The current run of checks with few changes.
     calm: Option<Since>,
-    /// The current run of looks with no change.
+    /// The current run of checks with no change.
     still: Option<Since>,
-    /// Consecutive looks at which free pages outweighed used ones.
+    /// Consecutive checks at which free pages outweighed used ones.
     heavy: u32,
 }
 
 /// A run of consecutive checks, with the revision and the estimated size at its start.
 #[derive(Clone, Copy, Debug)]
 struct Since {
-    looks: u32,
+    checks: u32,
     revision: i64,
     rewritten: u64,
 }
@@ -81,8 +81,8 @@ const TIMES_AS_LONG: u32 = 10;
 /// The pause before a defragmentation at rest, as a multiple of the last defragmentation's duration.
 const TIMES_AS_LONG_AT_REST: u32 = 100;
 /// The number of consecutive checks for which a condition must hold.
-const LOOKS: u32 = 6;
-/// The most revisions in a run of looks that count as few. With a look every ten seconds, this rate takes an hour to
+const CHECKS: u32 = 6;
+/// The most revisions in a run of checks that count as few. With a check every ten seconds, this rate takes an hour to
 /// fill a part.
 const FEW_REVISIONS: i64 = 1000;
 /// The largest size change in such a run. It detects a few large transactions.
@@ -97,17 +97,17 @@ impl Shrinking {
         let worth = |bytes: u64| unused >= bytes.min(file.saturating_add(free) / WORTH_SHARE);
         let heavy = unused > rewritten && worth(WORTH_BYTES);
         let wanted = unused > rewritten / WORTH_SHARE_AT_REST && worth(WORTH_BYTES_AT_REST);
-        let calm = look(&mut self.calm, &sizes, FEW_REVISIONS, FEW_BYTES);
-        let still = look(&mut self.still, &sizes, 0, u64::MAX);
+        let calm = check(&mut self.calm, &sizes, FEW_REVISIONS, FEW_BYTES);
+        let still = check(&mut self.still, &sizes, 0, u64::MAX);
         self.heavy = if heavy { self.heavy.saturating_add(1) } else { 0 };
         let possible = now >= self.next && free / 2 >= rewritten;
-        if possible && self.heavy >= LOOKS {
+        if possible && self.heavy >= CHECKS {
             return Some(Proposal::RewriteAtWork);
         }
-        if possible && wanted && calm >= LOOKS && now >= self.next_at_rest {
+        if possible && wanted && calm >= CHECKS && now >= self.next_at_rest {
             return Some(Proposal::RewriteAtRest);
         }
-        (log > 0 && still >= LOOKS).then_some(Proposal::Flush)
+        (log > 0 && still >= CHECKS).then_some(Proposal::Flush)
     }
 
     /// The file was defragmented in the time since `begun`, and these are the sizes now.
@@ -137,14 +137,14 @@ impl Shrinking {
     }
 }
 
-/// Counts a look, or restarts the run if more than `revisions` or `bytes` changed. Returns the length of the run.
-fn look(since: &mut Option<Since>, sizes: &Sizes, revisions: i64, bytes: u64) -> u32 {
+/// Counts a check, or restarts the run if more than `revisions` or `bytes` changed. Returns the length of the run.
+fn check(since: &mut Option<Since>, sizes: &Sizes, revisions: i64, bytes: u64) -> u32 {
     let Sizes { revision, rewritten, .. } = *sizes;
-    let begun = since.get_or_insert(Since { looks: 0, revision, rewritten });
+    let begun = since.get_or_insert(Since { checks: 0, revision, rewritten });
     let many = revision.saturating_sub(begun.revision) > revisions || rewritten.abs_diff(begun.rewritten) > bytes;
-    let looks = if many { 0 } else { begun.looks.saturating_add(1) };
-    *begun = if many { Since { looks, revision, rewritten } } else { Since { looks, ..*begun } };
-    looks
+    let checks = if many { 0 } else { begun.checks.saturating_add(1) };
+    *begun = if many { Since { checks, revision, rewritten } } else { Since { checks, ..*begun } };
+    checks
 }
 
 #[cfg(test)]
@@ -154,7 +154,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const START: Duration = Duration::ZERO;
 
-    /// The revisions per look of a busy store.
+    /// The revisions per check of a busy store.
     const BUSY: i64 = 10_000;
 
     fn sizes(file: u64, rewritten: u64, free: u64) -> Sizes {
@@ -167,9 +167,9 @@ mod tests {
 
     /// Looks every ten seconds from `from` on, at a fixed rate of revisions. Returns the first proposal and its time.
     fn first(shrinking: &mut Shrinking, from: u64, revisions: i64, sizes: Sizes) -> Option<(u64, Proposal)> {
-        (1..=100).find_map(|look: u64| {
-            let now = from + 10 * look;
-            let revision = sizes.revision + look.cast_signed() * revisions;
+        (1..=100).find_map(|check: u64| {
+            let now = from + 10 * check;
+            let revision = sizes.revision + check.cast_signed() * revisions;
             shrinking.propose(seconds(now), Sizes { revision, ..sizes }).map(|proposal| (now, proposal))
         })
     }
@@ -191,11 +191,11 @@ mod tests {
     #[test]
     fn garbage_that_is_used_again_is_none() {
         let mut shrinking = Shrinking::default();
-        let looks = (0..1000).map(|look: i64| {
-            let sizes = Sizes { revision: look * BUSY, ..sizes(500, if look % 6 == 5 { 300 } else { 100 }, 9999) };
-            shrinking.propose(seconds(10 * look.unsigned_abs()), sizes)
+        let checks = (0..1000).map(|check: i64| {
+            let sizes = Sizes { revision: check * BUSY, ..sizes(500, if check % 6 == 5 { 300 } else { 100 }, 9999) };
+            shrinking.propose(seconds(10 * check.unsigned_abs()), sizes)
         });
-        assert!(looks.into_iter().all(|proposal| proposal.is_none()));
+        assert!(checks.into_iter().all(|proposal| proposal.is_none()));
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rewrite_left_is_expected_again() {
+    fn what_a_defragmentation_left_is_expected_again() {
         let mut shrinking = Shrinking::default();
         assert!(at_work(shrinking, sizes(500, 100, 9999)));
         shrinking.done(START, START, sizes(300, 100, 9999));
@@ -257,9 +257,9 @@ mod tests {
     #[test]
     fn few_revisions_that_change_much_are_no_rest() {
         let mut shrinking = Shrinking::default();
-        let proposals = (0..100).map(|look: u64| {
-            let data = 100 + look % 7 * 5;
-            shrinking.propose(seconds(10 * look), sizes(data * 3 / 2, data, 9999))
+        let proposals = (0..100).map(|check: u64| {
+            let data = 100 + check % 7 * 5;
+            shrinking.propose(seconds(10 * check), sizes(data * 3 / 2, data, 9999))
         });
         assert!(proposals.into_iter().all(|proposal| proposal.is_none()));
     }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn rewrites_take_a_tenth_of_the_time_and_a_hundredth_at_rest() {
+    fn defragmentations_take_a_tenth_of_the_time_and_a_hundredth_at_rest() {
         let mut shrinking = Shrinking::default();
         shrinking.done(seconds(100), seconds(107), sizes(100, 100, 9999));
         assert_eq!(first(&mut shrinking, 110, 0, sizes(150, 100, 9999)), Some((810, Proposal::RewriteAtRest)));

@@ -32,13 +32,13 @@ pub(crate) struct Ballast {
     target: u64,
     /// The bytes to reserve beyond the target for now.
     extra: AtomicU64,
-    held: Mutex<HeldBlocks>,
+    reserved: Mutex<ReservedBlocks>,
     /// The running calls of every [`Ballasted`] with this ballast.
     pub(crate) io: RunningIo,
 }
 
 #[derive(Debug)]
-struct HeldBlocks {
+struct ReservedBlocks {
     /// None as long as there is no file.
     file: Option<Arc<dyn File>>,
     bytes: u64,
@@ -53,28 +53,35 @@ impl Ballast {
 
     /// The same without a change: a file with holes counts as empty. `drop_holes` must precede `restore`.
     pub(crate) fn look(fs: &Arc<dyn FileSystem>, path: &Path, target: u64) -> io::Result<Ballast> {
-        let mut held = HeldBlocks { file: None, bytes: 0, has_holes: false };
+        let mut reserved = ReservedBlocks { file: None, bytes: 0, has_holes: false };
         if fs.metadata(path)?.is_some() {
             let file = fs.open(path, OpenMode::ReadWrite)?;
             let len = file.len()?;
             let has_holes = file.allocated_bytes()? < len;
-            held = HeldBlocks { file: Some(file), bytes: if has_holes { 0 } else { len }, has_holes };
+            reserved = ReservedBlocks { file: Some(file), bytes: if has_holes { 0 } else { len }, has_holes };
         }
         let io = RunningIo::default();
-        Ok(Ballast { fs: fs.clone(), path: path.into(), target, extra: AtomicU64::new(0), held: Mutex::new(held), io })
+        Ok(Ballast {
+            fs: fs.clone(),
+            path: path.into(),
+            target,
+            extra: AtomicU64::new(0),
+            reserved: Mutex::new(reserved),
+            io,
+        })
     }
 
     /// Empties a file with holes: they reserve nothing, and their offsets are unknown.
     pub(crate) fn drop_holes(&self) {
-        let mut held = self.held();
-        if std::mem::take(&mut held.has_holes) {
-            self.io.run("truncation", &self.path, || held.cut(0));
+        let mut reserved = self.reserved();
+        if std::mem::take(&mut reserved.has_holes) {
+            self.io.run("truncation", &self.path, || reserved.cut(0));
         }
     }
 
     /// The reserved bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        self.held().bytes
+        self.reserved().bytes
     }
 
     /// True if less than half of the target is reserved.
@@ -84,16 +91,16 @@ impl Ballast {
 
     /// False if somebody has deleted, replaced or truncated the file.
     pub(crate) fn is_in_place(&self) -> bool {
-        let held = self.held();
-        let len = held.file.as_ref().and_then(|file| file.len_at(&self.path).ok());
-        len.is_none_or(|len| len >= Some(held.bytes))
+        let reserved = self.reserved();
+        let len = reserved.file.as_ref().and_then(|file| file.len_at(&self.path).ok());
+        len.is_none_or(|len| len >= Some(reserved.bytes))
     }
 
     /// Gives up a file that is not in place. The next `restore` begins a new one.
     pub(crate) fn begin_anew(&self) {
-        let mut held = self.held();
-        held.cut(0);
-        *held = HeldBlocks { file: None, bytes: 0, has_holes: false };
+        let mut reserved = self.reserved();
+        reserved.cut(0);
+        *reserved = ReservedBlocks { file: None, bytes: 0, has_holes: false };
     }
 
     /// Raises the target by so many bytes, from the next `restore` until the next call. A target of 0 stays.
@@ -104,25 +111,26 @@ impl Ballast {
     /// Shrinks the ballast to its target, or grows it by at most `free`, the free space without the ballast. A later
     /// call retries any shortfall. The extra bytes leave half of `free` to other programs.
     pub(crate) fn restore(&self, free: u64) {
-        let mut held = self.held();
+        let mut reserved = self.reserved();
         let target = self.target.saturating_add(self.extra.load(Ordering::Relaxed));
-        if held.bytes > target {
-            self.io.run("truncation", &self.path, || held.cut(target));
+        if reserved.bytes > target {
+            self.io.run("truncation", &self.path, || reserved.cut(target));
             return;
         }
 
-        let missing = if target - held.bytes <= free / 2 { target } else { self.target }.saturating_sub(held.bytes);
+        let missing =
+            if target - reserved.bytes <= free / 2 { target } else { self.target }.saturating_sub(reserved.bytes);
         let wanted = missing.min(free);
         if wanted > 0 && (wanted == missing || wanted >= TAKEN_BYTES_MIN) {
-            self.io.run("allocation", &self.path, || held.grow(&*self.fs, &self.path, wanted));
+            self.io.run("allocation", &self.path, || reserved.grow(&*self.fs, &self.path, wanted));
         }
     }
 
     /// Releases `bytes` or slightly more; false if nothing can be released.
     fn release(&self, bytes: u64) -> bool {
-        let mut held = self.held();
-        let left = held.bytes.saturating_sub(bytes.max(RELEASED_BYTES_MIN));
-        held.bytes > 0 && held.cut(left)
+        let mut reserved = self.reserved();
+        let left = reserved.bytes.saturating_sub(bytes.max(RELEASED_BYTES_MIN));
+        reserved.bytes > 0 && reserved.cut(left)
     }
 
     /// Runs `work`, which needs `bytes` of space. While the disk is full, releases ballast and retries. `work` must be
@@ -144,14 +152,14 @@ impl Ballast {
         self.fs.volume(&self.path).is_ok_and(|volume| volume.free < METADATA_BYTES_MAX)
     }
 
-    fn held(&self) -> MutexGuard<'_, HeldBlocks> {
+    fn reserved(&self) -> MutexGuard<'_, ReservedBlocks> {
         // A panic under this lock can leave a wrong size; the next start reads the true one from the file.
-        lock(&self.held)
+        lock(&self.reserved)
     }
 }
 
 /// Errors here are not fatal: the file contains no data, and the size stays correct.
-impl HeldBlocks {
+impl ReservedBlocks {
     /// Truncates the file to `bytes`; true on success.
     fn cut(&mut self, bytes: u64) -> bool {
         let done = self.file.as_ref().is_none_or(|file| file.set_len(bytes).is_ok());
@@ -237,9 +245,9 @@ impl FileSystem for Ballasted {
     /// The ballast counts as free space.
     fn volume(&self, path: &Path) -> io::Result<Volume> {
         // Under the lock, so that a growing ballast does not count twice.
-        let held = self.ballast.held();
+        let reserved = self.ballast.reserved();
         let Volume { total, free } = self.ballast.io.run("statfs", &path.into(), || self.fs.volume(path))?;
-        Ok(Volume { total, free: free.saturating_add(held.bytes) })
+        Ok(Volume { total, free: free.saturating_add(reserved.bytes) })
     }
 
     fn writes_in_place(&self, path: &Path) -> bool {

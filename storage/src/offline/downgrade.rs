@@ -22,10 +22,10 @@ pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
         return Ok(false);
     }
 
-    let held = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
-    let mut log = look(fs, &directory, held)?;
-    if let Some(held) = held {
-        check_log(&mut log, held.position, held.digest)?;
+    let flushed = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
+    let mut log = look(fs, &directory, flushed)?;
+    if let Some(flushed) = flushed {
+        check_log(&mut log, flushed.position, flushed.digest)?;
     }
     drop(log);
 

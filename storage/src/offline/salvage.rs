@@ -88,9 +88,9 @@ impl SalvageWork<'_> {
     fn fill(&self, directory: &mut Directory) -> Result<SalvageReport, Error> {
         let Salvaged { base, mut lost, whole, hollow } = self.base(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
-        let held = base.reader()?.applied();
+        let flushed = base.reader()?.applied();
         let first_of_log = lost.len();
-        let log = self.log(held, whole, &mut lost)?;
+        let log = self.log(flushed, whole, &mut lost)?;
         let unread_frames = lost.len() - first_of_log;
         let lack = self.lack_at_end(log.as_ref())?;
         let hollow = Arc::new(hollow);
@@ -168,20 +168,20 @@ impl SalvageWork<'_> {
         Err(Error::corrupt(place, format!("{reason}; {advice}")))
     }
 
-    /// Opens the intact part of the log after `held`. Also returns the corruption that ends this part, if any.
-    fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
+    /// Opens the intact part of the log after `flushed`. Also returns the corruption that ends this part, if any.
+    fn look(&self, flushed: Held) -> Result<(LocalLog, Option<Error>), Error> {
         let fs = ReadOnlyFs::over(&self.environment.fs);
         let dir = self.source.log();
         let id = self.source.identity.log;
         if self.source.identity.replicated {
             return Err(Error::LogMismatch {
-                position: held.position,
+                position: flushed.position,
                 reason: "a salvage does not read the log of a member".into(),
             });
         }
         match LocalLog::look(fs.clone(), &dir, id) {
             Ok(log) => Ok((log, None)),
-            Err(damage @ Error::Corrupt { .. }) => LocalLog::look_behind(fs.clone(), &dir, id, (held, damage)),
+            Err(damage @ Error::Corrupt { .. }) => LocalLog::look_behind(fs.clone(), &dir, id, (flushed, damage)),
             Err(error) => Err(error),
         }
     }

@@ -124,8 +124,8 @@ pub(crate) fn held_by(Applied { position, digest, .. }: Applied) -> Held {
 }
 
 /// The log, unless it ends too early. If its beginning is corrupt, the part that the database file lacks.
-pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option<Held>) -> Result<LocalLog, Error> {
-    let mut log = look_at_frames(fs, directory, held).map_err(|error| log_end::explain(fs, directory, error))?;
+pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, flushed: Option<Held>) -> Result<LocalLog, Error> {
+    let mut log = look_at_frames(fs, directory, flushed).map_err(|error| log_end::explain(fs, directory, error))?;
     log_end::check(fs, directory, &mut log).map(|()| log)
 }
 
@@ -133,14 +133,14 @@ pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option
 pub(crate) fn look_at_frames(
     fs: &Arc<dyn FileSystem>,
     directory: &Directory,
-    held: Option<Held>,
+    flushed: Option<Held>,
 ) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
     let log = LocalLog::look(ReadOnlyFs::over(fs), &dir, id);
-    match (log, held) {
-        (Err(damage @ Error::Corrupt { .. }), Some(held)) => {
-            let (log, stop) = LocalLog::look_behind(ReadOnlyFs::over(fs), &dir, id, (held, damage))?;
+    match (log, flushed) {
+        (Err(damage @ Error::Corrupt { .. }), Some(flushed)) => {
+            let (log, stop) = LocalLog::look_behind(ReadOnlyFs::over(fs), &dir, id, (flushed, damage))?;
             stop.map_or(Ok(log), Err)
         }
         (log, _) => log,

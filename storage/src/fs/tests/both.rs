@@ -50,7 +50,7 @@ fn files_hold_what_was_written_and_zeros_between() {
 }
 
 #[test]
-fn allocation_takes_room_and_keeps_bytes_and_a_longer_length_takes_none() {
+fn allocation_takes_space_and_keeps_bytes_and_a_longer_length_takes_none() {
     check_unless_portable(|fs, root| {
         let file = fs.open(&root.join("file"), OpenMode::CreateNew).unwrap();
         file.write_at(10, b"kept").unwrap();
@@ -68,7 +68,7 @@ fn allocation_takes_room_and_keeps_bytes_and_a_longer_length_takes_none() {
 }
 
 #[test]
-fn allocation_at_the_end_takes_room_and_allocation_within_cuts_nothing() {
+fn allocation_at_the_end_takes_space_and_allocation_within_cuts_nothing() {
     check(|fs, root| {
         let len = (1 << 20) + 100;
         let file = fs.open(&root.join("file"), OpenMode::CreateNew).unwrap();

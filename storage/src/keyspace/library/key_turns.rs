@@ -126,11 +126,11 @@ impl WaitQueues {
 
     fn leave(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.waiters.remove(&ticket)?;
-        waiter.keys.iter().for_each(|key| self.change_line(key, |queue| _ = queue.waiting.remove(&ticket)));
+        waiter.keys.iter().for_each(|key| self.change_queue(key, |queue| _ = queue.waiting.remove(&ticket)));
         Some(waiter)
     }
 
-    fn change_line(&mut self, key: &Key, change: impl FnOnce(&mut WaitQueue)) {
+    fn change_queue(&mut self, key: &Key, change: impl FnOnce(&mut WaitQueue)) {
         let Some(queue) = self.by_key.get_mut(key) else { return };
         change(queue);
         if queue.holder.is_none() && queue.waiting.is_empty() {
@@ -201,7 +201,7 @@ impl Turn {
     pub(crate) async fn end_with<T>(self, mut write: Pending<T>) -> Result<T, Error> {
         for key in &self.held {
             lock(&self.all.queues)
-                .change_line(key, |queue| queue.holder = Some(Holder { ticket: self.ticket, computing: None }));
+                .change_queue(key, |queue| queue.holder = Some(Holder { ticket: self.ticket, computing: None }));
         }
         let turn = Arc::new(Mutex::new(Some(self)));
 
@@ -225,7 +225,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut queues = lock(&self.all.queues);
         let waiter = queues.leave(self.ticket);
-        self.held.iter().for_each(|key| queues.change_line(key, |queue| queue.holder = None));
+        self.held.iter().for_each(|key| queues.change_queue(key, |queue| queue.holder = None));
 
         let keys = self.held.iter().chain(waiter.iter().flat_map(|waiter| &waiter.keys));
         let next = queues.next_at(keys);

@@ -147,12 +147,12 @@ fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
-    let held = || base::reached(fs, &directory.base());
+    let flushed = || base::reached(fs, &directory.base());
     let (opened, repairs) = Repairs::record(fs, |fs| LocalLog::open(fs, &dir, id, segment_bytes));
     let damage = match opened {
         Ok(log) => match log.recovery().cut {
             // A flushed frame was whole once, and base may point to its values.
-            Some((torn, _)) if held().is_ok_and(|held| torn <= held.position) => {
+            Some((torn, _)) if flushed().is_ok_and(|flushed| torn <= flushed.position) => {
                 Error::corrupt(dir.display().to_string(), format!("the frame at position {torn} has lost a sector"))
             }
             _ => {
@@ -163,8 +163,8 @@ fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64)
         Err(damage @ Error::Corrupt { .. }) => damage,
         Err(error) => return Err(error),
     };
-    let Ok(held) = held() else { return Err(damage) };
-    directory.open_unchanged(fs, |fs| LocalLog::open_behind(fs, &dir, id, segment_bytes, (held, damage)))
+    let Ok(flushed) = flushed() else { return Err(damage) };
+    directory.open_unchanged(fs, |fs| LocalLog::open_behind(fs, &dir, id, segment_bytes, (flushed, damage)))
 }
 
 /// Opens base. The file stays unchanged until the start is accepted, or until a commit.

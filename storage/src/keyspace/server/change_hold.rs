@@ -21,7 +21,7 @@ const STEP_MARKS: usize = 1024;
 #[derive(Debug)]
 pub struct ChangeHold {
     keyspace: Keyspace,
-    hold: Arc<RevisionPin>,
+    pin: Arc<RevisionPin>,
 }
 
 impl Keyspace {
@@ -32,7 +32,7 @@ impl Keyspace {
         let now = shared.clock.monotonic();
         let mut head = shared.published();
         let lowest = head.compacted.max(Revision::FIRST);
-        ChangeHold { keyspace: self.clone(), hold: head.pin_at(lowest, now) }
+        ChangeHold { keyspace: self.clone(), pin: head.pin_at(lowest, now) }
     }
 
     /// The TTL of every lease, in seconds.
@@ -59,7 +59,7 @@ impl Keyspace {
 impl ChangeHold {
     /// The lowest revision whose changes are all stored.
     pub fn revision(&self) -> Revision {
-        self.hold.revision()
+        self.pin.revision()
     }
 
     /// Keeps the pin from ending for idleness. Returns true if it delays a compaction. Errors: `Compacted`.
@@ -67,7 +67,7 @@ impl ChangeHold {
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
         let head = shared.published();
-        if head.renew(&self.hold, now) { Ok(self.revision() < head.compacted) } else { Err(self.ended(head.compacted)) }
+        if head.renew(&self.pin, now) { Ok(self.revision() < head.compacted) } else { Err(self.ended(head.compacted)) }
     }
 
     /// Releases the changes below a revision. The pin never moves back. Errors: `Compacted`.
@@ -75,10 +75,10 @@ impl ChangeHold {
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
         let mut head = shared.published();
-        if !head.renew(&self.hold, now) {
+        if !head.renew(&self.pin, now) {
             return Err(self.ended(head.compacted));
         }
-        self.hold = head.pin_at(to.max(self.hold.revision()), now);
+        self.pin = head.pin_at(to.max(self.pin.revision()), now);
         Ok(())
     }
 

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_log_gives_an_answer_or_names_the_place() {
+    fn a_damaged_log_gives_an_answer_or_names_the_location() {
         let mut refused = 0;
         for seed in 0..1000 {
             let mut rng = Prng::new(seed);

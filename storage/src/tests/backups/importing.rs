@@ -182,7 +182,7 @@ fn an_error_of_the_disk_ends_the_import_and_another_one_succeeds() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_leaves_no_room_taken() {
+fn what_cannot_be_is_refused_and_leaves_no_space_taken() {
     let change = |main, sub, kind| Change { key: "k".into(), at: RevisionPair { main: Revision(main), sub }, kind };
     let put = |create, version| ChangeKind::Put { create: Revision(create), version, lease: 0, value: "v".into() };
     let wrong = [

@@ -4,7 +4,7 @@ use super::*;
 use crate::base::copy::transfer;
 
 #[test]
-fn a_value_takes_its_own_bytes_and_an_old_version_its_difference() {
+fn a_value_takes_its_own_bytes_and_an_old_version_its_delta() {
     let mut store = Store::new(small());
     store.write(10, 1..=70);
     store.check(&store.keyspace);
@@ -73,7 +73,7 @@ fn only_values_that_do_not_compress_stay_in_the_log() {
 }
 
 #[test]
-fn a_rewrite_brings_old_values_in_line_with_the_setting_and_the_format_follows() {
+fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_format_follows() {
     let mut store = Store::new(small());
     store.write(5, 1..=40);
     assert_eq!(format_of(&store.machine), 7);
@@ -95,7 +95,7 @@ fn a_rewrite_brings_old_values_in_line_with_the_setting_and_the_format_follows()
 }
 
 #[test]
-fn values_that_would_not_fit_stay_compressed_and_the_rewrite_says_so() {
+fn values_that_would_not_fit_stay_compressed_and_the_defragmentation_says_so() {
     let mut store = Store::new(Options { quota_bytes: Some(2 << 20), ..small() });
     store.write(400, 1..=1);
     store.keyspace.compress_values(false).unwrap();

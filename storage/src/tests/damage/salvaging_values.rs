@@ -296,7 +296,7 @@ fn a_byte_in_each_table_costs_both_keys_and_the_log_is_applied() {
 }
 
 #[test]
-fn a_key_without_its_row_and_a_piece_of_its_value_is_not_put_together() {
+fn a_key_without_its_row_and_a_chunk_of_its_value_is_not_put_together() {
     // Its lease is known, and so are its numbers: all but the value.
     let before = Before::new(5000, Then::Revoke, false);
     let file = dir().join("base.redb");

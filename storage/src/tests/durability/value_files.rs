@@ -79,7 +79,7 @@ fn format(machine: &Machine) -> u32 {
 }
 
 #[test]
-fn values_are_written_once_count_as_data_and_enter_the_file_by_a_rewrite() {
+fn values_are_written_once_count_as_data_and_enter_the_file_by_a_defragmentation() {
     let (machine, keyspace) = filled();
     let shared = &keyspace.inner.shared;
     assert!(shared.base().bytes_written() < KEYS * VALUE_BYTES / 4);
@@ -96,7 +96,7 @@ fn values_are_written_once_count_as_data_and_enter_the_file_by_a_rewrite() {
 }
 
 #[test]
-fn a_rewrite_writes_each_value_once_and_survives_a_power_cut_at_any_step() {
+fn a_defragmentation_writes_each_value_once_and_survives_a_power_cut_at_any_step() {
     let machine = Machine::new(1);
     let keyspace = open(&machine);
     fill(&keyspace, 0..36);
@@ -116,7 +116,7 @@ fn a_rewrite_writes_each_value_once_and_survives_a_power_cut_at_any_step() {
 }
 
 #[test]
-fn values_in_the_log_are_compressed_by_the_rewrite_that_follows_the_setting() {
+fn values_in_the_log_are_compressed_by_the_defragmentation_that_follows_the_setting() {
     let machine = Machine::new(1);
     let keyspace = open(&machine);
     (0..KEYS).for_each(|number| drop(keyspace.put(put(&number.to_string(), vec![1; 6000])).wait().unwrap()));
@@ -152,7 +152,7 @@ fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
 }
 
 #[test]
-fn the_rest_of_sparse_files_is_carried_and_survives_a_power_cut_at_any_step() {
+fn the_rest_of_sparse_files_is_relocated_and_survives_a_power_cut_at_any_step() {
     let machine = Machine::new(1);
     let keyspace = open(&machine);
     fill(&keyspace, 0..36);
@@ -298,7 +298,7 @@ fn a_member_gives_up_its_value_files_only_without_a_database_file() {
 }
 
 #[test]
-fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
+fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
     let (machine, _) = filled();
     let keyspace =
         Keyspace::open(&dir(), Options { ballast_bytes: 4 << 20, ..options() }, machine.environment()).unwrap();
@@ -316,7 +316,7 @@ fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
 }
 
 #[test]
-fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
+fn a_scrub_goes_on_behind_a_value_that_was_relocated_meanwhile() {
     let (_machine, keyspace) = filled();
     let base = keyspace.inner.shared.base();
     (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
@@ -325,7 +325,7 @@ fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
 }
 
 #[test]
-fn a_scrub_raises_no_alarm_when_a_rewrite_replaces_pointers_that_it_has_passed() {
+fn a_scrub_raises_no_alarm_when_a_defragmentation_replaces_pointers_that_it_has_passed() {
     for steps in [10, KEYS + 10, 2 * KEYS] {
         let (_machine, keyspace) = filled();
         let scrub_step = |bytes| keyspace.inner.shared.base().scrub_step(bytes).unwrap();
@@ -336,7 +336,7 @@ fn a_scrub_raises_no_alarm_when_a_rewrite_replaces_pointers_that_it_has_passed()
 }
 
 #[test]
-fn a_step_of_carrying_needs_no_more_space_than_it_asks_for() {
+fn a_step_of_relocation_needs_no_more_space_than_it_asks_for() {
     let machine = Machine::new(1);
     let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, recent_bytes: 16 << 20, ..options() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();

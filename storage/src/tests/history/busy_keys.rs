@@ -60,7 +60,7 @@ fn a_quiet_key_outlasts_busy_ones_wherever_they_are() {
 }
 
 #[test]
-fn a_view_is_refused_below_its_floor_or_names_the_keys_that_it_lacks() {
+fn a_view_is_refused_below_its_oldest_retained_revision_or_names_the_keys_that_it_lacks() {
     let keyspace = with_quiet_key(&Machine::new(2), small(), LIMIT);
     churn(&keyspace, 50, |_| "/busy".to_owned());
     let even = keyspace.history();
@@ -107,7 +107,7 @@ fn revisions_that_fill_the_limit_by_themselves_do_not_push_a_quiet_key_out() {
 }
 
 #[test]
-fn puts_that_need_room_take_it_from_the_busy_keys() {
+fn puts_that_need_space_take_it_from_the_busy_keys() {
     let keyspace = with_quiet_key(&Machine::new(5), Options { quota_bytes: Some(2 << 20), ..small() }, u64::MAX);
     (0..12).for_each(|_| churn(&keyspace, 50, |nth| format!("/registry/pods/{}/web", nth % 20)));
     check_quiet_key(&keyspace);

@@ -59,7 +59,7 @@ fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening()
 }
 
 #[test]
-fn a_sweep_leaves_one_version_of_each_key_and_no_deletion_below_the_floor() {
+fn a_sweep_leaves_one_version_of_each_key_and_no_deletion_below_the_compacted_revision() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     for n in 0..200 {

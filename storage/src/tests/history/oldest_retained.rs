@@ -14,7 +14,7 @@ fn dropped_by(base: &BaseReader, oldest_retained: Revision) -> u64 {
 }
 
 #[test]
-fn the_floor_is_the_lowest_that_frees_enough() {
+fn the_oldest_retained_revision_is_the_lowest_that_frees_enough() {
     for seed in seeds(3) {
         let mut random = Prng::new(seed);
         let keyspace = Machine::new(seed).open().unwrap();
@@ -63,7 +63,7 @@ fn the_floor_is_the_lowest_that_frees_enough() {
 }
 
 #[test]
-fn choosing_a_floor_reads_little_of_a_large_index() {
+fn choosing_the_oldest_retained_revision_reads_little_of_a_large_index() {
     let machine = Machine::new(1);
     let options = Options { recent_bytes: 32 << 20, recent_changes: 100_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();

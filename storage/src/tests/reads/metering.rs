@@ -103,7 +103,7 @@ fn flushes_and_sweeps_tell_what_they_did() {
 }
 
 #[test]
-fn commands_that_find_no_room_in_the_log_have_failed() {
+fn commands_that_find_no_space_in_the_log_have_failed() {
     let machine = Machine::new(4);
     // Nothing is flushed before the log's first segment is full.
     let options = Options { recent_bytes: 16 << 20, recent_changes: 100_000, ..small() };

@@ -341,7 +341,7 @@ fn a_late_frame_of_a_dead_process_counts_only_before_the_first_of_its_successor(
 }
 
 #[test]
-fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_piece_missing() {
+fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_chunk_missing() {
     let (log, _, [sender, ..]) = three();
     let frame = log.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
     log.propose(frame.clone());

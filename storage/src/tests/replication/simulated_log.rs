@@ -46,7 +46,7 @@ fn lost_answers_copies_and_delays_neither_lose_nor_repeat_a_write() {
 }
 
 #[test]
-fn a_full_log_refuses_and_takes_writes_again_when_there_is_room() {
+fn a_full_log_refuses_and_takes_writes_again_when_there_is_space() {
     let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
     let keyspace = open(&machine, &log).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();

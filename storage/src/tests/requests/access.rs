@@ -128,7 +128,7 @@ fn a_login_ends_with_its_password_and_a_signed_token_with_any_change() {
 }
 
 #[test]
-fn users_survive_flush_rewrite_and_salvage() {
+fn users_survive_flush_defragmentation_and_salvage() {
     let machine = Machine::new(1);
     let keyspace = guarded(&machine);
     change(&keyspace, AccessChange::AddRole("gone".into()));

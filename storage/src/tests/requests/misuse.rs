@@ -21,7 +21,7 @@ fn a_log_that_is_not_the_directorys_own_is_refused() {
 }
 
 #[test]
-fn many_refused_puts_raise_the_alarm_once_and_all_hear_of_the_lack_of_room() {
+fn many_refused_puts_raise_the_alarm_once_and_all_hear_of_the_lack_of_space() {
     let machine = Machine::new(1);
     // One slot for each caller, and one for the alarm.
     let options = Options { quota_bytes: Some(1), queue_commands: 5, ..small() };

@@ -103,7 +103,7 @@ fn leftover() -> PathBuf {
 }
 
 #[test]
-fn a_rewrite_at_random_moments_changes_nothing_that_can_be_seen() {
+fn a_defragmentation_at_random_moments_changes_nothing_that_can_be_seen() {
     let (mut defragmentations, mut versions) = (0, 0);
     for seed in 0..25 {
         let machine = Machine::new(seed);
@@ -135,7 +135,7 @@ fn a_rewrite_at_random_moments_changes_nothing_that_can_be_seen() {
 }
 
 #[test]
-fn what_compaction_left_behind_is_gone_and_its_room_is_given_back() {
+fn what_compaction_left_behind_is_gone_and_its_space_is_given_back() {
     let machine = Machine::new(3);
     let keyspace = with_garbage(&machine);
     for n in 0..400 {
@@ -168,7 +168,7 @@ fn two_that_ask_at_the_same_time_get_the_same_answer_or_one_after_the_other() {
 }
 
 #[test]
-fn without_room_a_rewrite_is_refused_with_numbers_and_nothing_else() {
+fn without_space_a_defragmentation_is_refused_with_numbers_and_nothing_else() {
     let machine = Machine::new(2);
     let keyspace = with_garbage(&machine);
     keyspace.wait_swept(keyspace.revision()).unwrap();
@@ -187,7 +187,7 @@ fn without_room_a_rewrite_is_refused_with_numbers_and_nothing_else() {
 }
 
 #[test]
-fn a_rewrite_that_nobody_asked_for_is_reported() {
+fn a_defragmentation_that_nobody_asked_for_is_reported() {
     let machine = Machine::new(2);
     let keyspace = with_garbage(&machine);
     // The gain must exceed the fixed cost of a copy.
@@ -220,7 +220,7 @@ fn a_rewrite_that_nobody_asked_for_is_reported() {
 }
 
 #[test]
-fn what_a_rewrite_left_behind_is_removed_by_a_start() {
+fn what_a_defragmentation_left_behind_is_removed_by_a_start() {
     let machine = Machine::new(2);
     let keyspace = with_garbage(&machine);
     keyspace.close().unwrap();
@@ -261,7 +261,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn writes_reads_and_watches_go_on_while_base_is_rewritten() {
+    fn writes_reads_and_watches_go_on_while_base_is_defragmented() {
         let (mut puts, mut reads, mut defragmentations, mut events) = (0, 0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);
@@ -380,7 +380,7 @@ mod slow {
     }
 
     #[test]
-    fn a_power_cut_at_each_operation_of_a_rewrite_loses_nothing() {
+    fn a_power_cut_at_each_operation_of_a_defragmentation_loses_nothing() {
         let (mut operations, mut old, mut new) = (0, 0, 0);
         for nth in 1.. {
             let machine = Machine::new(5);

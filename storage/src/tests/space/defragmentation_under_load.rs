@@ -44,7 +44,7 @@ fn stored(keyspace: &Keyspace) -> Acknowledged {
 }
 
 #[test]
-fn a_power_cut_at_any_operation_while_parts_and_rewrites_alternate_loses_nothing() {
+fn a_power_cut_at_any_operation_while_parts_and_defragmentations_alternate_loses_nothing() {
     let (mut images, mut defragmentations, mut cut_short) = (0, 0, 0);
     for nth in (20..1500).step_by(33) {
         let machine = Machine::new(nth);
@@ -69,7 +69,7 @@ fn a_power_cut_at_any_operation_while_parts_and_rewrites_alternate_loses_nothing
 }
 
 #[test]
-fn who_asks_on_a_full_disk_is_told_and_does_not_wait_for_room() {
+fn who_asks_on_a_full_disk_is_told_and_does_not_wait_for_space() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     for n in 0..20 {
@@ -108,7 +108,7 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
 }
 
 #[test]
-fn nobody_waits_for_a_rewrite_that_waits_for_the_disk() {
+fn nobody_waits_for_a_defragmentation_that_waits_for_the_disk() {
     let machine = Machine::new(1);
     let (gate, keyspace, asked) = held(&machine);
     let stream = keyspace.watch_stream();
@@ -130,7 +130,7 @@ fn nobody_waits_for_a_rewrite_that_waits_for_the_disk() {
 }
 
 #[test]
-fn closing_gives_a_rewrite_up_and_answers_whoever_waits() {
+fn closing_gives_a_defragmentation_up_and_answers_whoever_waits() {
     let machine = Machine::new(1);
     let (gate, keyspace, asked) = held(&machine);
     let other = keyspace.clone();
@@ -152,7 +152,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn a_disk_that_fills_up_gives_a_rewrite_up_and_loses_nothing() {
+    fn a_disk_that_fills_up_gives_a_defragmentation_up_and_loses_nothing() {
         let (mut given_up, mut done, mut puts) = (0, 0, 0);
         for step in 0..30 {
             let machine = Machine::new(step);
@@ -206,7 +206,7 @@ mod slow {
     }
 
     #[test]
-    fn compaction_goes_on_while_base_is_rewritten_in_many_steps() {
+    fn compaction_goes_on_while_base_is_defragmented_in_many_steps() {
         let (mut defragmentations, mut compactions, mut writes) = (0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);

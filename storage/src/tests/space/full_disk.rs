@@ -300,7 +300,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn deletions_one_by_one_expiries_and_compaction_find_room_while_nothing_may_be_put() {
+    fn deletions_one_by_one_expiries_and_compaction_find_space_while_nothing_may_be_put() {
         for value_bytes in [1, 100, 3000, 20_000] {
             let (machine, options) = volume(4);
             let keyspace = open(&machine, &options);

@@ -35,7 +35,7 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
 }
 
 #[test]
-fn no_put_is_refused_while_history_can_make_room_for_it() {
+fn no_put_is_refused_while_history_can_free_space_for_it() {
     for (quota_bytes, value_bytes, crowded) in [
         (None, 10_000, false),
         (None, 10_000, true),
@@ -64,7 +64,7 @@ fn no_put_is_refused_while_history_can_make_room_for_it() {
 }
 
 #[test]
-fn a_snapshot_has_neither_history_nor_room_for_it() {
+fn a_snapshot_has_neither_history_nor_space_for_it() {
     let keyspace = keeping(&Machine::new(3), &small(), u64::MAX);
     churn(&keyspace, 100, 20_000);
     let mut stream = keyspace.snapshot();

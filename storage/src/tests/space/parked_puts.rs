@@ -139,7 +139,7 @@ fn a_revocation_follows_a_parked_put_that_joins_or_leaves_its_lease() {
 }
 
 #[test]
-fn small_puts_cannot_take_the_room_of_a_parked_put_for_ever() {
+fn small_puts_cannot_take_the_space_of_a_parked_put_for_ever() {
     let machine = Machine::new(4);
     let keyspace = full_of_history(&machine, small());
     let parked = keyspace.put(large("large"));

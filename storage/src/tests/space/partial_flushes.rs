@@ -53,7 +53,7 @@ fn contents(keyspace: &Keyspace) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 #[test]
-fn a_power_cut_after_any_piece_of_a_flush_leaves_the_same_state() {
+fn a_power_cut_after_any_partial_flush_leaves_the_same_state() {
     for seed in seeds(size(1, 10, 100)) {
         let (machine, keyspace) = with_stored_keys(true);
         let mut random = Prng::new(seed);

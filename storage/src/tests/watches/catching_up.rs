@@ -71,7 +71,7 @@ fn threads_that_catch_up_at_once_deliver_nothing_twice() {
 }
 
 #[test]
-fn a_watch_created_below_the_floor_while_another_catches_up_gets_no_event() {
+fn a_watch_created_below_the_compacted_revision_while_another_catches_up_gets_no_event() {
     let keyspace = Machine::new(1).open().unwrap();
     for n in 0..200 {
         keyspace.put(put("a", format!("{n}"))).wait().unwrap();

@@ -71,7 +71,7 @@ fn a_step_of_catching_up_counts_previous_versions() {
 }
 
 #[test]
-fn a_large_revision_comes_in_pieces_from_memory_and_from_the_file() {
+fn a_large_revision_comes_in_chunks_from_memory_and_from_the_file() {
     for is_flushed in [false, true] {
         let keyspace = filled();
         let stream = keyspace.watch_stream();
@@ -113,7 +113,7 @@ fn a_large_revision_shares_no_message_and_stays_whole_for_the_library() {
 }
 
 #[test]
-fn a_revision_of_very_many_keys_comes_in_pieces_too() {
+fn a_revision_of_very_many_keys_comes_in_chunks_too() {
     const MANY: usize = 12_000;
     let options = Options { recent_bytes: 32 << 20, recent_changes: 100_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();

@@ -66,7 +66,7 @@ fn a_watch_that_nobody_reads_falls_behind_and_still_gets_everything_once() {
 }
 
 #[test]
-fn a_watch_overtaken_by_compaction_is_ended_with_the_floor() {
+fn a_watch_overtaken_by_compaction_is_ended_with_the_compacted_revision() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     for n in 0..10 {
