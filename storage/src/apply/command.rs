@@ -52,7 +52,7 @@ mod kind {
     pub(super) const LEASE_RENEW: u8 = 7;
     pub(super) const LEASE_EXPIRE: u8 = 8;
     pub(super) const SET_ALARM: u8 = 9;
-    pub(super) const OUT_OF_ROOM: u8 = 10;
+    pub(super) const OUT_OF_SPACE: u8 = 10;
     pub(super) const DECIDED_TXN: u8 = 11;
     pub(super) const CHANGE_ACCESS: u8 = 12;
     pub(super) const ON_BEHALF: u8 = 13;
@@ -87,7 +87,7 @@ impl Command {
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
             Command::LeaseExpire(..) => kind::LEASE_EXPIRE,
             Command::SetAlarm(..) => kind::SET_ALARM,
-            Command::OutOfSpace(..) => kind::OUT_OF_ROOM,
+            Command::OutOfSpace(..) => kind::OUT_OF_SPACE,
             Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
             Command::OnBehalf(..) => kind::ON_BEHALF,
         }
@@ -157,7 +157,7 @@ impl Command {
             kind::SET_ALARM => {
                 from_bytes(kind, payload).map(|(member, alarm, raised)| Command::SetAlarm(member, alarm, raised))?
             }
-            kind::OUT_OF_ROOM => {
+            kind::OUT_OF_SPACE => {
                 from_bytes(kind, payload).map(|(member, raised)| Command::OutOfSpace(member, raised))?
             }
             kind::CHANGE_ACCESS => Command::ChangeAccess(from_bytes(kind, payload)?),

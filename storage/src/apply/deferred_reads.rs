@@ -42,14 +42,14 @@ pub(crate) enum ReadKind {
 }
 
 /// Where in a reply the result of a read belongs.
-enum ReplyPlace<'a> {
+enum ReplySlot<'a> {
     Range(&'a mut RangeReply),
     Put(&'a mut Option<KeyValue>),
     DeleteRange(&'a mut Vec<KeyValue>),
 }
 
 /// Up to this many single-key reads count as a short read.
-const FEW: usize = 4;
+const SHORT_READS_MAX: usize = 4;
 
 impl DeferredReads {
     /// Returns `None` if `reads` is empty.
@@ -59,8 +59,8 @@ impl DeferredReads {
 
     /// True if only a few single keys must be read.
     pub(crate) fn is_short(&self) -> bool {
-        self.reads.len() <= FEW
-            && self.reads.iter().all(|owed| match &owed.read {
+        self.reads.len() <= SHORT_READS_MAX
+            && self.reads.iter().all(|deferred| match &deferred.read {
                 ReadKind::Range { request, .. } => request.range.end == RangeEnd::SingleKey,
                 ReadKind::Before(found) => found.len() <= 1,
             })
@@ -68,26 +68,26 @@ impl DeferredReads {
 
     /// Performs the reads and completes `reply`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
     pub(crate) fn read_into(self, reply: &mut Reply, permit: &dyn ReadPermit) -> Result<(), Error> {
-        let mut places = Vec::new();
+        let mut slots = Vec::new();
         match reply {
-            Reply::Put(put) => places.push(ReplyPlace::Put(&mut put.prev_kv)),
-            Reply::DeleteRange(deleted) => places.push(ReplyPlace::DeleteRange(&mut deleted.prev_kvs)),
-            Reply::Txn(txn) => places_of(txn, &mut places),
+            Reply::Put(put) => slots.push(ReplySlot::Put(&mut put.prev_kv)),
+            Reply::DeleteRange(deleted) => slots.push(ReplySlot::DeleteRange(&mut deleted.prev_kvs)),
+            Reply::Txn(txn) => collect_slots(txn, &mut slots),
             Reply::LeaseGrant(_) | Reply::Done(..) | Reply::Refused(_) => {}
         }
         let mut reads = self.reads.into_iter().peekable();
-        for (op, place) in places.into_iter().enumerate() {
-            let Some(DeferredRead { read, .. }) = reads.next_if(|owed| owed.op == op) else { continue };
-            match (place, read) {
-                (ReplyPlace::Range(reply), ReadKind::Range { request, at, current }) => {
+        for (op, slot) in slots.into_iter().enumerate() {
+            let Some(DeferredRead { read, .. }) = reads.next_if(|deferred| deferred.op == op) else { continue };
+            match (slot, read) {
+                (ReplySlot::Range(reply), ReadKind::Range { request, at, current }) => {
                     let sources = &self.sources;
                     let reader = RangeReader { sources, at, current, counts: None, known: None, permit };
                     *reply = reader.range(&request)?;
                 }
-                (ReplyPlace::Put(prev_kv), ReadKind::Before(found)) => {
+                (ReplySlot::Put(prev_kv), ReadKind::Before(found)) => {
                     *prev_kv = fetched_in_steps(&self.sources.base, &found, permit)?.pop();
                 }
-                (ReplyPlace::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
+                (ReplySlot::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
                     *prev_kvs = fetched_in_steps(&self.sources.base, &found, permit)?;
                 }
                 _ => unreachable!("an operation owes reads of its own kind"),
@@ -98,13 +98,13 @@ impl DeferredReads {
 }
 
 /// The places of a transaction's operations, in the order in which they were carried out.
-fn places_of<'a>(txn: &'a mut TxnReply, places: &mut Vec<ReplyPlace<'a>>) {
+fn collect_slots<'a>(txn: &'a mut TxnReply, slots: &mut Vec<ReplySlot<'a>>) {
     for response in &mut txn.responses {
         match response {
-            OpReply::Range(range) => places.push(ReplyPlace::Range(range)),
-            OpReply::Put(put) => places.push(ReplyPlace::Put(&mut put.prev_kv)),
-            OpReply::DeleteRange(deleted) => places.push(ReplyPlace::DeleteRange(&mut deleted.prev_kvs)),
-            OpReply::Txn(txn) => places_of(txn, places),
+            OpReply::Range(range) => slots.push(ReplySlot::Range(range)),
+            OpReply::Put(put) => slots.push(ReplySlot::Put(&mut put.prev_kv)),
+            OpReply::DeleteRange(deleted) => slots.push(ReplySlot::DeleteRange(&mut deleted.prev_kvs)),
+            OpReply::Txn(txn) => collect_slots(txn, slots),
         }
     }
 }

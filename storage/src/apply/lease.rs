@@ -59,15 +59,15 @@ impl State {
         let row = self.leases.remove(&id).ok_or(Error::LeaseNotFound(id))?;
         self.leases_sum -= checksum(id, row.ttl);
         let mut nothing = Vec::new();
-        let mut run = RequestWriter::new(sources, self.applied.revision, &mut nothing);
+        let mut writer = RequestWriter::new(sources, self.applied.revision, &mut nothing);
         sources.visit_lease_keys(id, &[], &mut |key| {
-            if let Some(found) = run.current(&key)? {
-                run.delete(&found);
+            if let Some(found) = writer.current(&key)? {
+                writer.delete(&found);
             }
             Ok(true)
         })?;
         sources.active.write().set_lease(id, None);
-        self.applied.revision = run.revision();
+        self.applied.revision = writer.revision();
         news.push(LeaseEvent::Gone(id));
         Ok(Reply::Done(self.applied.revision, true))
     }

@@ -153,13 +153,13 @@ impl State {
     }
 
     /// True if this member raised NOSPACE itself.
-    pub(crate) fn is_out_of_room(&self, member: MemberId) -> bool {
+    pub(crate) fn is_out_of_space(&self, member: MemberId) -> bool {
         self.alarms.contains(&(member, AlarmRow::NoSpace))
     }
 
     /// Applies the next frame: changes go into the active part, above every reader's revision.
     pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
-        self.check_history(frame)?;
+        self.check_continuity(frame)?;
         let mut active = sources.active.write();
         active.note_cut(self.applied);
         active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
@@ -177,15 +177,15 @@ impl State {
             for (number, command) in frame.commands.iter().enumerate() {
                 failpoint!(ApplyCommand, Err);
                 let before = self.applied.revision;
-                let mut owed = Vec::new();
-                let outcome = self.command(sources, command, as_decided, &mut effects.leases, &mut owed);
+                let mut reads = Vec::new();
+                let outcome = self.command(sources, command, as_decided, &mut effects.leases, &mut reads);
                 if let Err(error) = &outcome
                     && error.is_final()
                 {
                     return Err(error.clone());
                 }
                 if outcome.is_ok() {
-                    effects.unread.extend(DeferredReads::new(sources, owed).map(|unread| (number, unread)));
+                    effects.unread.extend(DeferredReads::new(sources, reads).map(|unread| (number, unread)));
                 }
                 effects.outcomes.push(outcome);
                 if self.applied.revision > before {
@@ -202,7 +202,7 @@ impl State {
     ///
     /// On a shared log a writer with another history is the one that is wrong, and must not end the others. Its commands
     /// are sound, so they apply, with their conditions evaluated again.
-    fn check_history(&self, frame: &Incoming<'_>) -> Result<(), Error> {
+    fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
         let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
         if frame.position != self.applied.position.next() {
             return mismatch(format!("the frame after {} was expected", self.applied.position));
@@ -255,25 +255,25 @@ impl State {
         sources: &Sources,
         command: &Command,
         as_decided: bool,
-        news: &mut Vec<LeaseEvent>,
-        owed: &mut Vec<DeferredRead>,
+        lease_events: &mut Vec<LeaseEvent>,
+        reads: &mut Vec<DeferredRead>,
     ) -> Outcome {
         self.check_alarms(command)?;
         match command {
             Command::OnBehalf(caller, action) => match permissions::verdict(&self.access, sources, caller, action)? {
-                Ok(()) => self.command(sources, action, as_decided, news, owed),
+                Ok(()) => self.command(sources, action, as_decided, lease_events, reads),
                 Err(refusal) => Ok(Reply::Refused(refusal)),
             },
             Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
-            Command::Put(put) => self.put(sources, put, owed),
-            Command::DeleteRange(delete) => self.delete_range(sources, delete, owed),
-            Command::Txn(txn, decided) => self.txn(sources, txn, decided.as_ref().filter(|_| as_decided), owed),
+            Command::Put(put) => self.put(sources, put, reads),
+            Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),
+            Command::Txn(txn, decided) => self.txn(sources, txn, decided.as_ref().filter(|_| as_decided), reads),
             Command::Compact(revision) => self.compact(*revision),
             Command::Forget(range, upto) => self.forget(sources, range, *upto),
-            Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, news),
-            Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, news),
-            Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, news)),
-            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, news),
+            Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
+            Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
+            Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
+            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, lease_events),
             Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
             Command::OutOfSpace(member, raised) => {
                 let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);

@@ -230,9 +230,9 @@ fn the_alarm_for_room_has_two_origins_and_an_operator_clears_both() {
 fn what_needs_no_room_is_taken_without() {
     let mut bench = Bench::new();
     bench.go_on(0, &[put("a"), Command::OutOfSpace(MEMBER, true)]);
-    assert!(bench.state.is_out_of_room(MEMBER));
+    assert!(bench.state.is_out_of_space(MEMBER));
     assert_eq!(bench.go_on(0, &[put("a")]), [Err(Error::NoSpace)]);
     assert!(bench.go_on(0, &[Command::Compact(2)])[0].is_ok());
     bench.go_on(0, &[Command::OutOfSpace(MEMBER, false)]);
-    assert!(!bench.state.is_out_of_room(MEMBER) && bench.go_on(0, &[put("a")])[0].is_ok());
+    assert!(!bench.state.is_out_of_space(MEMBER) && bench.go_on(0, &[put("a")])[0].is_ok());
 }

@@ -21,32 +21,32 @@ impl State {
         sources: &Sources,
         txn: &Txn,
         decided: Option<&Branches>,
-        owed: &mut Vec<DeferredRead>,
+        reads: &mut Vec<DeferredRead>,
     ) -> Outcome {
-        let mut run = RequestWriter::new(sources, self.applied.revision, owed);
+        let mut writer = RequestWriter::new(sources, self.applied.revision, reads);
         let chosen;
         let branches = match decided {
             Some(branches) => branches,
             None => {
-                chosen = choose(&run.reader(RevisionPair::MAX), txn, &mut Effort::unbounded())?;
+                chosen = choose(&writer.reader(RevisionPair::MAX), txn, &mut Effort::unbounded())?;
                 &chosen
             }
         };
-        self.check_txn(&run, txn, &mut branches.taken())?;
-        let mut reply = execute(&mut run, txn, &mut branches.taken())?;
-        self.applied.revision = run.revision();
-        reply.revision = run.revision();
+        self.check_txn(&writer, txn, &mut branches.taken())?;
+        let mut reply = execute(&mut writer, txn, &mut branches.taken())?;
+        self.applied.revision = writer.revision();
+        reply.revision = writer.revision();
         Ok(Reply::Txn(reply))
     }
 
-    fn check_txn(&self, run: &RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<(), Error> {
+    fn check_txn(&self, writer: &RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<(), Error> {
         let (_, ops) = taken.branch(txn)?;
         for op in ops {
             match op {
                 Op::Range(request) => check_at(request.at, self.applied.compacted, self.applied.revision)?,
-                Op::Put(put) => self.check_put(run, put)?,
+                Op::Put(put) => self.check_put(writer, put)?,
                 Op::DeleteRange(_) => {}
-                Op::Txn(txn) => self.check_txn(run, txn, taken)?,
+                Op::Txn(txn) => self.check_txn(writer, txn, taken)?,
             }
         }
         Ok(())
@@ -118,7 +118,7 @@ impl Effort {
 }
 
 /// Keys per scan step of a range condition. Small, because the first key decides most conditions.
-const STEP: usize = 32;
+const KEYS_PER_STEP: usize = 32;
 
 /// Chooses a transaction's branches from the state before it. Errors: `TooManyOps` if `effort` exceeds its limit.
 pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -> Result<Branches, Error> {
@@ -129,14 +129,14 @@ pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -
 
 fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branches: &mut Branches) -> Result<(), Error> {
     let mut succeeded = true;
-    let mut open = None;
+    let mut undecidable = None;
     for compare in &txn.compares {
-        if !holds(reader, compare, effort, &mut open)? {
+        if !holds(reader, compare, effort, &mut undecidable)? {
             succeeded = false;
             break;
         }
     }
-    if let (true, Some(hollow), Some(found)) = (succeeded, &reader.sources.hollow, open) {
+    if let (true, Some(hollow), Some(found)) = (succeeded, &reader.sources.hollow, undecidable) {
         return Err(hollow.need(found.key(), found.revision_pair()));
     }
     for op in branches.take(txn, succeeded) {
@@ -148,17 +148,17 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
 }
 
 /// True if every key of the range meets the condition. An empty range counts as one missing key. During a salvage, a
-/// key that cannot be evaluated counts as meeting it, and the first such key is stored in `open`.
+/// key that cannot be evaluated counts as meeting it, and the first such key is stored in `undecidable`.
 fn holds(
     reader: &RangeReader<'_>,
     compare: &Compare,
     effort: &mut Effort,
-    open: &mut Option<FoundVersion>,
+    undecidable: &mut Option<FoundVersion>,
 ) -> Result<bool, Error> {
     let mut any = false;
     let mut all = true;
     let needs_value = matches!(compare.target, CompareTarget::Value(_));
-    reader.visit_in_steps(&compare.range, small!(STEP, 2), &mut |found| {
+    reader.visit_in_steps(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
         any = true;
         effort.spend(if needs_value { found.numbers().value_len } else { 0 })?;
         if reader
@@ -167,7 +167,7 @@ fn holds(
             .as_ref()
             .is_some_and(|hollow| hollow.leaves_open(found.revision_pair(), &compare.target))
         {
-            open.get_or_insert(found);
+            undecidable.get_or_insert(found);
             return Ok(true);
         }
         let kv = if needs_value { reader.sources.key_value(&found)? } else { found.without_value() };
@@ -196,16 +196,16 @@ fn fulfils(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-fn execute(run: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<TxnReply, Error> {
+fn execute(writer: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<TxnReply, Error> {
     let (succeeded, ops) = taken.branch(txn)?;
     let mut responses = Vec::with_capacity(ops.len());
     for op in ops {
         responses.push(match op {
-            Op::Range(request) => OpReply::Range(run.range(request)),
-            Op::Put(put) => OpReply::Put(run.put(put)?),
-            Op::DeleteRange(delete) => OpReply::DeleteRange(run.delete_range(delete)?),
-            Op::Txn(txn) => OpReply::Txn(execute(run, txn, taken)?),
+            Op::Range(request) => OpReply::Range(writer.range(request)),
+            Op::Put(put) => OpReply::Put(writer.put(put)?),
+            Op::DeleteRange(delete) => OpReply::DeleteRange(writer.delete_range(delete)?),
+            Op::Txn(txn) => OpReply::Txn(execute(writer, txn, taken)?),
         });
     }
-    Ok(TxnReply { revision: run.revision(), succeeded, responses })
+    Ok(TxnReply { revision: writer.revision(), succeeded, responses })
 }

@@ -34,8 +34,8 @@ impl ValueSpan {
             Reply::Txn(txn) => txn,
             _ => return None,
         };
-        for step in self.path.iter().rev() {
-            match txn.responses.get(step.op).filter(|_| txn.succeeded == step.succeeded)? {
+        for operation in self.path.iter().rev() {
+            match txn.responses.get(operation.op).filter(|_| txn.succeeded == operation.succeeded)? {
                 OpReply::Put(put) => return Some(put.revision),
                 OpReply::Txn(nested) => txn = nested,
                 OpReply::Range(_) | OpReply::DeleteRange(_) => return None,

@@ -22,30 +22,34 @@ pub(super) const DELETION_STEP: usize = 64;
 pub(super) struct RequestWriter<'a> {
     pub(super) sources: &'a Sources,
     /// The revision before the request.
-    pub(super) base: Revision,
+    pub(super) start_revision: Revision,
     /// The changes made so far.
-    subs: i64,
+    next_sub: i64,
     /// The operations carried out so far.
-    ops: usize,
+    next_op: usize,
     /// The deferred reads of those operations.
-    owed: &'a mut Vec<DeferredRead>,
+    reads: &'a mut Vec<DeferredRead>,
     deleted_keys: KeyArena,
 }
 
 impl<'a> RequestWriter<'a> {
-    pub(super) fn new(sources: &'a Sources, base: Revision, owed: &'a mut Vec<DeferredRead>) -> RequestWriter<'a> {
-        RequestWriter { sources, base, subs: 0, ops: 0, owed, deleted_keys: KeyArena::default() }
+    pub(super) fn new(
+        sources: &'a Sources,
+        start_revision: Revision,
+        reads: &'a mut Vec<DeferredRead>,
+    ) -> RequestWriter<'a> {
+        RequestWriter { sources, start_revision, next_sub: 0, next_op: 0, reads, deleted_keys: KeyArena::default() }
     }
 
     /// The revision that a read within the request sees.
     pub(super) fn revision(&self) -> Revision {
-        if self.subs > 0 { self.base.next() } else { self.base }
+        if self.next_sub > 0 { self.start_revision.next() } else { self.start_revision }
     }
 
     fn revision_pair(&mut self) -> RevisionPair {
         failpoint!(Change);
-        let place = RevisionPair { main: self.base.next(), sub: self.subs };
-        self.subs += 1;
+        let place = RevisionPair { main: self.start_revision.next(), sub: self.next_sub };
+        self.next_sub += 1;
         place
     }
 
@@ -78,13 +82,13 @@ impl<'a> RequestWriter<'a> {
         let kind = ChangeKind::Put { create, version: old.version + 1, lease, value };
         self.reattach(&key, old.lease, lease);
         self.sources.active.write().push(Change { key, at, kind });
-        self.answer_later(before.filter(|_| put.prev_kv).map(|found| ReadKind::Before(vec![found])));
+        self.finish_op(before.filter(|_| put.prev_kv).map(|found| ReadKind::Before(vec![found])));
         Ok(PutReply { revision: at.main, prev_kv: None })
     }
 
     /// Deletes every key of a range, in key order.
     pub(super) fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, Error> {
-        let before = self.subs;
+        let before = self.next_sub;
         let mut previous = Vec::new();
         self.reader(RevisionPair::MAX).visit_in_steps(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
             self.delete(&found);
@@ -92,27 +96,27 @@ impl<'a> RequestWriter<'a> {
             Ok(true)
         })?;
 
-        let deleted = self.subs - before;
-        self.answer_later(delete.prev_kv.then_some(ReadKind::Before(previous)));
+        let deleted = self.next_sub - before;
+        self.finish_op(delete.prev_kv.then_some(ReadKind::Before(previous)));
         Ok(DeleteRangeReply { revision: self.revision(), deleted, prev_kvs: Vec::new() })
     }
 
     /// Defers a range read to the caller. The read sees the request's earlier changes, but no later ones.
     pub(super) fn range(&mut self, request: &RangeRequest) -> RangeReply {
-        let newest = match self.subs {
-            0 => RevisionPair::last_of(self.base),
-            subs => RevisionPair { main: self.base.next(), sub: subs - 1 },
+        let newest = match self.next_sub {
+            0 => RevisionPair::last_of(self.start_revision),
+            next_sub => RevisionPair { main: self.start_revision.next(), sub: next_sub - 1 },
         };
         let at = place(request.at, newest);
         let current = self.revision();
-        self.answer_later(Some(ReadKind::Range { request: request.clone(), at, current }));
+        self.finish_op(Some(ReadKind::Range { request: request.clone(), at, current }));
         RangeReply::default()
     }
 
     /// Finishes an operation and records its deferred read, if any.
-    fn answer_later(&mut self, read: Option<ReadKind>) {
-        self.owed.extend(read.map(|read| DeferredRead { op: self.ops, read }));
-        self.ops += 1;
+    fn finish_op(&mut self, read: Option<ReadKind>) {
+        self.reads.extend(read.map(|read| DeferredRead { op: self.next_op, read }));
+        self.next_op += 1;
     }
 
     /// Deletes one key, known to exist.
@@ -150,23 +154,23 @@ impl<'a> RequestWriter<'a> {
 }
 
 impl State {
-    pub(super) fn put(&mut self, sources: &Sources, put: &Put, owed: &mut Vec<DeferredRead>) -> Outcome {
-        let mut run = RequestWriter::new(sources, self.applied.revision, owed);
-        self.check_put(&run, put)?;
-        let reply = run.put(put)?;
-        self.applied.revision = run.revision();
+    pub(super) fn put(&mut self, sources: &Sources, put: &Put, reads: &mut Vec<DeferredRead>) -> Outcome {
+        let mut writer = RequestWriter::new(sources, self.applied.revision, reads);
+        self.check_put(&writer, put)?;
+        let reply = writer.put(put)?;
+        self.applied.revision = writer.revision();
         Ok(Reply::Put(reply))
     }
 
     /// Checks a put against the state before the request: first its lease, then its key.
-    pub(super) fn check_put(&self, run: &RequestWriter<'_>, put: &Put) -> Result<(), Error> {
+    pub(super) fn check_put(&self, writer: &RequestWriter<'_>, put: &Put) -> Result<(), Error> {
         if let PutLease::Attach(id) = put.lease
             && !self.leases.contains_key(&id)
         {
             return Err(Error::LeaseNotFound(id));
         }
         let keeps = put.value == PutValue::Keep || put.lease == PutLease::Keep;
-        if keeps && run.current(put.key.bytes())?.is_none() {
+        if keeps && writer.current(put.key.bytes())?.is_none() {
             return Err(Error::KeyNotFound);
         }
         Ok(())
@@ -176,11 +180,11 @@ impl State {
         &mut self,
         sources: &Sources,
         delete: &DeleteRange,
-        owed: &mut Vec<DeferredRead>,
+        reads: &mut Vec<DeferredRead>,
     ) -> Outcome {
-        let mut run = RequestWriter::new(sources, self.applied.revision, owed);
-        let reply = run.delete_range(delete)?;
-        self.applied.revision = run.revision();
+        let mut writer = RequestWriter::new(sources, self.applied.revision, reads);
+        let reply = writer.delete_range(delete)?;
+        self.applied.revision = writer.revision();
         Ok(Reply::DeleteRange(reply))
     }
 }

@@ -33,12 +33,12 @@ pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
         base.verdict().record(Severity::Unwritable, &error);
     }
 
-    if let Some(snapshot) = base.snapshot_after_damage() {
+    if let Some(reader) = base.snapshot_after_damage() {
         shared.publish_base(|head| {
             // A reader may have met the damage after the last I/O of a flush, which has then succeeded.
-            let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == snapshot.applied()).is_some();
-            if is_flushed || head.sources.base.applied() == snapshot.applied() {
-                head.take_base(snapshot, &base);
+            let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == reader.applied()).is_some();
+            if is_flushed || head.sources.base.applied() == reader.applied() {
+                head.set_base_reader(reader, &base);
             }
         });
     }

@@ -25,16 +25,16 @@ pub(super) struct RevisionPins(Vec<Weak<RevisionPin>>);
 
 impl RevisionPins {
     pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
-        let hold = Arc::new(RevisionPin { revision, last_step: Mutex::new(now) });
+        let pin = Arc::new(RevisionPin { revision, last_step: Mutex::new(now) });
         self.0.retain(|known| known.strong_count() > 0);
-        self.0.push(Arc::downgrade(&hold));
-        hold
+        self.0.push(Arc::downgrade(&pin));
+        pin
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(super) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
-        hold.note_step(now);
-        self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(hold))
+    pub(super) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
+        pin.note_step(now);
+        self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(pin))
     }
 
     pub(super) fn lowest(&self) -> Option<Revision> {
@@ -42,15 +42,15 @@ impl RevisionPins {
     }
 
     pub(super) fn lowest_from(&self, from: Revision) -> Option<Revision> {
-        self.0.iter().filter_map(Weak::upgrade).map(|hold| hold.revision).filter(|held| *held >= from).min()
+        self.0.iter().filter_map(Weak::upgrade).map(|pin| pin.revision).filter(|pinned| *pinned >= from).min()
     }
 
     /// Ends the holds below `compacted` that have stalled, and all of them if space is scarce.
     pub(super) fn end_below(&mut self, compacted: Revision, space_is_scarce: bool, now: Duration) {
-        let stays = |hold: Arc<RevisionPin>| {
-            hold.revision >= compacted || (!space_is_scarce && now < *lock(&hold.last_step) + PIN_IDLE_MAX)
+        let stays = |pin: Arc<RevisionPin>| {
+            pin.revision >= compacted || (!space_is_scarce && now < *lock(&pin.last_step) + PIN_IDLE_MAX)
         };
-        self.0.retain(|hold| hold.upgrade().is_some_and(stays));
+        self.0.retain(|pin| pin.upgrade().is_some_and(stays));
     }
 }
 
@@ -68,6 +68,6 @@ impl RevisionPin {
 impl Published {
     /// Holds a past revision. It must be the compacted revision or later, or another hold must keep it stored.
     pub(crate) fn pin_at(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
-        self.retention.hold(revision, now)
+        self.retention.pin(revision, now)
     }
 }

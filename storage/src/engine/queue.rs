@@ -127,7 +127,7 @@ pub(crate) struct QueueLimits {
 
 impl QueueLimits {
     /// True if so many commands, of `bytes` together, are within the limits. One command always is.
-    pub(crate) fn hold(self, commands: usize, bytes: usize) -> bool {
+    pub(crate) fn allow(self, commands: usize, bytes: usize) -> bool {
         commands == 1 || (commands <= self.commands && bytes <= self.bytes)
     }
 }
@@ -150,7 +150,7 @@ struct QueueInner {
     bytes: usize,
     flush: Option<Position>,
     events: Events,
-    held: bool,
+    is_paused: bool,
     /// The committer is blocked until the next command, and has seen so many events.
     idle: Option<Events>,
     end: Option<QueueEnd>,
@@ -174,13 +174,13 @@ impl Queue {
     }
 
     /// Like `push`, but the place may be reserved.
-    pub(crate) fn push_to(&self, place: QueueSlot, queued: Queued) -> Result<(), Error> {
+    pub(crate) fn push_to(&self, slot: QueueSlot, queued: Queued) -> Result<(), Error> {
         let mut inner = self.lock();
         if inner.end.is_some() {
             return Err(Error::Stopped);
         }
         let size = queued.bytes;
-        if !self.limits.hold(inner.waiting.len() + 1, inner.bytes + size) && place == QueueSlot::IfFree {
+        if !self.limits.allow(inner.waiting.len() + 1, inner.bytes + size) && slot == QueueSlot::IfFree {
             return Err(Error::TooManyRequests { queued: inner.waiting.len() });
         }
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));
@@ -227,8 +227,8 @@ impl Queue {
     }
 
     /// While it is held, commands wait.
-    pub(crate) fn hold(&self, held: bool) {
-        self.lock().held = held;
+    pub(crate) fn hold(&self, is_paused: bool) {
+        self.lock().is_paused = is_paused;
         self.wake.notify_all();
     }
 
@@ -247,7 +247,7 @@ impl Queue {
             inner.end = Some(end);
         }
         // Release held commands, so that the queue can drain.
-        inner.held = false;
+        inner.is_paused = false;
         inner.events.0 += 1;
         self.idle.notify_all();
         self.wake.notify_all();
@@ -274,7 +274,7 @@ impl Queue {
         }
 
         let is_quiet = |inner: &mut QueueInner| {
-            inner.events == seen && !(wants_commands && !inner.held && !inner.waiting.is_empty())
+            inner.events == seen && !(wants_commands && !inner.is_paused && !inner.waiting.is_empty())
         };
         let mut inner = self.lock();
         if is_quiet(&mut inner) && timeout != Some(Duration::ZERO) {
@@ -293,7 +293,7 @@ impl Queue {
         self.gather(bytes, std::thread::yield_now);
         let mut inner = self.lock();
         failpoint!(Take);
-        if inner.held {
+        if inner.is_paused {
             return;
         }
 
@@ -316,7 +316,7 @@ impl Queue {
     fn gather(&self, bytes: usize, let_others_run: impl Fn()) {
         let mut before = None;
         loop {
-            let queued = self.lock().worth_waiting(bytes);
+            let queued = self.lock().gatherable(bytes);
             if !Pacer::gathers(before, queued) {
                 return;
             }
@@ -333,16 +333,19 @@ impl Queue {
     /// Takes about `bytes` of renewals out of turn, if more than `backlog` bytes of commands wait.
     pub(crate) fn take_renewals(&self, backlog: usize, bytes: usize) -> Vec<Queued> {
         let mut inner = self.lock();
-        if inner.held || inner.end.is_some() || inner.bytes <= backlog || !inner.waiting.iter().any(Queued::is_renewal)
+        if inner.is_paused
+            || inner.end.is_some()
+            || inner.bytes <= backlog
+            || !inner.waiting.iter().any(Queued::is_renewal)
         {
             return Vec::new();
         }
 
-        let mut room = bytes;
+        let mut bytes_left = bytes;
         let (renewals, others): (Vec<_>, Vec<_>) = inner.waiting.drain(..).partition(|queued| {
-            let is_taken = room > 0 && queued.is_renewal();
+            let is_taken = bytes_left > 0 && queued.is_renewal();
             if is_taken {
-                room = room.saturating_sub(queued.bytes + RECORD_HEAD_LEN);
+                bytes_left = bytes_left.saturating_sub(queued.bytes + RECORD_HEAD_LEN);
             }
             is_taken
         });
@@ -372,8 +375,8 @@ impl Queue {
 
 impl QueueInner {
     /// The number of queued commands, or 0 if the queue is held, is ending, or already fills a frame.
-    fn worth_waiting(&self, bytes: usize) -> usize {
-        let at_once = self.held || self.end.is_some() || self.bytes >= bytes;
+    fn gatherable(&self, bytes: usize) -> usize {
+        let at_once = self.is_paused || self.end.is_some() || self.bytes >= bytes;
         if at_once { 0 } else { self.waiting.len() }
     }
 }
@@ -436,9 +439,9 @@ mod tests {
     fn a_frame_waits_for_no_more_once_it_is_full_or_there_is_something_else_to_do() {
         assert_eq!(rounds(&queue(FRAME), &[100]), 0);
         assert_eq!(rounds(&queue(FRAME / 2), &[FRAME / 2, FRAME]), 1);
-        let held = queue(MANY);
-        held.hold(true);
-        assert_eq!(rounds(&held, &[100]), 0);
+        let is_paused = queue(MANY);
+        is_paused.hold(true);
+        assert_eq!(rounds(&is_paused, &[100]), 0);
         let ended = queue(MANY);
         ended.end(QueueEnd::Orderly);
         assert_eq!(rounds(&ended, &[100]), 0);

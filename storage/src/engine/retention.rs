@@ -21,7 +21,7 @@ use crate::engine::space::DiskUse;
 pub(crate) struct Retention {
     compacted: Revision,
     stored: StoredVersions,
-    holds: RevisionPins,
+    pins: RevisionPins,
     policy_change: PolicyChange,
     /// The compacted revision and the monotonic time at which the floor last followed the clock.
     aged: Option<(Revision, Duration)>,
@@ -99,7 +99,7 @@ impl Retention {
         Retention {
             compacted,
             stored: StoredVersions::of(base),
-            holds: RevisionPins::default(),
+            pins: RevisionPins::default(),
             policy_change: PolicyChange::Unchanged,
             aged: None,
             count: KeptHistoryCount::default(),
@@ -110,7 +110,7 @@ impl Retention {
     }
 
     /// Takes the figures of a commit of base.
-    pub(super) fn take_base(&mut self, base: &BaseReader) {
+    pub(super) fn set_base_reader(&mut self, base: &BaseReader) {
         let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
         let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
         if has_other_gaps || before.encodings != self.stored.encodings {
@@ -118,7 +118,7 @@ impl Retention {
         }
     }
 
-    pub(super) fn take_compacted(&mut self, compacted: Revision) {
+    pub(super) fn set_compacted(&mut self, compacted: Revision) {
         self.compacted = compacted;
     }
 
@@ -149,7 +149,7 @@ impl Retention {
 
     /// The revision up to which compacted versions may be dropped.
     pub(super) fn droppable(&self) -> Revision {
-        self.holds.lowest().map_or(self.compacted, |held| held.min(self.compacted))
+        self.pins.lowest().map_or(self.compacted, |pinned| pinned.min(self.compacted))
     }
 
     /// The revision up to which the sweep goes, and kept history is counted.
@@ -159,7 +159,7 @@ impl Retention {
 
     /// The lowest revision from `from` on that a hold keeps.
     pub(crate) fn oldest_pinned(&self, from: Revision) -> Option<Revision> {
-        self.holds.lowest_from(from)
+        self.pins.lowest_from(from)
     }
 
     /// True if a hold keeps compacted versions stored.
@@ -174,18 +174,18 @@ impl Retention {
     }
 
     /// Holds a revision that is not compacted. A flush or sweep that is under way drops nothing of it.
-    pub(super) fn hold(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
-        self.holds.add(revision, now)
+    pub(super) fn pin(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
+        self.pins.add(revision, now)
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(super) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
-        self.holds.renew(hold, now)
+    pub(super) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
+        self.pins.renew(pin, now)
     }
 
     /// Ends the holds below the compacted revision that have stalled, and all of them if space is scarce.
     pub(super) fn end_pins(&mut self, space_is_scarce: bool, now: Duration) {
-        self.holds.end_below(self.compacted, space_is_scarce, now);
+        self.pins.end_below(self.compacted, space_is_scarce, now);
     }
 
     /// Asks for a policy to be stored, unless base has it already.
@@ -206,7 +206,7 @@ impl Retention {
     }
 
     /// Notes that base has this change now.
-    pub(super) fn note_stored(&mut self, change: &PolicyChange) {
+    pub(super) fn record_stored(&mut self, change: &PolicyChange) {
         self.aged = None;
         self.count.upto = None;
         // Another policy may have been asked for meanwhile.
@@ -216,21 +216,21 @@ impl Retention {
     }
 
     /// Notes that the floor has followed the clock.
-    pub(super) fn note_aged(&mut self, compacted: Revision, now: Duration) {
+    pub(super) fn record_aged(&mut self, compacted: Revision, now: Duration) {
         self.aged = Some((compacted, now));
     }
 
-    pub(super) fn note_counted(&mut self, count: KeptHistoryCount) {
+    pub(super) fn record_count(&mut self, count: KeptHistoryCount) {
         self.count = count;
     }
 
     /// The kept history, unless its floor has reached the compacted revision.
-    fn history(&self) -> Option<&KeptHistory> {
+    fn compacted_history(&self) -> Option<&KeptHistory> {
         self.kept().filter(|kept| kept.oldest_retained < self.compacted)
     }
 
     pub(crate) fn kept_bytes(&self) -> KeptBytes {
-        self.history().map_or(KeptBytes::default(), |_| self.count.bytes)
+        self.compacted_history().map_or(KeptBytes::default(), |_| self.count.bytes)
     }
 
     /// The most bytes that kept history may take.
@@ -241,13 +241,13 @@ impl Retention {
 
     /// True if versions may have become too old.
     pub(super) fn age_is_due(&self, now: Duration) -> bool {
-        let Some(kept) = self.history().filter(|_| self.is_in_force()) else { return false };
-        let step = age_step(kept.policy.retention);
-        self.aged.is_none_or(|(compacted, at)| compacted != self.compacted || now >= at + step)
+        let Some(kept) = self.compacted_history().filter(|_| self.is_in_force()) else { return false };
+        let interval = age_step(kept.policy.retention);
+        self.aged.is_none_or(|(compacted, at)| compacted != self.compacted || now >= at + interval)
     }
 
     pub(super) fn count_is_due(&self) -> bool {
-        self.history().is_some() && self.count.upto != Some(self.countable())
+        self.compacted_history().is_some() && self.count.upto != Some(self.countable())
     }
 
     /// True if the stored policy is that of this start.

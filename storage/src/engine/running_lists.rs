@@ -15,7 +15,7 @@ const REVISIONS_MAX: usize = 256;
 pub(crate) struct RunningLists(BTreeMap<Revision, Duration>);
 
 impl RunningLists {
-    pub(super) fn note(&mut self, revision: Revision, now: Duration) {
+    pub(super) fn record(&mut self, revision: Revision, now: Duration) {
         self.0.insert(revision, now);
         if self.0.len() > REVISIONS_MAX {
             self.0.retain(|_, read| now < *read + IDLE_MAX);

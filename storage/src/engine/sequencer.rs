@@ -89,7 +89,7 @@ impl Sequencer {
     }
 
     /// Takes a member's fingerprint after a frame.
-    pub(crate) fn note_applied(&self, header: &FrameHeader, state: &State, changes: &[Arc<Change>]) {
+    pub(crate) fn on_applied(&self, header: &FrameHeader, state: &State, changes: &[Arc<Change>]) {
         let Sequencer::Shared(agreement) = self else { return };
         let mut fingerprints = lock(&agreement.fingerprints);
         if fingerprints.contradict(header) {

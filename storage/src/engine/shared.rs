@@ -69,7 +69,7 @@ pub(crate) struct Published {
     /// A setting for compression that is not in base yet.
     pub(crate) compression_asked: Option<bool>,
     /// The earlier snapshots of base that may still have readers.
-    earlier_bases: Vec<Weak<BaseReader>>,
+    earlier_readers: Vec<Weak<BaseReader>>,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -184,11 +184,11 @@ impl Shared {
     }
 
     /// Replaces base with a copy at the same position. New views read the copy; existing views keep the old base.
-    pub(crate) fn replace_base(&self, copy: Base, snapshot: Arc<BaseReader>) {
+    pub(crate) fn replace_base(&self, copy: Base, reader: Arc<BaseReader>) {
         let copy = Arc::new(copy);
         let old = {
             let mut head = self.published();
-            head.take_base(snapshot, &copy);
+            head.set_base_reader(reader, &copy);
             std::mem::replace(&mut *lock(&self.base), copy)
         };
         old.refuse_changes();
@@ -249,17 +249,17 @@ impl Shared {
         self.wait(&self.base_changed, done)
     }
 
-    /// Like `wait_for_base`, but waits for one change only, and at most for `patience`.
+    /// Like `wait_for_base`, but waits for one change only, and at most for `timeout`.
     pub(crate) fn wait_for_base_at_most<T>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         mut done: impl FnMut(&Published) -> Option<T>,
     ) -> Option<T> {
         let head = self.published();
         if let Some(result) = done(&head) {
             return Some(result);
         }
-        let head = self.base_changed.wait(head, Some(patience));
+        let head = self.base_changed.wait(head, Some(timeout));
         done(&head)
     }
 
@@ -273,11 +273,11 @@ impl Shared {
         }
     }
 
-    /// Waits until `patience` is over or a part has to be flushed or the end has come.
-    pub(crate) fn rest(&self, patience: Duration) {
+    /// Waits until `timeout` is over or a part has to be flushed or the end has come.
+    pub(crate) fn rest(&self, timeout: Duration) {
         let head = self.published();
         let busy = |head: &mut Published| head.sources.frozen.is_none() && self.over().is_none();
-        drop(self.base_changed.wait_while(head, Some(patience), busy));
+        drop(self.base_changed.wait_while(head, Some(timeout), busy));
     }
 
     /// Asks for a flush of everything that is published. Returns the position that base will reach.
@@ -311,7 +311,7 @@ impl Shared {
         let mut head = self.published();
         check_at(at, head.compacted, head.revision)?;
         if let At::Revision(revision @ 1..) = at {
-            head.lists.note(Revision(revision), self.clock.monotonic());
+            head.lists.record(Revision(revision), self.clock.monotonic());
         }
         Ok(head)
     }
@@ -447,7 +447,7 @@ impl Published {
             retention: Retention::new(&sources.base, state.applied.compacted),
             lists: RunningLists::default(),
             compression_asked: None,
-            earlier_bases: Vec::new(),
+            earlier_readers: Vec::new(),
             sources,
             tallies: Tallies::default(),
             alarms: Vec::new(),
@@ -467,22 +467,22 @@ impl Published {
         self.time = state.time();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
-        self.disk.note_applied(state, member);
-        self.retention.take_compacted(self.compacted);
+        self.disk.on_applied(state, member);
+        self.retention.set_compacted(self.compacted);
     }
 
     /// Publishes a commit of base.
-    pub(crate) fn take_base(&mut self, snapshot: Arc<BaseReader>, base: &Base) {
-        self.disk.note_base(base);
-        self.retention.take_base(&snapshot);
-        self.earlier_bases.retain(|earlier| earlier.strong_count() > 0);
-        self.earlier_bases.push(Arc::downgrade(&self.sources.base));
-        self.sources.base = snapshot;
+    pub(crate) fn set_base_reader(&mut self, reader: Arc<BaseReader>, base: &Base) {
+        self.disk.record_base(base);
+        self.retention.set_base_reader(&reader);
+        self.earlier_readers.retain(|earlier| earlier.strong_count() > 0);
+        self.earlier_readers.push(Arc::downgrade(&self.sources.base));
+        self.sources.base = reader;
     }
 
     /// True if a reader keeps redb from reusing the pages that commits replace.
     pub(crate) fn pins_old_pages(&self) -> bool {
-        self.earlier_bases.iter().any(|earlier| earlier.strong_count() > 0)
+        self.earlier_readers.iter().any(|earlier| earlier.strong_count() > 0)
     }
 
     /// True if the kept history is to be counted, or some of it may have to go.
@@ -492,12 +492,12 @@ impl Published {
 
     /// Holds the current revision. A flush or sweep that is under way drops nothing of it.
     pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionPin> {
-        self.retention.hold(self.revision, now)
+        self.retention.pin(self.revision, now)
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(crate) fn renew(&self, hold: &Arc<RevisionPin>, now: Duration) -> bool {
-        self.retention.renew(hold, now)
+    pub(crate) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
+        self.retention.renew(pin, now)
     }
 
     /// Freezes the active part for flushing and starts a new one. The active part must be sealed.

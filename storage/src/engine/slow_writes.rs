@@ -47,7 +47,7 @@ pub(crate) struct SlowWriteTally(Mutex<Option<SlowWrites>>);
 
 impl SlowWriteTally {
     /// Notes the slow ones among the writes of a frame, given the time of each call.
-    pub(crate) fn note(&self, frame: FrameTimes, calls: impl Iterator<Item = Duration>) {
+    pub(crate) fn record(&self, frame: FrameTimes, calls: impl Iterator<Item = Duration>) {
         for called in calls.filter(|called| frame.applied.saturating_sub(*called) > SlowWrites::THRESHOLD) {
             let mut tally = lock(&self.0);
             let slow = tally.get_or_insert_default();

@@ -16,8 +16,8 @@ use crate::recent::Bounds;
 
 /// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
-/// A part that compression may shrink should count for at most `1 / ROOM_SHARE` of the room for data.
-const ROOM_SHARE: u64 = 4;
+/// A part that compression may shrink should count for at most `1 / DATA_SPACE_SHARE` of the room for data.
+const DATA_SPACE_SHARE: u64 = 4;
 
 impl Committer {
     /// Hands the active part to the maintenance thread. The previous part must be flushed.
@@ -63,7 +63,7 @@ impl Committer {
         }
         failpoint!(Trim, Err);
         let more = self.log.trim(flushed)? || (releases && self.log.release(flushed, self.state.applied.digest)?);
-        self.shared.published().disk.note_log_size(self.log.size_bytes());
+        self.shared.published().disk.record_log_size(self.log.size_bytes());
         if !more {
             self.trimmed = flushed;
             self.at_rest = false;
@@ -154,5 +154,5 @@ fn is_tight(head: &Published) -> bool {
 /// spares a later put the wait.
 fn overstates_data(head: &Published) -> bool {
     let remaining = head.disk.limit().bytes.saturating_sub(head.disk.sizes().in_use);
-    head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.resume_margin()) / ROOM_SHARE
+    head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.resume_margin()) / DATA_SPACE_SHARE
 }

@@ -33,8 +33,8 @@ pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let free = space.free.saturating_add(disk.sizes().beside_bytes);
     let has_reserves = free.saturating_add(space.file) >= 2 * (space.copy + disk.sizes().deletions);
     // A copy that only just fits may fail: each of its commits asks for its worst case.
-    let for_rewrite = space.copy + space.copy.min(space.flush) / 2;
-    if has_reserves && free >= space.file.min(for_rewrite) {
+    let for_defragmentation = space.copy + space.copy.min(space.flush) / 2;
+    if has_reserves && free >= space.file.min(for_defragmentation) {
         return usize::MAX;
     }
 

@@ -80,9 +80,9 @@ impl Committer {
             commands: &commands,
             len: self.log.frame_bytes(stored.bytes.len()),
         };
-        let place = self.value_limits.lasting(self.log.place_of(stored.position));
-        let values = place.map(|_| self.value_limits.find(&commands, stored.bytes.len())).unwrap_or_default();
-        self.take_effect(&incoming, values, place)
+        let location = self.value_limits.lasting(self.log.place_of(stored.position));
+        let values = location.map(|_| self.value_limits.find(&commands, stored.bytes.len())).unwrap_or_default();
+        self.take_effect(&incoming, values, location)
     }
 
     /// Applies and publishes a frame of the log, and replies to the callers if it is one of this process.
@@ -90,7 +90,7 @@ impl Committer {
         &mut self,
         incoming: &Incoming<'_>,
         values: FrameValues,
-        place: Option<FramePlace>,
+        location: Option<FramePlace>,
     ) -> Result<(), Error> {
         debug_assert!(incoming.position < self.log.end(), "a frame is in the log before it is applied");
         let logged = self.shared.clock.monotonic();
@@ -100,12 +100,12 @@ impl Committer {
         assert_eq!(self.state.applied.position, incoming.position, "a frame is applied before it is published");
         self.publish(&effects, &turnover);
 
-        if let Some(mut frame) = self.planner.note_applied(incoming.header, !effects.outcomes.is_empty(), logged) {
+        if let Some(mut frame) = self.planner.on_applied(incoming.header, !effects.outcomes.is_empty(), logged) {
             assert_eq!(self.shared.published().position, incoming.position, "a frame is published before its replies");
             frame.times.logged = logged;
             self.reply(frame, effects);
         }
-        self.record_locations(place, &values);
+        self.record_locations(location, &values);
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl Committer {
         let part = sources.active.read();
         let changes = part.changes.get(before..).unwrap_or_default();
         self.shared.meters.applied(incoming.commands, &effects, changes, took);
-        self.shared.sequencer.note_applied(incoming.header, &self.state, changes);
+        self.shared.sequencer.on_applied(incoming.header, &self.state, changes);
         Ok((effects, Turnover::of(changes)))
     }
 
@@ -142,7 +142,7 @@ impl Committer {
                 head.clock_correction.clone_from(&effects.clock);
             }
             head.tallies.learn(turnover);
-            head.disk.note_log_size(log_bytes);
+            head.disk.record_log_size(log_bytes);
             self.shared.publish_access(&self.state);
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
@@ -160,7 +160,7 @@ impl Committer {
         space::cover_large_frame(&self.shared);
         frame.times.applied = self.shared.clock.monotonic();
         let calls = frame.commands.iter().filter_map(|queued| Some(queued.called.as_ref()?.at));
-        self.shared.slow_writes.note(frame.times, calls);
+        self.shared.slow_writes.record(frame.times, calls);
 
         let mut unread = effects.unread.into_iter().peekable();
         for (number, (queued, outcome)) in frame.commands.into_iter().zip(effects.outcomes).enumerate() {

@@ -15,9 +15,9 @@ use crate::log::frame::{FrameBuffer, FrameHeader, MAX_FRAME_LEN};
 use crate::log::{AppendError, Log, READ_BYTES};
 
 /// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
-const ATTEMPTS: usize = 20;
+const APPEND_ATTEMPTS_MAX: usize = 20;
 /// How long to wait for room in the log for a frame that may be in it already.
-const AGAIN: Duration = Duration::from_millis(10);
+const APPEND_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl Committer {
     /// Appends the window's frame and applies it, after any earlier unapplied frames in the log.
@@ -28,17 +28,17 @@ impl Committer {
         commands: &[Command],
         values: FrameValues,
     ) -> Result<(), Error> {
-        let mut begun = false;
+        let mut may_be_logged = false;
         failpoint!(Append, |_| self.refuse_frame(commands, &Error::NoSpace));
-        for _ in 0..ATTEMPTS {
+        for _ in 0..APPEND_ATTEMPTS_MAX {
             let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
             match append(self.log.as_mut(), frame, self.state.applied.digest) {
                 Ok(position) if position == self.state.applied.position.next() => {
                     let digest = self.state.applied.digest.chain(frame.bytes());
                     let len = self.log.frame_bytes(frame.len());
                     let incoming = Incoming { header, position, digest, commands, len };
-                    let place = self.value_limits.lasting(self.log.last_appended());
-                    self.take_effect(&incoming, values, place)?;
+                    let location = self.value_limits.lasting(self.log.last_appended());
+                    self.take_effect(&incoming, values, location)?;
                     return self.check_effect(position);
                 }
                 Ok(position) => {
@@ -46,18 +46,18 @@ impl Committer {
                     return self.check_effect(position);
                 }
                 Err(AppendError::Unknown) => {
-                    begun = true;
+                    may_be_logged = true;
                     self.catch_up()?;
                 }
                 // Never refuse a frame that may be in the log: it could reappear with the same number as the next
                 // frame.
-                Err(AppendError::Full) if begun => {
-                    std::thread::sleep(AGAIN);
+                Err(AppendError::Full) if may_be_logged => {
+                    std::thread::sleep(APPEND_RETRY_DELAY);
                     self.catch_up()?;
                 }
                 Err(AppendError::Full) if self.replace_cut_log()? => {}
                 Err(AppendError::Full) => return self.refuse_frame(commands, &Error::NoSpace),
-                Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
+                Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !may_be_logged => {
                     return self.refuse_frame(commands, &Error::RequestTooLarge { size, limit });
                 }
                 Err(AppendError::TooLarge { size, limit }) => {
@@ -84,7 +84,7 @@ impl Committer {
     /// Fails the frame of which nothing is in the log. The keyspace goes on.
     #[expect(clippy::unnecessary_wraps, reason = "it ends `append`")]
     fn refuse_frame(&mut self, commands: &[Command], error: &Error) -> Result<(), Error> {
-        let frame = self.planner.note_refused();
+        let frame = self.planner.on_refused();
         self.shared.lease_clock.put_back(&frame.expiries, error);
 
         // The frame has only placeholders, and a refusal counts by the kind of its command.

@@ -29,7 +29,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
 use crate::apply::State;
-use crate::engine::commit::planner::{Awaited, FrameOrigin, Planner, Step, Wait};
+use crate::engine::commit::planner::{Action, Awaited, FrameOrigin, Planner, Wait};
 use crate::engine::commit::store_view::StoreView;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::corruption;
@@ -91,20 +91,20 @@ impl Committer {
     fn serve(&mut self) -> Result<(), Error> {
         loop {
             self.pace_flush();
-            match self.next_step()? {
-                Step::Commit(frame) => self.commit(frame)?,
-                Step::Propose(proposal) => self.propose(proposal),
-                Step::Follow => self.follow()?,
-                Step::Flush => self.freeze(),
-                Step::Rest => self.rest(),
-                Step::Trim => while self.trim()? {},
-                Step::Wait(wait) => self.wait(wait)?,
-                Step::Stop(end) => return self.stop(end),
+            match self.next_action()? {
+                Action::Commit(frame) => self.commit(frame)?,
+                Action::Propose(proposal) => self.propose(proposal),
+                Action::Follow => self.follow()?,
+                Action::Flush => self.freeze(),
+                Action::Rest => self.rest(),
+                Action::Trim => while self.trim()? {},
+                Action::Wait(wait) => self.wait(wait)?,
+                Action::Stop(end) => return self.stop(end),
             }
         }
     }
 
-    fn next_step(&mut self) -> Result<Step, Error> {
+    fn next_action(&mut self) -> Result<Action, Error> {
         self.planner.next(&StoreView {
             shared: &self.shared,
             state: &self.state,

@@ -61,9 +61,9 @@ impl Committer {
     /// Tells the server whether committed frames wait for room. It answers no renewal meanwhile, so no lease may age.
     pub(super) fn report_space(&self) {
         let Some(agreement) = self.shared.sequencer.agreement() else { return };
-        let lacked_room = agreement.lacks_space.swap(self.planner.lacks_space(), Ordering::Relaxed);
+        let lacked_space = agreement.lacks_space.swap(self.planner.lacks_space(), Ordering::Relaxed);
 
-        if lacked_room && self.planner.window.frames().all(|frame| frame.expiries.is_empty()) {
+        if lacked_space && self.planner.window.frames().all(|frame| frame.expiries.is_empty()) {
             self.shared.lease_clock.renew_all(self.shared.clock.monotonic());
         }
     }

@@ -54,7 +54,7 @@ impl StoreView<'_> {
 }
 
 impl Store for StoreView<'_> {
-    fn look(&self) -> StoreState {
+    fn status(&self) -> StoreState {
         let shared = self.shared;
         let peers = shared.sequencer.agreement().map(|agreement| PeerState {
             way: WayToLeader {
@@ -112,13 +112,13 @@ impl Store for StoreView<'_> {
         self.shared.published().admit_deletion()
     }
 
-    fn note_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error> {
-        self.shared.published().disk.note_refused(refused_bytes);
+    fn record_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error> {
+        self.shared.published().disk.on_refused(refused_bytes);
         shortage.map_or(Ok(()), |shortage| space::stop_puts(self.shared, shortage))
     }
 
     fn ask_for_space(&self, request: SpaceRequest) {
-        let is_news = self.shared.published().disk.note_parked(request);
+        let is_news = self.shared.published().disk.record_parked(request);
         if is_news {
             self.shared.wake_maintenance();
         }
@@ -145,7 +145,7 @@ impl Store for StoreView<'_> {
     }
 
     fn deletion_budget(&self, commands: &mut dyn Iterator<Item = &Command>) -> DeletionBudget {
-        space::look_before_deleting(self.shared);
+        space::measure_before_deleting(self.shared);
         let bytes_max = self.deletion_bytes_max();
 
         let free = bytes_max.saturating_sub(self.bounds.excess(self.sources().recent_weight()));

@@ -42,8 +42,8 @@ impl ValueLimits {
     }
 
     /// The place of a frame, if its values may stay there.
-    pub(super) fn lasting(self, place: Option<FramePlace>) -> Option<FramePlace> {
-        place.filter(|place| place.write_len >= self.write_min)
+    pub(super) fn lasting(self, location: Option<FramePlace>) -> Option<FramePlace> {
+        location.filter(|location| location.write_len >= self.write_min)
     }
 
     /// Writes the commands into an empty frame. Returns the values that may stay in it.

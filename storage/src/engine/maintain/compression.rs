@@ -11,9 +11,9 @@ pub(super) fn store_setting(shared: &Shared) -> Result<(), Error> {
         base.reserve_sweep(1)?;
         base.set_compression(is_on)?;
     }
-    let snapshot = base.reader()?;
+    let reader = base.reader()?;
     shared.publish_base(|head| {
-        head.take_base(snapshot, &base);
+        head.set_base_reader(reader, &base);
         // The other setting may have been asked for meanwhile.
         head.compression_asked.take_if(|asked| *asked == is_on);
     });

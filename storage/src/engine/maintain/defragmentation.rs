@@ -1,4 +1,4 @@
-//! Starts, steps and ends a rewrite (`defrag`) of base on the maintenance thread; `base/copy/rewrite.rs` copies.
+//! Starts, steps and ends a rewrite (`defrag`) of base on the maintenance thread; `base/copy/defragmentation.rs` copies.
 //!
 //! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
 //! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under
@@ -25,10 +25,10 @@ use crate::engine::shared::{Published, Shared};
 use crate::locks::lock;
 
 /// The rows to copy per flushed change. More than one, so that the copy catches up.
-const ROWS_OWED: u64 = 2;
+const ROWS_PER_CHANGE: u64 = 2;
 
 /// How often to look whether the last reader of the old base has gone.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const OLD_READERS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The maintenance thread's rewrite state.
 #[derive(Debug, Default)]
@@ -45,10 +45,10 @@ pub(crate) struct DefragmentationRun {
 
 #[derive(Debug)]
 struct Running {
-    rewrite: Defragmentation,
+    defragmentation: Defragmentation,
     bytes_before: u64,
     begun: Duration,
-    owed: u64,
+    rows_behind: u64,
 }
 
 impl DefragmentationRun {
@@ -71,13 +71,13 @@ impl DefragmentationRun {
     }
 
     /// Takes a new measurement. The one before a failure may not have shown the shortage yet.
-    pub(crate) fn note_space(&mut self, shared: &Shared) {
+    pub(crate) fn record_space(&mut self, shared: &Shared) {
         self.failed_with = self.failed_with.map(|spare| spare.min(spare_bytes(&shared.published())));
     }
 
     /// The disk bytes of the copy and of the replaced base.
     pub(crate) fn bytes(&self) -> u64 {
-        let copy = self.running.as_ref().map_or(0, |running| running.rewrite.size_bytes());
+        let copy = self.running.as_ref().map_or(0, |running| running.defragmentation.size_bytes());
         copy + self.old.as_ref().map_or(0, |old| old.size_bytes())
     }
 
@@ -87,7 +87,7 @@ impl DefragmentationRun {
 
     /// True if a rewrite step must run before the next flush.
     pub(crate) fn comes_first(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| running.owed > 0)
+        self.running.as_ref().is_some_and(|running| running.rows_behind > 0)
     }
 
     /// Whether a flush drops unreadable versions. They are kept during a rewrite.
@@ -98,12 +98,12 @@ impl DefragmentationRun {
     /// Adds the rows that the copy owes for a flush of `changes` changes.
     pub(crate) fn flushed(&mut self, changes: usize) {
         if let Some(running) = &mut self.running {
-            running.owed += ROWS_OWED * changes as u64;
+            running.rows_behind += ROWS_PER_CHANGE * changes as u64;
         }
     }
 
     /// Remembers the size that a waiting request will report as the old one.
-    pub(crate) fn note_size(&mut self, shared: &Shared) {
+    pub(crate) fn record_size(&mut self, shared: &Shared) {
         let bytes = self.bytes_asked.unwrap_or_else(|| shared.base().size_bytes());
         self.bytes_asked = (!shared.defragmentations.is_empty()).then_some(bytes);
     }
@@ -113,8 +113,9 @@ impl DefragmentationRun {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
         match obstacle.map_or_else(|| Defragmentation::begin(&base), |error| Err(base.shrink_error(error))) {
-            Ok(rewrite) => {
-                self.running = Some(Running { rewrite, bytes_before, begun: shared.clock.monotonic(), owed: 0 });
+            Ok(defragmentation) => {
+                self.running =
+                    Some(Running { defragmentation, bytes_before, begun: shared.clock.monotonic(), rows_behind: 0 });
             }
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
@@ -127,9 +128,9 @@ impl DefragmentationRun {
     pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
         let begun = shared.clock.monotonic();
         let Some(running) = &mut self.running else { return Ok(()) };
-        match running.rewrite.step() {
-            Ok(DefragmentationStep::Went(rows)) => running.owed = running.owed.saturating_sub(rows),
-            Ok(DefragmentationStep::CaughtUp) => return self.take_over(shared),
+        match running.defragmentation.step() {
+            Ok(DefragmentationStep::Went(rows)) => running.rows_behind = running.rows_behind.saturating_sub(rows),
+            Ok(DefragmentationStep::CaughtUp) => return self.switch_to_copy(shared),
             Err(error) => self.abandon(shared, error),
         }
         if !self.comes_first() {
@@ -141,7 +142,7 @@ impl DefragmentationRun {
     /// Abandons the running copy, if any, and replies to its requests with `error`.
     pub(crate) fn abandon(&mut self, shared: &Shared, error: Error) {
         if let Some(running) = self.running.take() {
-            running.rewrite.abandon();
+            running.defragmentation.abandon();
             self.failed_with = Some(spare_bytes(&shared.published()));
             shared.defragmentations.answer_all(&Err(error));
         }
@@ -149,15 +150,15 @@ impl DefragmentationRun {
 
     /// Replaces base with the copy, first on disk, then for readers. No flush runs in between, so both files hold the
     /// same data.
-    fn take_over(&mut self, shared: &Shared) -> Result<(), Error> {
-        let Some(Running { rewrite, bytes_before, begun, .. }) = self.running.take() else { return Ok(()) };
+    fn switch_to_copy(&mut self, shared: &Shared) -> Result<(), Error> {
+        let Some(Running { defragmentation, bytes_before, begun, .. }) = self.running.take() else { return Ok(()) };
         let old = shared.base();
-        let taken = rewrite.finish().map(|mut copy| {
-            let snapshot = copy.reader()?;
+        let taken = defragmentation.finish().map(|mut copy| {
+            let reader = copy.reader()?;
             old.value_files().open_files().replace_database(|| copy.take_name_of(&old))?;
             failpoint!(Replace, Err);
             let bytes_after = copy.size_bytes();
-            shared.replace_base(copy, snapshot);
+            shared.replace_base(copy, reader);
             Ok(Shrunk { bytes_before, bytes_after })
         });
         match taken {
@@ -183,7 +184,7 @@ impl DefragmentationRun {
     /// if no old base remains.
     pub(crate) fn let_go(&mut self, shared: &Shared) -> bool {
         if self.old.as_ref().is_some_and(|old| !old.is_unused()) {
-            shared.rest(LOOK_AGAIN);
+            shared.rest(OLD_READERS_INTERVAL);
             return false;
         }
         self.old = None;
@@ -196,7 +197,7 @@ impl DefragmentationRun {
         let needed = base.space_to_defragment();
         let free = base.free_bytes().unwrap_or_default();
         if let Some(running) = self.running.take() {
-            running.rewrite.abandon();
+            running.defragmentation.abandon();
         }
         shared.defragmentations.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
     }

@@ -40,11 +40,11 @@ const RETRY_SOON: Duration = Duration::from_millis(50);
 /// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
 pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
     Pacer::enter_background();
-    let rewrite = DefragmentationRun::default();
+    let defragmentation = DefragmentationRun::default();
     let rows = *sweep_rows.start();
     let mut thread = Maintenance {
         shared,
-        rewrite,
+        defragmentation,
         scrub,
         sweep_rows,
         rows,
@@ -56,12 +56,12 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
     if let Err(error) = thread.serve(ended) {
         corruption::end_maintenance_after(shared, error);
     }
-    thread.rewrite.abandon(shared, Error::Stopped);
+    thread.defragmentation.abandon(shared, Error::Stopped);
 }
 
 struct Maintenance<'a> {
     shared: &'a Shared,
-    rewrite: DefragmentationRun,
+    defragmentation: DefragmentationRun,
     relocate: RelocationFailures,
     backlog: Backlog,
     scrub: ScrubRun,
@@ -80,24 +80,24 @@ impl Maintenance<'_> {
         loop {
             let has_turn = self.await_turn(ended);
             let next = self.choose(ended)?;
-            let chunk = next.as_ref().and_then(Next::chunk);
-            let ends_turn = has_turn && (next.is_none() || chunk.is_some());
+            let turn_name = next.as_ref().and_then(Next::turn_name);
+            let ends_turn = has_turn && (next.is_none() || turn_name.is_some());
 
             let done = match next {
                 Some(Next::End) => return Ok(()),
-                Some(_) if chunk.is_some() && !has_turn => continue,
+                Some(_) if turn_name.is_some() && !has_turn => continue,
                 Some(next) => self.work(next),
-                None => self.look_around(),
+                None => self.recheck_space(),
             };
             match done {
                 Ok(()) => {}
-                Err(Error::NoSpace) => self.wait_for_room()?,
+                Err(Error::NoSpace) => self.wait_for_space()?,
                 Err(error) => return Err(error),
             }
 
             self.free_parts();
             if ends_turn {
-                self.shared.test_turns.done(chunk);
+                self.shared.test_turns.done(turn_name);
             }
         }
     }
@@ -113,21 +113,21 @@ impl Maintenance<'_> {
 
     /// Removes the files that have no readers left, and waits a while for the next task.
     fn choose(&mut self, ended: &dyn Fn() -> bool) -> Result<Option<Next>, Error> {
-        self.scrub.look_at_file(self.shared)?;
+        self.scrub.check_file(self.shared)?;
         if self.shared.queue.is_ending() {
-            self.rewrite.abandon(self.shared, Error::Stopped);
+            self.defragmentation.abandon(self.shared, Error::Stopped);
         }
         self.end_pins();
-        self.rewrite.note_space(self.shared);
-        let let_go = self.rewrite.let_go(self.shared);
-        if let_go && self.shared.published().disk.sizes().beside_bytes > self.rewrite.bytes() {
+        self.defragmentation.record_space(self.shared);
+        let old_base_is_gone = self.defragmentation.let_go(self.shared);
+        if old_base_is_gone && self.shared.published().disk.sizes().beside_bytes > self.defragmentation.bytes() {
             // The old base's space is free now. Refill the ballast before other programs take it.
             self.update_space()?;
         }
         self.remove_value_files()?;
 
-        let timeout = self.shared.test_turns.sleep_time(self.patience());
-        let next = self.shared.wait_for_base_at_most(timeout, |head| self.next(head, let_go, ended));
+        let timeout = self.shared.test_turns.sleep_time(self.idle_timeout());
+        let next = self.shared.wait_for_base_at_most(timeout, |head| self.next(head, old_base_is_gone, ended));
         Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
         Pacer::set_brisk(
             !self.shared.defragmentations.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0,
@@ -135,12 +135,12 @@ impl Maintenance<'_> {
         Ok(next)
     }
 
-    fn next(&self, head: &Published, let_go: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
+    fn next(&self, head: &Published, old_base_is_gone: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
         let due = DueWork {
             has_ended: ended() || self.shared.failure().is_some(),
             flush: head.sources.frozen.is_some() && (!self.stuck || head.has_unmeasured_space()),
-            urgent_rewrite: self.rewrite.comes_first(),
-            rewrite: self.rewrite.is_running(),
+            urgent_defragmentation: self.defragmentation.comes_first(),
+            defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.scrubs.is_empty(),
             policy: head.retention.policy_waits(),
             compression: head.compression_asked.is_some(),
@@ -151,13 +151,13 @@ impl Maintenance<'_> {
         };
 
         next_task::choose(due, || {
-            let is_asked = let_go && self.rewrite.is_due(self.shared, head);
-            let begins = is_asked || (let_go && self.rewrite.saves_space(head, self.stuck));
+            let is_asked = old_base_is_gone && self.defragmentation.is_due(self.shared, head);
+            let begins = is_asked || (old_base_is_gone && self.defragmentation.saves_space(head, self.stuck));
             IdleWork {
                 relocate: self.relocate.next(self.shared, head, begins),
                 recode: is_asked && self.backlog.is_due(head),
-                new_rewrite: begins,
-                has_replaced_base: !let_go,
+                new_defragmentation: begins,
+                has_replaced_base: !old_base_is_gone,
             }
         })
     }
@@ -167,19 +167,19 @@ impl Maintenance<'_> {
         match next {
             Next::Flush => {
                 let part = self.shared.published().sources.frozen.clone().expect("only this thread takes it away");
-                let held = self.shared.published().retention.is_pinned();
-                let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
-                let defragmentations = self.rewrite.is_running() || !self.shared.defragmentations.is_empty();
+                let is_pinned = self.shared.published().retention.is_pinned();
+                let garbage = if is_pinned { Garbage::Keep } else { self.defragmentation.garbage() };
+                let defragmentations = self.defragmentation.is_running() || !self.shared.defragmentations.is_empty();
                 let leaves = !defragmentations && value_files::may_leave_values(self.shared, &self.shared.published());
                 let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
-                let flushed = if self.flushes_in_pieces(&part)? {
+                let flushed = if self.needs_partial_flush(&part)? {
                     partial_flush::flush_oldest(self.shared, &part)
                 } else {
                     flush_part(self.shared, &part, garbage, values)
                 };
                 self.stuck = flushed == Err(Error::NoSpace);
                 flushed?;
-                self.rewrite.flushed(part.read().changes.len());
+                self.defragmentation.flushed(part.read().changes.len());
                 self.flushed_parts.push(part);
             }
             Next::Sweep(compacted) => {
@@ -192,34 +192,34 @@ impl Maintenance<'_> {
             Next::Compression => compression::store_setting(self.shared)?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
             Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
-            Next::Begin => {
+            Next::BeginDefragmentation => {
                 let obstacle = self.backlog.take_obstacle(&self.shared.published());
-                self.rewrite.begin(self.shared, obstacle);
+                self.defragmentation.begin(self.shared, obstacle);
             }
             Next::Defragmentation => {
-                self.rewrite.step(self.shared)?;
-                self.stuck &= self.rewrite.is_running();
+                self.defragmentation.step(self.shared)?;
+                self.stuck &= self.defragmentation.is_running();
             }
             Next::Scrub => return self.scrub.step(self.shared),
-            Next::LookAgain | Next::End => return Ok(()),
+            Next::CheckOldReaders | Next::End => return Ok(()),
         }
         self.update_space()
     }
 
     /// True if the part may not fit at once. A rewrite that frees space comes first: the pieces could take its room.
-    fn flushes_in_pieces(&self, part: &Part) -> Result<bool, Error> {
-        if self.rewrite.is_running() || !partial_flush::is_needed(self.shared, part)? {
+    fn needs_partial_flush(&self, part: &Part) -> Result<bool, Error> {
+        if self.defragmentation.is_running() || !partial_flush::is_needed(self.shared, part)? {
             return Ok(false);
         }
 
         self.update_space()?;
-        Ok(!self.rewrite.saves_space(&self.shared.published(), true))
+        Ok(!self.defragmentation.saves_space(&self.shared.published(), true))
     }
 
     /// Carries or recodes one step, then rests. `step` tells whether base has changed.
     fn step_in_place(&mut self, step: impl FnOnce(&mut Self) -> Result<bool, Error>) -> Result<(), Error> {
         let begun = self.shared.clock.monotonic();
-        self.rewrite.note_size(self.shared);
+        self.defragmentation.record_size(self.shared);
         if step(self)? {
             publish(self.shared, |_| {})?;
             self.stuck = false;
@@ -236,7 +236,7 @@ impl Maintenance<'_> {
     }
 
     /// How long to wait for a task before the next look at the free space.
-    fn patience(&self) -> Duration {
+    fn idle_timeout(&self) -> Duration {
         let head = self.shared.published();
         if head.disk.awaits_useful_space() || head.disk.waits().parked_bytes > 0 { RETRY_SOON } else { RETRY }
     }
@@ -252,26 +252,26 @@ impl Maintenance<'_> {
     }
 
     /// Rechecks free space after an idle period.
-    fn look_around(&mut self) -> Result<(), Error> {
+    fn recheck_space(&mut self) -> Result<(), Error> {
         self.stuck = false;
         self.update_space()
     }
 
     fn update_space(&self) -> Result<(), Error> {
-        space::update(self.shared, self.rewrite.bytes())
+        space::update(self.shared, self.defragmentation.bytes())
     }
 
     /// Handles a full disk. Abandons a running rewrite, since its copy may hold the missing space. A sweep, a later
     /// rewrite or another program may then free more.
-    fn wait_for_room(&mut self) -> Result<(), Error> {
+    fn wait_for_space(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.update_space()?;
-        if self.stuck && self.rewrite.saves_space(&shared.published(), true) {
+        if self.stuck && self.defragmentation.saves_space(&shared.published(), true) {
             // Writes wait for that rewrite as for a slow flush.
             return Ok(());
         }
 
-        self.rewrite.abandon_for_space(shared);
+        self.defragmentation.abandon_for_space(shared);
         shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
         shared.queue.poke();
         self.update_space()?;
@@ -332,9 +332,9 @@ fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) ->
 
 fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Error> {
     let base = shared.base();
-    let snapshot = base.reader()?;
+    let reader = base.reader()?;
     shared.publish_base(|head| {
-        head.take_base(snapshot, &base);
+        head.set_base_reader(reader, &base);
         head.disk.note(DiskEvent::Committed);
         and(head);
     });

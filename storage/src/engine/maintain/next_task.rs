@@ -19,13 +19,13 @@ pub(super) enum Next {
     /// Carry values out of this segment.
     Relocate(Position),
     /// Begin to rewrite base.
-    Begin,
+    BeginDefragmentation,
     /// A step of the running rewrite.
     Defragmentation,
     /// A step of a scrub.
     Scrub,
     /// Check whether the replaced base still has readers.
-    LookAgain,
+    CheckOldReaders,
     End,
 }
 
@@ -36,8 +36,8 @@ pub(super) struct DueWork {
     /// A part is frozen, and may fit.
     pub(super) flush: bool,
     /// The running rewrite has fallen behind the flushes.
-    pub(super) urgent_rewrite: bool,
-    pub(super) rewrite: bool,
+    pub(super) urgent_defragmentation: bool,
+    pub(super) defragmentation: bool,
     pub(super) scrub: bool,
     pub(super) policy: bool,
     pub(super) compression: bool,
@@ -53,7 +53,7 @@ pub(super) struct DueWork {
 pub(super) struct IdleWork {
     pub(super) relocate: Option<Position>,
     pub(super) recode: bool,
-    pub(super) new_rewrite: bool,
+    pub(super) new_defragmentation: bool,
     pub(super) has_replaced_base: bool,
 }
 
@@ -61,21 +61,21 @@ pub(super) struct IdleWork {
 pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Next> {
     Some(match due {
         DueWork { has_ended: true, .. } => Next::End,
-        DueWork { urgent_rewrite: true, .. } => Next::Defragmentation,
+        DueWork { urgent_defragmentation: true, .. } => Next::Defragmentation,
         DueWork { flush: true, .. } => Next::Flush,
         DueWork { scrub: true, .. } => Next::Scrub,
         DueWork { policy: true, is_commit_blocked: false, .. } => Next::Retention,
         DueWork { compression: true, is_commit_blocked: false, .. } => Next::Compression,
         DueWork { measurement: true, .. } => Next::Measure,
-        DueWork { rewrite: true, .. } => Next::Defragmentation,
+        DueWork { defragmentation: true, .. } => Next::Defragmentation,
         DueWork { sweep: Some(compacted), .. } => Next::Sweep(compacted),
         DueWork { policy: true, .. } | DueWork { oldest_retained: true, .. } => Next::Retention,
         DueWork { compression: true, .. } => Next::Compression,
         _ => match idle() {
             IdleWork { relocate: Some(segment), .. } => Next::Relocate(segment),
             IdleWork { recode: true, .. } => Next::Recode,
-            IdleWork { new_rewrite: true, .. } => Next::Begin,
-            IdleWork { has_replaced_base: true, .. } => Next::LookAgain,
+            IdleWork { new_defragmentation: true, .. } => Next::BeginDefragmentation,
+            IdleWork { has_replaced_base: true, .. } => Next::CheckOldReaders,
             _ => return None,
         },
     })
@@ -83,7 +83,7 @@ pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Ne
 
 impl Next {
     /// The task's name for `TestTurns`; `None` if the task needs no turn.
-    pub(super) fn chunk(&self) -> Option<&'static str> {
+    pub(super) fn turn_name(&self) -> Option<&'static str> {
         match self {
             Next::Flush => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
@@ -92,8 +92,8 @@ impl Next {
             Next::Recode => Some("recode"),
             Next::Measure => Some("measure"),
             Next::Relocate(_) => Some("carry"),
-            Next::Begin | Next::Defragmentation => Some("rewrite"),
-            Next::Scrub | Next::LookAgain | Next::End => None,
+            Next::BeginDefragmentation | Next::Defragmentation => Some("rewrite"),
+            Next::Scrub | Next::CheckOldReaders | Next::End => None,
         }
     }
 }
@@ -120,15 +120,15 @@ mod tests {
             ("floor carry", Some(Next::Retention)),
             ("carry recode begin", Some(Next::Relocate(Position(3)))),
             ("recode begin", Some(Next::Recode)),
-            ("begin", Some(Next::Begin)),
-            ("replaced", Some(Next::LookAgain)),
+            ("begin", Some(Next::BeginDefragmentation)),
+            ("replaced", Some(Next::CheckOldReaders)),
         ] {
             let has = |fact| facts.split(' ').any(|word| word == fact);
             let due = DueWork {
                 has_ended: has("end"),
                 flush: has("flush"),
-                urgent_rewrite: has("urgent"),
-                rewrite: has("rewrite"),
+                urgent_defragmentation: has("urgent"),
+                defragmentation: has("rewrite"),
                 scrub: has("scrub"),
                 policy: has("policy"),
                 compression: has("compression"),
@@ -140,7 +140,7 @@ mod tests {
             let idle = || IdleWork {
                 relocate: has("carry").then_some(Position(3)),
                 recode: has("recode"),
-                new_rewrite: has("begin"),
+                new_defragmentation: has("begin"),
                 has_replaced_base: has("replaced"),
             };
             assert_eq!(choose(due, idle), expected, "{facts}");

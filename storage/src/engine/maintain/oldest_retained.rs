@@ -35,7 +35,7 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     if counted.upto.is_some() {
         store_count(shared)?;
     }
-    shared.publish_base(|head| head.retention.note_counted(counted));
+    shared.publish_base(|head| head.retention.record_count(counted));
     if shared.published().retention.count_is_due() {
         // Without a stored count, the whole history is counted.
         rest_after_step(shared, now);
@@ -53,7 +53,7 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
         PolicyChange::KeepNothing | PolicyChange::Unchanged => None,
     };
     store(shared, old, kept.as_ref())?;
-    shared.publish_base(|head| head.retention.note_stored(change));
+    shared.publish_base(|head| head.retention.record_stored(change));
     Ok(())
 }
 
@@ -70,7 +70,7 @@ fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     let mut kept = old.clone();
     kept.raise_oldest_retained(aged.unwrap_or(old.oldest_retained).min(view.compacted));
     store(shared, Some(old), Some(&kept))?;
-    shared.publish_base(|head| head.retention.note_aged(view.compacted, now));
+    shared.publish_base(|head| head.retention.record_aged(view.compacted, now));
     Ok(())
 }
 
@@ -92,16 +92,16 @@ fn store_count(shared: &Shared) -> Result<(), Error> {
 /// Drops the oldest versions of the busiest range, and records the loss.
 fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     let head = shared.published();
-    let snapshot = head.sources.base.clone();
+    let reader = head.sources.base.clone();
     let upto = head.retention.countable();
     drop(head);
-    let Some(kept) = snapshot.kept() else { return Ok(()) };
+    let Some(kept) = reader.kept() else { return Ok(()) };
 
     let tally = shared.base().tally();
     let before = tally.bytes();
     let (range, step_bytes) = tally.busiest(demand, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
-    let (target, _) = snapshot.oldest_retained_freeing(step_bytes, &range, demand.versions, begins, upto)?;
+    let (target, _) = reader.oldest_retained_freeing(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
         let mut raised = kept.clone();
         raised.raise_oldest_retained(target);
@@ -109,7 +109,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
         target
     } else {
         // It would keep each commit from reusing the pages of the one before.
-        drop(snapshot);
+        drop(reader);
         widen_gap(shared, &range, demand.versions, target)?
     };
 
@@ -122,7 +122,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     }
 
     // The count ends the wait for the sweep, so the loss is on record first.
-    shared.publish_base(|head| head.retention.note_counted(counted));
+    shared.publish_base(|head| head.retention.record_count(counted));
     Ok(())
 }
 
@@ -165,9 +165,9 @@ fn store(shared: &Shared, old: Option<&KeptHistory>, kept: Option<&KeptHistory>)
 }
 
 fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
-    let snapshot = base.reader()?;
+    let reader = base.reader()?;
     shared.publish_base(|head| {
-        head.take_base(snapshot, base);
+        head.set_base_reader(reader, base);
         if head.sources.frozen.is_none() {
             head.disk.note(DiskEvent::Committed);
         }

@@ -39,7 +39,7 @@ impl ScrubRun {
 
     /// Errors: `Corrupt` if a single node's database file takes no more commits. A member goes on until its next
     /// commit, so that the leader can choose when it steps out for a snapshot.
-    pub(crate) fn look_at_file(&mut self, shared: &Shared) -> Result<(), Error> {
+    pub(crate) fn check_file(&mut self, shared: &Shared) -> Result<(), Error> {
         let base = shared.base();
         let now = shared.clock.monotonic();
         let is_due = now >= self.looked + LOOK_INTERVAL;
@@ -95,8 +95,9 @@ impl ScrubRun {
 /// Adds the damaged positions to the error, and whether base already holds them.
 fn explained(damage: LogCorruption, flushed: Position, has_value_files: bool) -> Error {
     let LogCorruption { from, upto, error } = damage;
-    let held = if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
-    let means = if upto <= flushed { held } else { "it is brought to base from memory" };
+    let in_base =
+        if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
+    let means = if upto <= flushed { in_base } else { "it is brought to base from memory" };
     match error {
         Error::Corrupt { place, reason } => {
             Error::Corrupt { place, reason: format!("{reason} (positions {from} to {upto}: {means})") }

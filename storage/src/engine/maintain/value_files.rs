@@ -29,13 +29,13 @@ pub(super) struct RelocationFailures {
 
 impl RelocationFailures {
     /// The segment to carry next.
-    pub(super) fn next(&self, shared: &Shared, head: &Published, rewrite_begins: bool) -> Option<Position> {
+    pub(super) fn next(&self, shared: &Shared, head: &Published, defragmentation_begins: bool) -> Option<Position> {
         let all = match spare_copies(head) {
             Some(0) => true,
-            Some(_) if rewrite_begins => return None,
+            Some(_) if defragmentation_begins => return None,
             Some(_) => false,
             // With so little room, only steps that free space are taken, or that a rewrite may depend on.
-            None => rewrite_begins,
+            None => defragmentation_begins,
         };
         let may_try = |segment| self.attempts.get(&segment).is_none_or(|at| *at + RETRY <= shared.clock.monotonic());
         let files = head.sources.base.used_files();

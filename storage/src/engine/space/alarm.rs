@@ -59,14 +59,14 @@ pub(super) fn review(shared: &Shared) -> Result<(), Error> {
     if shared.sequencer.is_shared() {
         review_own_volume(shared);
     }
-    if quorum_lacks_room(shared) {
+    if quorum_lacks_space(shared) {
         raise(shared)?;
     }
     review_alarm(shared)
 }
 
 /// True if this member's volume is short, and the others are no quorum without it.
-fn quorum_lacks_room(shared: &Shared) -> bool {
+fn quorum_lacks_space(shared: &Shared) -> bool {
     let is_needed =
         shared.sequencer.agreement().is_some_and(|agreement| agreement.is_volume_needed.load(Ordering::Relaxed));
     is_needed && shared.published().disk.has(DiskCondition::VolumeShort)
@@ -77,7 +77,7 @@ fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
     let used_bytes = head.used_bytes();
     let revision = head.revision;
-    head.disk.note_use(used_bytes, revision);
+    head.disk.record_use(used_bytes, revision);
 
     let is_short = if head.disk.has(DiskCondition::VolumeShort) && !head.has_space_offer() {
         head.disk.is_commit_blocked() || head.used_bytes() + head.disk.resume_margin() > head.disk.limit_of_volume()
@@ -98,10 +98,10 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
     let wanted = head.used_bytes() + head.disk.resume_margin();
     // A member whose own volume is short must not stop the others for that.
     let fits_volume = shared.sequencer.is_shared() || (!disk.is_commit_blocked() && wanted <= disk.limit_of_volume());
-    let has_room = fits_volume && (wanted <= disk.quota() || !disk.may_raise_for_quota());
+    let has_space = fits_volume && (wanted <= disk.quota() || !disk.may_raise_for_quota());
     drop(head);
 
-    if has_room && !quorum_lacks_room(shared) {
+    if has_space && !quorum_lacks_space(shared) {
         // If the queue is full, a later review retries.
         drop(shared.queue.push(Queued::unanswered(Command::OutOfSpace(shared.volume.member, false))?));
     }

@@ -24,7 +24,7 @@ pub(crate) fn cover_large_frame(shared: &Shared) {
 
 /// Call this before deletions are counted. They take far more space than their requests, so a measurement of half a
 /// second ago is too old. Only the maintenance thread can tell that space has come back.
-pub(crate) fn look_before_deleting(shared: &Shared) {
+pub(crate) fn measure_before_deleting(shared: &Shared) {
     let Ok(volume) = shared.volume.fs.volume(&shared.volume.path) else { return };
     let mut head = shared.published();
     head.disk.note_free_at_most(volume.free);

@@ -80,7 +80,7 @@ impl DiskUse {
             refused_bytes: None,
             reviewed: Revision::default(),
         };
-        disk.note_base(base);
+        disk.record_base(base);
         disk
     }
 
@@ -89,7 +89,7 @@ impl DiskUse {
     }
 
     /// Takes the figures of a commit of base.
-    pub(crate) fn note_base(&mut self, base: &Base) {
+    pub(crate) fn record_base(&mut self, base: &Base) {
         self.sizes.base_bytes = base.size_bytes();
         self.sizes.base_bytes_if_rewritten = base.bytes_if_rewritten();
         self.sizes.in_use = base.in_use_bytes();
@@ -97,22 +97,22 @@ impl DiskUse {
         self.sizes.deleted = base.deleted_bytes();
     }
 
-    pub(crate) fn note_applied(&mut self, state: &State, member: MemberId) {
-        self.note(if state.is_out_of_room(member) { DiskEvent::AlarmRaised } else { DiskEvent::AlarmCleared });
+    pub(crate) fn on_applied(&mut self, state: &State, member: MemberId) {
+        self.note(if state.is_out_of_space(member) { DiskEvent::AlarmRaised } else { DiskEvent::AlarmCleared });
         self.is_fully_compacted = state.applied.compacted == state.applied.revision;
     }
 
-    pub(crate) fn note_log_size(&mut self, bytes: u64) {
+    pub(crate) fn record_log_size(&mut self, bytes: u64) {
         self.sizes.log_bytes = bytes;
     }
 
-    pub(super) fn note_temporary_files(&mut self, bytes: u64) {
+    pub(super) fn record_temporary_files(&mut self, bytes: u64) {
         self.sizes.beside_bytes = bytes;
     }
 
     /// Takes the measurement that meets the requests up to `asked`. Base has not changed during it. If it has failed, the
     /// previous one stays valid.
-    pub(super) fn note_measured(&mut self, asked: u64, volume: Option<Volume>) {
+    pub(super) fn record_measurement(&mut self, asked: u64, volume: Option<Volume>) {
         self.waits.measurements_done = asked;
         let Some(Volume { total, free }) = volume else { return };
 
@@ -134,7 +134,7 @@ impl DiskUse {
     }
 
     /// True if the maintenance thread has new work.
-    pub(crate) fn note_parked(&mut self, request: SpaceRequest) -> bool {
+    pub(crate) fn record_parked(&mut self, request: SpaceRequest) -> bool {
         let waits = &mut self.waits;
         let is_news = waits.parked_bytes != request.bytes || waits.measurements_asked < request.measurement;
         waits.is_deletion_parked = request.has_deletion;
@@ -143,7 +143,7 @@ impl DiskUse {
         is_news
     }
 
-    pub(crate) fn note_refused(&mut self, bytes: u64) {
+    pub(crate) fn on_refused(&mut self, bytes: u64) {
         self.refused_bytes = Some(bytes);
     }
 
@@ -153,7 +153,7 @@ impl DiskUse {
     }
 
     /// True if this withdraws the server's offer.
-    pub(super) fn note_offer(&mut self, is_open: bool) -> bool {
+    pub(super) fn record_offer(&mut self, is_open: bool) -> bool {
         let is_withdrawn = std::mem::replace(&mut self.waits.is_offer_open, is_open) && !is_open;
         if is_withdrawn {
             self.waits.offer_measurement = self.note_measurement_wanted();
@@ -162,7 +162,7 @@ impl DiskUse {
     }
 
     /// A member is overrun if writes have arrived since the last call although no room is left.
-    pub(super) fn note_use(&mut self, used_bytes: u64, revision: Revision) {
+    pub(super) fn record_use(&mut self, used_bytes: u64, revision: Revision) {
         if used_bytes < self.limit().bytes {
             self.note(DiskEvent::BelowLimit);
         } else if revision > self.reviewed {

@@ -29,7 +29,7 @@ use crate::fs::{Ballast, FileSystem, Volume};
 
 pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;
-pub(crate) use ballast_size::{cover_large_frame, look_before_deleting};
+pub(crate) use ballast_size::{cover_large_frame, measure_before_deleting};
 pub(crate) use compactor::{COMPACTOR_KEY, CompactorPasses, is_compactor_put, lift_alarms};
 pub(crate) use disk_state::{DiskCondition, DiskEvent};
 pub(crate) use disk_use::DiskUse;
@@ -62,7 +62,7 @@ impl DataVolume {
 pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
     let asked = shared.published().disk.waits().measurements_asked;
     let volume = shared.volume.fs.volume(&shared.volume.path);
-    shared.published().disk.note_measured(asked, volume.as_ref().ok().copied());
+    shared.published().disk.record_measurement(asked, volume.as_ref().ok().copied());
     volume
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
 /// maintenance tasks and periodically. `beside` is the size of temporary files: a rewrite's copy or the replaced base.
 /// Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
-    shared.published().disk.note_temporary_files(beside);
+    shared.published().disk.record_temporary_files(beside);
     if let Ok(volume) = measure(shared) {
         ballast_size::restore(shared, volume);
     }

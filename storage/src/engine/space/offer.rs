@@ -24,7 +24,7 @@ impl Published {
 pub(crate) fn offer_space(shared: &Shared, is_open: bool) -> bool {
     let mut head = shared.published();
     let disk = &mut head.disk;
-    if disk.note_offer(is_open) {
+    if disk.record_offer(is_open) {
         drop(head);
         shared.wake_maintenance();
         return false;

@@ -18,7 +18,7 @@ impl LocalLog {
         match header_of(fs, &newest)? {
             HeaderSector::Valid(header) => Some(header.format()),
             HeaderSector::Newer(format) => Some(format),
-            HeaderSector::Blank | HeaderSector::Damaged(_) => None,
+            HeaderSector::Blank | HeaderSector::Corrupt(_) => None,
         }
     }
 
@@ -37,7 +37,7 @@ impl LocalLog {
     pub(crate) fn stored_id(fs: &dyn FileSystem, dir: &Path) -> Option<LogId> {
         recover::list(fs, dir).ok()?.into_iter().rev().find_map(|(_, path)| match header_of(fs, &path)? {
             HeaderSector::Valid(header) => Some(header.log),
-            HeaderSector::Newer(_) | HeaderSector::Blank | HeaderSector::Damaged(_) => None,
+            HeaderSector::Newer(_) | HeaderSector::Blank | HeaderSector::Corrupt(_) => None,
         })
     }
 

@@ -8,7 +8,7 @@ use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
 use crate::log::StoredFrame;
 use crate::log::local::read_buffer::ReadBuffer;
-use crate::log::local::recover::place;
+use crate::log::local::recover::file_location;
 use crate::log::local::segment::{FRAMES_AT, Segment};
 
 /// A reader that moves forward through one segment. It holds no lock, so the log may trim and reuse the segment: reads
@@ -65,6 +65,6 @@ impl FrameReader {
     }
 
     fn corruption(&self, reason: String) -> Error {
-        Error::corrupt(place(&self.path, self.offset), reason)
+        Error::corrupt(file_location(&self.path, self.offset), reason)
     }
 }

@@ -38,7 +38,7 @@ impl SegmentGrowth {
         SegmentGrowth { short, longest, log_bytes_max, appended: 0, counted_from: now, busy_until: now + BUSY_WITHIN }
     }
 
-    pub(super) fn note_append(&mut self, bytes: u64, now: Duration) {
+    pub(super) fn record_append(&mut self, bytes: u64, now: Duration) {
         self.appended += bytes;
         if self.appended < self.short / 2 {
             return;
@@ -109,7 +109,7 @@ mod tests {
         let mut growth = growth(64);
         let busy_seconds = |growth: &mut SegmentGrowth, seconds: std::ops::Range<u64>, bytes: u64| {
             let append = |now: &Duration| {
-                growth.note_append(bytes, *now);
+                growth.record_append(bytes, *now);
                 growth.is_busy(*now)
             };
             seconds.map(Duration::from_secs).filter(append).count()

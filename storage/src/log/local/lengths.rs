@@ -112,8 +112,8 @@ impl LocalLog {
 
     /// Deletes the spare files that were made for a load which is over.
     pub(super) fn remove_outgrown_spares(&mut self) -> Result<(), Error> {
-        while let Some(place) = self.spares.iter().position(|spare| self.is_outgrown(spare.len)) {
-            if !self.spares.swap_remove(place).remove_or_keep(&*self.fs, &mut self.spares)? {
+        while let Some(index) = self.spares.iter().position(|spare| self.is_outgrown(spare.len)) {
+            if !self.spares.swap_remove(index).remove_or_keep(&*self.fs, &mut self.spares)? {
                 break;
             }
             self.files.set_grown_len(self.grown_len());
@@ -121,9 +121,9 @@ impl LocalLog {
         Ok(())
     }
 
-    pub(super) fn note_load(&mut self, bytes: u64) {
+    pub(super) fn record_load(&mut self, bytes: u64) {
         let now = self.now();
-        self.growth.iter_mut().for_each(|growth| growth.note_append(bytes, now));
+        self.growth.iter_mut().for_each(|growth| growth.record_append(bytes, now));
     }
 
     /// Puts the next attempt to shorten the log off.

@@ -15,14 +15,14 @@ use crate::log::local::frame_reader::FrameReader;
 use crate::log::local::growth::SegmentGrowth;
 use crate::log::local::open_files::OpenFiles;
 use crate::log::local::read_buffer::ReadBuffer;
-use crate::log::local::recover::{Recovery, place};
+use crate::log::local::recover::{Recovery, file_location};
 use crate::log::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
 use crate::log::local::sectors::{Layout, Use, data_offset};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
-use crate::log::local::skip_damage::{Begin, Behind, Held};
+use crate::log::local::skip_corruption::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
-use crate::log::local::{recover, segment, skip_damage, spares};
+use crate::log::local::{recover, segment, skip_corruption, spares};
 use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
 use crate::recent::rows::ValueLocation;
@@ -101,9 +101,9 @@ impl LocalLog {
         dir: &Path,
         id: LogId,
         segment_bytes: u64,
-        (held, damage): (Held, Error),
+        (held, corruption): (Held, Error),
     ) -> Result<LocalLog, Error> {
-        let Behind { plan, begin, stop } = skip_damage::inspect(&*fs, dir, id, held, damage)?;
+        let Behind { plan, begin, stop } = skip_corruption::inspect(&*fs, dir, id, held, corruption)?;
         stop.map_or(Ok(()), Err)?;
         let spares = plan.carry_out(&*fs, dir, id, spare_bytes(&*fs, dir, segment_bytes))?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
@@ -124,9 +124,9 @@ impl LocalLog {
         fs: Arc<dyn FileSystem>,
         dir: &Path,
         id: LogId,
-        (held, damage): (Held, Error),
+        (held, corruption): (Held, Error),
     ) -> Result<(LocalLog, Option<Error>), Error> {
-        let Behind { plan, begin, stop } = skip_damage::inspect(&*fs, dir, id, held, damage)?;
+        let Behind { plan, begin, stop } = skip_corruption::inspect(&*fs, dir, id, held, corruption)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
         Ok((LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()) }, stop))
     }
@@ -270,7 +270,7 @@ impl LocalLog {
         if let Some(error) = written.as_ref().err().filter(|error| is_refusal(error))
             && ReadBuffer::of(segment).and_then(|mut buffer| buffer.first_written(offset)) == Ok(None)
         {
-            self.files.note_refusal(WalRefusal::new(RefusedOperation::Append, &segment.path, error));
+            self.files.record_refusal(WalRefusal::new(RefusedOperation::Append, &segment.path, error));
             return Err(AppendError::Full);
         }
         failpoint!(Sync, |error| self.fail(error).map_err(AppendError::Final));
@@ -294,13 +294,13 @@ impl LocalLog {
             self.refuse_if_cut()?;
         }
         self.files.appended(position, offset);
-        self.files.note_success(RefusedOperation::Append);
+        self.files.record_success(RefusedOperation::Append);
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
         self.offset += need as u64;
         self.end = position.next();
-        self.note_load(need as u64);
+        self.record_load(need as u64);
         failpoint!(Durable);
         Ok(position)
     }
@@ -540,7 +540,7 @@ impl LocalLog {
             Err(NoSegment::Failed(error)) => self.fail(error).map_err(AppendError::Final),
             // On a full disk, a frame that fits stays in the current segment despite its outdated layout or length.
             Err(NoSegment::Refused(refusal)) if !fits => {
-                self.files.note_refusal(refusal);
+                self.files.record_refusal(refusal);
                 Err(AppendError::Full)
             }
             _ => self.refuse_if_cut(),
@@ -565,7 +565,7 @@ impl LocalLog {
         }
         made?;
 
-        self.files.note_success(RefusedOperation::NewSegment);
+        self.files.record_success(RefusedOperation::NewSegment);
         self.publish();
         self.files.record_end(Revision::default()).map_err(NoSegment::Failed)
     }
@@ -654,7 +654,7 @@ impl LocalLog {
         let (mut at, mut offset) = begin.map_or((first, FRAMES_AT), |begin| (begin.first, begin.offset));
         let Some(mut buffer) = self.read_buffer(number)? else { return Ok((number, offset)) };
         while at < position {
-            let head = buffer.head(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
+            let head = buffer.head(offset)?.map_err(|reason| self.corruption(number, offset, reason))?;
             offset += buffer.layout.stretch(head.len) as u64;
             at = at.next();
         }
@@ -666,9 +666,9 @@ impl LocalLog {
         self.segments.get(number).map(ReadBuffer::of).transpose()
     }
 
-    fn damage(&self, number: usize, offset: u64, reason: String) -> Error {
+    fn corruption(&self, number: usize, offset: u64, reason: String) -> Error {
         let path = self.segments.get(number).map_or(self.dir.as_path(), |segment| segment.path.as_path());
-        Error::corrupt(place(path, offset), reason)
+        Error::corrupt(file_location(path, offset), reason)
     }
 
     /// Reads frames of one segment into `frames`. Returns the position after the last.
@@ -683,9 +683,13 @@ impl LocalLog {
         let Some(mut buffer) = self.read_buffer(number)? else { return Ok(after) };
         let mut position = from;
         while position < after && (frames.is_empty() || *budget > 0) {
-            let found = buffer.frame(offset)?.map_err(|reason| self.damage(number, offset, reason))?;
+            let found = buffer.frame(offset)?.map_err(|reason| self.corruption(number, offset, reason))?;
             if found.head.position != position || found.head.log != self.id {
-                return Err(self.damage(number, offset, format!("frame {}, expected {position}", found.head.position)));
+                return Err(self.corruption(
+                    number,
+                    offset,
+                    format!("frame {}, expected {position}", found.head.position),
+                ));
             }
             *budget = budget.saturating_sub(found.bytes.len());
             frames.push(StoredFrame { position, bytes: Bytes::from(found.bytes) });

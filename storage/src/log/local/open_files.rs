@@ -272,11 +272,11 @@ impl OpenFiles {
         self.is_retry_due.swap(false, SeqCst)
     }
 
-    pub(super) fn note_refusal(&self, refusal: WalRefusal) {
+    pub(super) fn record_refusal(&self, refusal: WalRefusal) {
         *lock(&self.refusal) = Some(refusal);
     }
 
-    pub(super) fn note_success(&self, step: RefusedOperation) {
+    pub(super) fn record_success(&self, step: RefusedOperation) {
         lock(&self.refusal).take_if(|refusal| refusal.step == step);
     }
 

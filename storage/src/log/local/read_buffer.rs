@@ -69,8 +69,9 @@ impl ReadBuffer {
         if offset.checked_add(len as u64).is_none_or(|end| end > self.len) {
             return Ok(None);
         }
-        let held = |start: u64, buffer: &[u8]| start <= offset && offset + len as u64 <= start + buffer.len() as u64;
-        if !held(self.start, &self.buffer) {
+        let contains =
+            |start: u64, buffer: &[u8]| start <= offset && offset + len as u64 <= start + buffer.len() as u64;
+        if !contains(self.start, &self.buffer) {
             self.fill(offset, len)?;
         }
         let from = usize::try_from(offset - self.start).unwrap_or(usize::MAX);
@@ -120,7 +121,7 @@ impl ReadBuffer {
             return Ok(false);
         }
         let block = self.get(offset, BLOCK)?;
-        Ok(block.is_some_and(|block| block.chunks(SECTOR).all(|sector| layout.kind(sector) == SectorKind::Damaged)))
+        Ok(block.is_some_and(|block| block.chunks(SECTOR).all(|sector| layout.kind(sector) == SectorKind::Corrupt)))
     }
 
     /// The header of the frame at `offset`, or the reason why it is invalid.
@@ -131,11 +132,11 @@ impl ReadBuffer {
         Ok(head.map_err(|reason| self.reason(offset, SECTOR, reason)))
     }
 
-    /// The reason why a range is invalid: the disk's read error if there was one, otherwise `looks`.
-    fn reason(&self, offset: u64, len: usize, looks: String) -> String {
+    /// The reason why a range is invalid: the disk's read error if there was one, otherwise `appearance`.
+    fn reason(&self, offset: u64, len: usize, appearance: String) -> String {
         let blocks = offset / BLOCK_BYTES..(offset + len as u64).div_ceil(BLOCK_BYTES);
         let said = self.unreadable.range(blocks).next();
-        said.map_or(looks, |(block, error)| format!("offset {} cannot be read: {error}", block * BLOCK_BYTES))
+        said.map_or(appearance, |(block, error)| format!("offset {} cannot be read: {error}", block * BLOCK_BYTES))
     }
 
     /// The frame at `offset`, or the reason why it is invalid.

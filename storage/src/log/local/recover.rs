@@ -17,7 +17,7 @@ use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::sectors::{SECTOR, SECTOR_BYTES, is_zero};
 use crate::log::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Naming, Segment, error_at};
 use crate::log::local::spares::Spare;
-use crate::log::local::tail::{Tail, judge};
+use crate::log::local::tail::{Tail, classify};
 use crate::log::local::{segment, spares, twins};
 
 /// The state of the walk over all frames.
@@ -61,12 +61,14 @@ fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Op
         match open_segment(fs, &path, first, log)? {
             FoundFile::Segment(segment) => segments.push(segment),
             // A torn header can be recognised only if earlier segments determine its intended bytes.
-            FoundFile::Damaged(_) | FoundFile::Blank if newest && !segments.is_empty() => {
+            FoundFile::Corrupt(_) | FoundFile::Blank if newest && !segments.is_empty() => {
                 return Ok((segments, Some(path)));
             }
             FoundFile::Blank if newest => return Ok((segments, Some(path))),
-            FoundFile::Blank => return Err(Error::corrupt(place(&path, 0), "no header, but a newer segment follows")),
-            FoundFile::Damaged(reason) => return Err(Error::corrupt(place(&path, 0), reason)),
+            FoundFile::Blank => {
+                return Err(Error::corrupt(file_location(&path, 0), "no header, but a newer segment follows"));
+            }
+            FoundFile::Corrupt(reason) => return Err(Error::corrupt(file_location(&path, 0), reason)),
         }
     }
     Ok((segments, None))
@@ -106,7 +108,7 @@ pub(super) fn is_without_frames(fs: &dyn FileSystem, path: &Path, intended: Head
 pub(super) enum FoundFile {
     Segment(Segment),
     Blank,
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// The segment at `path`.
@@ -119,14 +121,14 @@ pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, lo
             let reason = format!("{} has format {format}, this version reads up to {FORMAT}", path.display());
             return Err(Error::newer_log_format(first, &reason));
         }
-        Some(HeaderSector::Damaged(reason)) => return Ok(FoundFile::Damaged(reason)),
+        Some(HeaderSector::Corrupt(reason)) => return Ok(FoundFile::Corrupt(reason)),
     };
     if header.log != log {
         let reason = format!("{} belongs to log {}, expected {log}", path.display(), header.log);
         return Err(Error::LogMismatch { position: first, reason });
     }
     if header.first != first {
-        return Err(Error::corrupt(place(path, 0), format!("the header says position {}", header.first)));
+        return Err(Error::corrupt(file_location(path, 0), format!("the header says position {}", header.first)));
     }
     Ok(FoundFile::Segment(Segment::found(header, path.to_owned(), file)))
 }
@@ -143,7 +145,7 @@ impl LogWalk {
         let mut buffer = LogWalk::whole(segment)?;
         let gap = buffer.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
         if gap.is_some_and(|gap| !is_zero(gap)) {
-            return Err(Error::corrupt(place(&segment.path, 0), "what follows the header is not zero"));
+            return Err(Error::corrupt(file_location(&segment.path, 0), "what follows the header is not zero"));
         }
         self.rest(segment, next, buffer)
     }
@@ -153,7 +155,7 @@ impl LogWalk {
         let buffer = ReadBuffer::of(segment)?;
         if buffer.len < segment.header.len {
             let reason = format!("{} bytes are left of {}", buffer.len, segment.header.len);
-            return Err(Error::corrupt(place(&segment.path, buffer.len), reason));
+            return Err(Error::corrupt(file_location(&segment.path, buffer.len), reason));
         }
         Ok(buffer)
     }
@@ -186,7 +188,7 @@ impl LogWalk {
                 let log = found.head.log;
                 let position = found.head.position;
                 let reason = format!("frame {position} of log {log}, expected {} of {}", self.position, self.log);
-                return Err(Error::corrupt(place(&segment.path, self.offset), reason));
+                return Err(Error::corrupt(file_location(&segment.path, self.offset), reason));
             }
             self.digest = self.digest.chain(&found.bytes);
             self.frames += 1;
@@ -198,26 +200,26 @@ impl LogWalk {
 
     /// Checks that the next segment continues exactly where this one ends.
     fn handed_over(&self, from: &Segment, to: &Segment, buffer: &mut ReadBuffer, bad: String) -> Result<(), Error> {
-        let damaged = |reason| Err(Error::corrupt(place(&from.path, self.offset), reason));
+        let corrupt = |reason| Err(Error::corrupt(file_location(&from.path, self.offset), reason));
         if buffer.first_written(self.offset)?.is_some() {
-            return damaged(bad);
+            return corrupt(bad);
         }
         if self.position != to.header.first {
-            return damaged(format!(
+            return corrupt(format!(
                 "it ends before position {}, the next begins at {}",
                 self.position, to.header.first
             ));
         }
         if self.digest != to.header.digest {
             let reason = format!("digest {:?}, the segments before it give {:?}", to.header.digest, self.digest);
-            return Err(Error::corrupt(place(&to.path, 0), reason));
+            return Err(Error::corrupt(file_location(&to.path, 0), reason));
         }
         Ok(())
     }
 
     fn ended(&self, segment: &Segment, buffer: &mut ReadBuffer) -> Result<Tail, Error> {
-        match judge(buffer, self.offset, self.log, self.position)? {
-            Tail::Damaged { offset, reason } => Err(Error::corrupt(place(&segment.path, offset), reason)),
+        match classify(buffer, self.offset, self.log, self.position)? {
+            Tail::Corrupt { offset, reason } => Err(Error::corrupt(file_location(&segment.path, offset), reason)),
             tail => Ok(tail),
         }
     }
@@ -225,21 +227,21 @@ impl LogWalk {
     /// Checks an unfinished segment: it must hold only zeros and part of its header, and be named after the next
     /// position.
     pub(super) fn unfinished(&mut self, fs: &dyn FileSystem, path: &Path, torn: bool) -> Result<(), Error> {
-        let damaged = |offset, reason: &str| Err(Error::corrupt(place(path, offset), reason));
+        let corrupt = |offset, reason: &str| Err(Error::corrupt(file_location(path, offset), reason));
         let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
         let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
         if len % SECTOR_BYTES != 0 {
-            return damaged(len, "the file ends within a sector, which no segment ever does");
+            return corrupt(len, "the file ends within a sector, which no segment ever does");
         }
         let header = Header::of_new_file(self.log, self.position, self.digest, len, fs.sector_bytes(path));
         let mut buffer = ReadBuffer::new(file, path, header.layout)?;
         let written = buffer.written_beside(&header)?;
         self.bytes_read += buffer.bytes_read;
         if let Some(offset) = written {
-            return damaged(offset, "the segment has no header, but something was written to it");
+            return corrupt(offset, "the segment has no header, but something was written to it");
         }
         if torn || path.file_name() != Some(Naming::of(path).name(self.position).as_ref()) {
-            return damaged(0, &format!("the segment has no header, and the ones before it end at {}", self.position));
+            return corrupt(0, &format!("the segment has no header, and the ones before it end at {}", self.position));
         }
         Ok(())
     }
@@ -333,6 +335,6 @@ impl RecoveryPlan {
     }
 }
 
-pub(super) fn place(path: &Path, offset: u64) -> String {
+pub(super) fn file_location(path: &Path, offset: u64) -> String {
     format!("{} at offset {offset}", path.display())
 }

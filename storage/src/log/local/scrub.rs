@@ -9,7 +9,7 @@ use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover;
-use crate::log::local::recover::place;
+use crate::log::local::recover::file_location;
 use crate::log::local::segment::{self, FRAMES_AT, HeaderSector, error_at};
 
 /// A walk over the frames of a log, from its first segment to a position that is known to be durable.
@@ -18,14 +18,14 @@ pub(crate) struct LogScrub {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     id: LogId,
-    at: Option<ScrubPlace>,
+    at: Option<ScrubCursor>,
     /// The end of the walk: the durable position when the walk began.
     upto: Position,
 }
 
 /// Where a walk resumes.
 #[derive(Clone, Debug)]
-struct ScrubPlace {
+struct ScrubCursor {
     /// The segment's name.
     segment: Position,
     offset: u64,
@@ -79,11 +79,11 @@ impl LogScrub {
 
     fn walk(
         &self,
-        at: Option<ScrubPlace>,
+        at: Option<ScrubCursor>,
         upto: Position,
         bytes_max: usize,
         did: &mut LogScrubbed,
-    ) -> Result<Option<ScrubPlace>, Error> {
+    ) -> Result<Option<ScrubCursor>, Error> {
         let names = recover::list(&*self.fs, &self.dir)?;
         // Skip segments removed since the last step: base holds their changes.
         let from = at.as_ref().map_or(Position(0), |at| at.segment);
@@ -95,8 +95,8 @@ impl LogScrub {
             }
             let end = rest.peek().map_or(Position(u64::MAX), |(next, _)| *next).min(upto.next());
             match self.segment((name, path.clone()), at.take(), end, bytes_max, did)? {
-                Walked::Over(digest) => at = rest.peek().map(|(next, _)| ScrubPlace::of(*next, digest)),
-                Walked::Pause(place) => return Ok(Some(place)),
+                Walked::Over(digest) => at = rest.peek().map(|(next, _)| ScrubCursor::of(*next, digest)),
+                Walked::Pause(cursor) => return Ok(Some(cursor)),
             }
         }
         Ok(None)
@@ -106,7 +106,7 @@ impl LogScrub {
     fn segment(
         &self,
         (name, path): (Position, PathBuf),
-        at: Option<ScrubPlace>,
+        at: Option<ScrubCursor>,
         end: Position,
         bytes_max: usize,
         did: &mut LogScrubbed,
@@ -116,7 +116,7 @@ impl LogScrub {
             file => file.map_err(|error| error_at("opening", &path, &error))?,
         };
         let known = did.damage.len();
-        let mut at = at.unwrap_or(ScrubPlace::of(name, None));
+        let mut at = at.unwrap_or(ScrubCursor::of(name, None));
         let header = segment::read_header(&*self.fs, &*file, &path)?;
         let layout = if let Some(HeaderSector::Valid(header)) = &header { Some(header.layout) } else { None };
         if at.offset == FRAMES_AT {
@@ -124,7 +124,11 @@ impl LogScrub {
                 |reason| {
                     // Without the header, the layout of the frames is unknown.
                     let upto = if layout.is_some() { name } else { Position(end.0.saturating_sub(1)) };
-                    did.damage.push(LogCorruption { from: name, upto, error: Error::corrupt(place(&path, 0), reason) });
+                    did.damage.push(LogCorruption {
+                        from: name,
+                        upto,
+                        error: Error::corrupt(file_location(&path, 0), reason),
+                    });
                     None
                 },
                 Some,
@@ -146,7 +150,7 @@ impl LogScrub {
         &self,
         buffer: &mut ReadBuffer,
         path: &Path,
-        mut at: ScrubPlace,
+        mut at: ScrubCursor,
         end: Position,
         bytes_max: usize,
         did: &mut LogScrubbed,
@@ -170,7 +174,7 @@ impl LogScrub {
                     did.frames += 1;
                 }
                 Err(reason) => {
-                    let error = Error::corrupt(place(path, at.offset), reason);
+                    let error = Error::corrupt(file_location(path, at.offset), reason);
                     let upto = Position(end.0.saturating_sub(1));
                     did.damage.push(LogCorruption { from: at.next, upto, error });
                     at.digest = None;
@@ -191,7 +195,7 @@ impl LogScrub {
                 }
                 _ => Ok(header.digest),
             },
-            Some(HeaderSector::Damaged(reason)) => Err(reason),
+            Some(HeaderSector::Corrupt(reason)) => Err(reason),
             _ => Err("its header is not what was written".to_owned()),
         }
     }
@@ -200,11 +204,11 @@ impl LogScrub {
 enum Walked {
     /// The segment is finished; holds the chain's final value, if known.
     Over(Option<Digest>),
-    Pause(ScrubPlace),
+    Pause(ScrubCursor),
 }
 
-impl ScrubPlace {
-    fn of(segment: Position, digest: Option<Digest>) -> ScrubPlace {
-        ScrubPlace { segment, offset: FRAMES_AT, next: segment, digest }
+impl ScrubCursor {
+    fn of(segment: Position, digest: Option<Digest>) -> ScrubCursor {
+        ScrubCursor { segment, offset: FRAMES_AT, next: segment, digest }
     }
 }

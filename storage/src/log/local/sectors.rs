@@ -92,7 +92,7 @@ pub(super) enum SectorKind {
     /// A frame continues here.
     Next,
     /// Bytes that the log never wrote.
-    Damaged,
+    Corrupt,
 }
 
 impl Use {
@@ -125,10 +125,10 @@ impl Layout {
     }
 
     /// The bytes of a frame in each sector.
-    const fn room(self) -> usize {
+    const fn capacity(self) -> usize {
         match self {
             Layout::Tagged => SECTOR - 1,
-            Layout::Sealed(_) | Layout::Spaced(..) => ROOM,
+            Layout::Sealed(_) | Layout::Spaced(..) => CAPACITY,
         }
     }
 
@@ -142,7 +142,7 @@ impl Layout {
 
     /// The bytes of the sectors that hold a frame of `len` bytes.
     pub(super) fn filled(self, len: usize) -> usize {
-        len.div_ceil(self.room()) * SECTOR
+        len.div_ceil(self.capacity()) * SECTOR
     }
 
     /// Like `filled`, with padding: the frame's size on disk.
@@ -152,7 +152,7 @@ impl Layout {
 
     /// The frame data in a sector.
     pub(super) fn data(self, sector: &[u8]) -> &[u8] {
-        sector.get(SECTOR - self.room()..).unwrap_or_default()
+        sector.get(SECTOR - self.capacity()..).unwrap_or_default()
     }
 
     pub(super) fn kind(self, sector: &[u8]) -> SectorKind {
@@ -167,7 +167,7 @@ impl Layout {
             Some(TAG_FIRST) => SectorKind::First,
             Some(TAG_NEXT) => SectorKind::Next,
             _ if blank || is_zero(sector) => SectorKind::Blank,
-            _ => SectorKind::Damaged,
+            _ => SectorKind::Corrupt,
         }
     }
 
@@ -175,7 +175,7 @@ impl Layout {
     pub(super) fn spread(self, frame: &[u8], out: &mut Vec<u8>) {
         let begin = out.len();
         let mut tag = TAG_FIRST;
-        for chunk in frame.chunks(self.room()) {
+        for chunk in frame.chunks(self.capacity()) {
             let start = out.len();
             match self {
                 Layout::Tagged => out.push(tag),
@@ -221,16 +221,16 @@ impl Layout {
 }
 
 /// The bytes of a frame in each sector, from format 2 on.
-const ROOM: usize = SECTOR - LEAD;
+const CAPACITY: usize = SECTOR - LEAD;
 
 /// The number of data bytes that the sectors before a file offset could hold.
 pub(super) fn data_offset(file_offset: u64) -> u64 {
-    file_offset / SECTOR_BYTES * ROOM as u64
+    file_offset / SECTOR_BYTES * CAPACITY as u64
 }
 
 /// The file offset and the length of the sectors that hold `len` bytes at a data offset.
 pub(super) fn stretch_of_data(offset: u64, len: usize) -> (u64, usize) {
-    ((offset / ROOM as u64).saturating_mul(SECTOR_BYTES), (within_sector(offset) + len).div_ceil(ROOM) * SECTOR)
+    ((offset / CAPACITY as u64).saturating_mul(SECTOR_BYTES), (within_sector(offset) + len).div_ceil(CAPACITY) * SECTOR)
 }
 
 /// Those bytes, out of those sectors.
@@ -245,7 +245,7 @@ pub(super) fn data_in(sectors: &[u8], offset: u64, len: usize) -> Vec<u8> {
 }
 
 fn within_sector(offset: u64) -> usize {
-    usize::try_from(offset % ROOM as u64).unwrap_or(0)
+    usize::try_from(offset % CAPACITY as u64).unwrap_or(0)
 }
 
 pub(super) fn is_zero(bytes: &[u8]) -> bool {

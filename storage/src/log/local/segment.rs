@@ -109,7 +109,7 @@ pub(super) enum HeaderSector {
     Blank,
     /// Written by a newer version.
     Newer(u16),
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// Why there is no new segment.
@@ -158,7 +158,7 @@ pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> 
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
         // An interrupted write can leave a physical sector unreadable.
         Err(error) if fs.sector_bytes(path) > SECTOR_BYTES => {
-            Ok(Some(HeaderSector::Damaged(format!("it cannot be read: {error}"))))
+            Ok(Some(HeaderSector::Corrupt(format!("it cannot be read: {error}"))))
         }
         Err(error) => Err(error_at("reading", path, &error)),
     }
@@ -209,12 +209,12 @@ impl Header {
         if is_zero(sector) {
             return HeaderSector::Blank;
         }
-        decode(sector).unwrap_or_else(|error| HeaderSector::Damaged(error.to_string()))
+        decode(sector).unwrap_or_else(|error| HeaderSector::Corrupt(error.to_string()))
     }
 }
 
 fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
-    let damaged = |reason: &str| Ok(HeaderSector::Damaged(reason.to_owned()));
+    let corrupt = |reason: &str| Ok(HeaderSector::Corrupt(reason.to_owned()));
     let mut rest = Fields::new("a segment's header", sector);
     let covered = rest.take(56)?;
     let crc = rest.le_u32()?;
@@ -223,10 +223,10 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
     let tag = rest.u8()?;
     let magic: [u8; 7] = rest.array()?;
     if tag != TAG_HEADER || magic != MAGIC {
-        return damaged("no segment begins here");
+        return corrupt("no segment begins here");
     }
     if crc32fast::hash(covered) != crc {
-        return damaged("the header's checksum is wrong");
+        return corrupt("the header's checksum is wrong");
     }
     let format = rest.le_u16()?;
     if format > FORMAT {
@@ -242,7 +242,7 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
         _ => None,
     };
     let Some(layout) = layout.filter(|_| is_zero(padding)) else {
-        return damaged("it has what no header has");
+        return corrupt("it has what no header has");
     };
     let log = LogId(rest.le_u64()?);
     let first = Position(rest.le_u64()?);

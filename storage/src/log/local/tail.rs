@@ -17,7 +17,7 @@ pub(super) enum Tail {
     /// An interrupted write of a frame, with the byte range that it touched.
     Torn(Range<u64>),
     /// A power cut cannot have left this.
-    Damaged {
+    Corrupt {
         /// The offset of the damage.
         offset: u64,
         /// Why a power cut cannot explain it.
@@ -34,19 +34,19 @@ pub(super) enum Tail {
 ///
 /// A 4096-byte physical sector may be destroyed while it is written; it then counts as missing. Corruption across all
 /// 4096 bytes looks the same. Corruption of a bit, a byte or one 512-byte sector does not.
-pub(super) fn judge(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
+pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
     let layout = buffer.layout;
     let Some(sector) = buffer.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
     let kind = layout.kind(sector);
     let longest = if offset == FRAMES_AT { LARGE_FRAME_LEN_MAX } else { MAX_FRAME_LEN };
     let reach = match kind {
-        SectorKind::Damaged if buffer.is_lost(offset)? => offset + layout.stretch(longest) as u64,
+        SectorKind::Corrupt if buffer.is_lost(offset)? => offset + layout.stretch(longest) as u64,
         SectorKind::Blank => offset + layout.stretch(longest) as u64,
         SectorKind::First => match reach(buffer, offset, log, position)? {
             Ok(reach) => reach,
-            Err(reason) => return Ok(Tail::Damaged { offset, reason }),
+            Err(reason) => return Ok(Tail::Corrupt { offset, reason }),
         },
-        SectorKind::Next | SectorKind::Damaged => return Ok(damaged(offset, "no frame begins here")),
+        SectorKind::Next | SectorKind::Corrupt => return Ok(corrupt(offset, "no frame begins here")),
     };
     scan(buffer, offset, reach)
 }
@@ -77,7 +77,7 @@ fn scan(buffer: &mut ReadBuffer, offset: u64, reach: u64) -> Result<Tail, Error>
     let written = reach.next_multiple_of(AHEAD);
     while let Some(sector) = buffer.get(at, SECTOR)? {
         let kind = layout.kind(sector);
-        if kind == SectorKind::Damaged && at < written && buffer.is_lost(at)? {
+        if kind == SectorKind::Corrupt && at < written && buffer.is_lost(at)? {
             missing |= at < reach;
             at += BLOCK_BYTES;
             touched = at;
@@ -87,7 +87,7 @@ fn scan(buffer: &mut ReadBuffer, offset: u64, reach: u64) -> Result<Tail, Error>
             SectorKind::Blank => true,
             SectorKind::First => at == offset,
             SectorKind::Next => at < reach,
-            SectorKind::Damaged => false,
+            SectorKind::Corrupt => false,
         };
         if !allowed {
             return intruder(buffer, offset, at);
@@ -102,7 +102,7 @@ fn scan(buffer: &mut ReadBuffer, offset: u64, reach: u64) -> Result<Tail, Error>
         (true, _) => Tail::Clean,
         (false, true) => Tail::Torn(offset..touched.next_multiple_of(layout.unit() as u64)),
         (false, false) => {
-            damaged(offset, "every sector of the frame was written, but it does not hold what was written")
+            corrupt(offset, "every sector of the frame was written, but it does not hold what was written")
         }
     })
 }
@@ -113,9 +113,9 @@ fn intruder(buffer: &mut ReadBuffer, offset: u64, at: u64) -> Result<Tail, Error
         Ok(head) => format!("the frame at position {} follows at offset {at}", head.position),
         Err(_) => format!("what follows at offset {at} is not of the frame's"),
     };
-    Ok(damaged(offset, &format!("no good frame, but {found}")))
+    Ok(corrupt(offset, &format!("no good frame, but {found}")))
 }
 
-fn damaged(offset: u64, reason: &str) -> Tail {
-    Tail::Damaged { offset, reason: reason.to_owned() }
+fn corrupt(offset: u64, reason: &str) -> Tail {
+    Tail::Corrupt { offset, reason: reason.to_owned() }
 }

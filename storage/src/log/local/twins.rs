@@ -14,7 +14,7 @@ use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{FoundFile, open_segment};
 use crate::log::local::sectors;
 use crate::log::local::segment::{FRAMES_AT, Segment, error_at};
-use crate::log::local::tail::{Tail, judge};
+use crate::log::local::tail::{Tail, classify};
 use crate::log::local::value_files::RETIRED;
 
 /// True if a value file has the segment's number and all of its frames. Errors: `Corrupt` if it lacks some; `Io`.
@@ -76,8 +76,8 @@ fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
         offset = frame.next;
     }
 
-    let tail = judge(&mut buffer, offset, segment.header.log, position)?;
-    let is_damaged = buffer.len < segment.header.len || matches!(tail, Tail::Damaged { .. });
+    let tail = classify(&mut buffer, offset, segment.header.log, position)?;
+    let is_damaged = buffer.len < segment.header.len || matches!(tail, Tail::Corrupt { .. });
     Ok((!is_damaged).then_some(offset))
 }
 

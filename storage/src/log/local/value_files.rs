@@ -369,15 +369,15 @@ impl ValueReader<'_> {
         let open = open.map_or_else(|| (self.opener)(self.files, place.segment), Ok)?;
         let OpenSegment { path, file, .. } = &**self.open.insert(open);
         let (offset, stretch) = sectors::stretch_of_data(place.offset, len as usize);
-        let damaged = |reason| Err(Error::corrupt(recover::place(path, offset), reason));
+        let corrupt = |reason| Err(Error::corrupt(recover::file_location(path, offset), reason));
         self.sectors.resize(stretch, 0);
         match file.read_at(offset, &mut self.sectors) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                return damaged("the file ends before a value does");
+                return corrupt("the file ends before a value does");
             }
             read => read.map_err(|error| error_at("reading", path, &error))?,
         }
         let value = sectors::data_in(&self.sectors, place.offset, len as usize);
-        if crc32fast::hash(&value) == checksum { Ok(value) } else { damaged("a value does not match its checksum") }
+        if crc32fast::hash(&value) == checksum { Ok(value) } else { corrupt("a value does not match its checksum") }
     }
 }

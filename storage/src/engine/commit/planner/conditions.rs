@@ -23,7 +23,7 @@ pub(super) struct Decision {
     pub(super) branches: Result<Option<Branches>, Error>,
     pub(super) effort: usize,
     /// The effort that `apply` and each replay spend again.
-    pub(super) effort_left: usize,
+    pub(super) replay_effort: usize,
 }
 
 /// The transaction, if it has conditions.
@@ -47,7 +47,7 @@ pub(super) struct WrittenKeys {
     keys: HashSet<Bytes>,
     ranges: Vec<KeyRange>,
     /// A lease is revoked or expires, which may delete any key.
-    of_leases: bool,
+    ends_lease: bool,
 }
 
 impl WrittenKeys {
@@ -59,12 +59,16 @@ impl WrittenKeys {
 
         let mut effort = Effort::within(queued.effort_max);
         let chosen = store.choose(txn, &mut effort);
-        if self.concerns(txn) {
-            return Some(Decision { branches: chosen.map(|_| None), effort: effort.spent, effort_left: effort.spent });
+        if self.affects(txn) {
+            return Some(Decision {
+                branches: chosen.map(|_| None),
+                effort: effort.spent,
+                replay_effort: effort.spent,
+            });
         }
 
         let branches = chosen.map(|branches| Some(branches).filter(|branches| branches.len() <= BRANCHES_MAX));
-        Some(Decision { branches, effort: effort.spent, effort_left: 0 })
+        Some(Decision { branches, effort: effort.spent, replay_effort: 0 })
     }
 
     fn add(&mut self, command: &Command) {
@@ -75,7 +79,7 @@ impl WrittenKeys {
             Command::DeleteRange(delete) => self.add_range(&delete.range),
             Command::Txn(txn, Some(branches)) => self.add_branch(txn, &mut branches.taken()),
             Command::Txn(txn, None) => [&txn.success, &txn.failure].into_iter().for_each(|ops| self.add_ops(ops, None)),
-            Command::LeaseRevoke(_) | Command::LeaseExpire(..) => self.of_leases = true,
+            Command::LeaseRevoke(_) | Command::LeaseExpire(..) => self.ends_lease = true,
             _ => {}
         }
     }
@@ -111,12 +115,12 @@ impl WrittenKeys {
     }
 
     /// True if a condition of `txn` reads a key that may change.
-    fn concerns(&self, txn: &Txn) -> bool {
+    fn affects(&self, txn: &Txn) -> bool {
         let nothing = self.keys.is_empty() && self.ranges.is_empty();
-        self.of_leases || (!nothing && conditions(txn).any(|compare| self.meets(&compare.range)))
+        self.ends_lease || (!nothing && conditions(txn).any(|compare| self.overlaps(&compare.range)))
     }
 
-    fn meets(&self, range: &KeyRange) -> bool {
+    fn overlaps(&self, range: &KeyRange) -> bool {
         match range.end {
             RangeEnd::SingleKey => {
                 let key = range.start.bytes();

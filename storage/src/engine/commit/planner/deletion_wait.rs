@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::engine::commit::planner::{Awaited, FrameOrigin, Step, Store, StoreState, Wait};
+use crate::engine::commit::planner::{Action, Awaited, FrameOrigin, Store, StoreState, Wait};
 use crate::recent::Part;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
@@ -27,20 +27,20 @@ impl DeletionWait {
     }
 
     /// The next step; `None` if the deletions fit now, or if the flush finds no space.
-    pub(super) fn next(&mut self, store: &impl Store, state: &StoreState) -> Option<Step> {
+    pub(super) fn next(&mut self, store: &impl Store, state: &StoreState) -> Option<Action> {
         if store.has_space_for_deletions(self.bytes, self.origin) {
             self.reader_polls += 1;
             if self.part.strong_count() == 0 || self.reader_polls > READER_POLLS_MAX {
                 return None;
             }
         } else {
-            let Some(frozen) = &state.frozen else { return Some(Step::Flush) };
+            let Some(frozen) = &state.frozen else { return Some(Action::Flush) };
             if state.is_flush_stuck() {
                 return None;
             }
             self.part = Weak::clone(frozen);
         }
 
-        Some(Step::Wait(Wait { awaited: Awaited::DeletionSpace(self.origin), timeout: Some(POLL_INTERVAL) }))
+        Some(Action::Wait(Wait { awaited: Awaited::DeletionSpace(self.origin), timeout: Some(POLL_INTERVAL) }))
     }
 }

@@ -20,7 +20,7 @@ const LARGE_BYTES: usize = 1 << 20;
 /// The `Effort` limit for the conditions of one frame, since every caller waits for the whole frame.
 const EFFORT_MAX: usize = 10_000;
 /// The same for conditions left to apply, which a replay evaluates again.
-const EFFORT_LEFT_MAX: usize = 1000;
+const REPLAY_EFFORT_MAX: usize = 1000;
 
 /// A frame of this process, from its plan to its replies.
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ pub(super) struct FrameDraft {
     len: usize,
     kept_bytes: usize,
     effort: usize,
-    effort_left: usize,
+    replay_effort: usize,
     written: WrittenKeys,
 }
 
@@ -80,7 +80,7 @@ impl FrameDraft {
             len: 0,
             kept_bytes: 0,
             effort: 0,
-            effort_left: 0,
+            replay_effort: 0,
             written: WrittenKeys::default(),
         }
     }
@@ -169,8 +169,8 @@ impl FrameDraft {
             // Refused commands count too, since the others wait while they are evaluated.
             let is_first = self.len == 0 && self.effort == 0;
             self.effort += decision.effort;
-            self.effort_left += decision.effort_left;
-            if (self.effort > EFFORT_MAX || self.effort_left > EFFORT_LEFT_MAX) && !is_first {
+            self.replay_effort += decision.replay_effort;
+            if (self.effort > EFFORT_MAX || self.replay_effort > REPLAY_EFFORT_MAX) && !is_first {
                 return Ok(false);
             }
             if let Command::Txn(_, decided) = queued.command.action_mut() {

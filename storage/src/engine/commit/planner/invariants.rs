@@ -1,38 +1,38 @@
 //! The rules that hold whenever the planner has chosen a step.
 
 use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
-use crate::engine::commit::planner::{Awaited, Memory, OwnFrame, Planner, Step, StoreState, TopUp, Wait};
+use crate::engine::commit::planner::{Action, Awaited, Memory, OwnFrame, Planner, StoreState, TopUp, Wait};
 use crate::engine::queue::{QueueEnd, Queued};
 
 impl Planner {
-    /// Panics if a rule is broken. `step` was chosen for `state`, and is not carried out yet.
-    pub(super) fn check_invariants(&self, step: &Step, state: &StoreState) {
+    /// Panics if a rule is broken. `action` was chosen for `state`, and is not carried out yet.
+    pub(super) fn check_invariants(&self, action: &Action, state: &StoreState) {
         if state.peers.is_none() {
             assert!(self.window.is_empty(), "a single node has no frame in flight between two steps");
         }
 
-        match step {
-            Step::Commit(frame) => {
+        match action {
+            Action::Commit(frame) => {
                 self.check_frame(frame, state);
                 self.check_overlap(frame, state);
             }
-            Step::Propose(_) => assert!(self.window.is_all_proposed(), "a proposal leaves no new frame behind"),
-            Step::Follow => {
+            Action::Propose(_) => assert!(self.window.is_all_proposed(), "a proposal leaves no new frame behind"),
+            Action::Follow => {
                 assert!(
                     state.peers.is_some_and(|peers| peers.has_committed_frame),
                     "only a committed frame is applied"
                 );
                 assert!(!matches!(state.memory, Memory::Full | Memory::Stuck), "a committed frame waits for memory");
             }
-            Step::Flush | Step::Rest => assert!(state.frozen.is_none(), "a running flush comes first"),
-            Step::Trim => assert!(self.round.arrived.is_some(), "the log is trimmed before the admission"),
-            Step::Wait(wait) => self.check_wait(*wait),
-            Step::Stop(QueueEnd::Orderly) => {
+            Action::Flush | Action::Rest => assert!(state.frozen.is_none(), "a running flush comes first"),
+            Action::Trim => assert!(self.round.arrived.is_some(), "the log is trimmed before the admission"),
+            Action::Wait(wait) => self.check_wait(*wait),
+            Action::Stop(QueueEnd::Orderly) => {
                 self.check_round_is_over();
                 let is_drained = !state.has_queued && self.parking.is_empty() && self.window.is_empty();
                 assert!(is_drained, "every command has its reply before an orderly stop");
             }
-            Step::Stop(QueueEnd::Abrupt) => assert!(state.end.is_some(), "the committer stops only on request"),
+            Action::Stop(QueueEnd::Abrupt) => assert!(state.end.is_some(), "the committer stops only on request"),
         }
     }
 
@@ -80,6 +80,9 @@ impl Planner {
 
     fn check_round_is_over(&self) {
         assert!(self.round.arrived.is_none() && self.ready.is_empty(), "a round leaves no admitted command behind");
-        assert!(self.round.owed_stage.is_none() && self.own_deletions.is_none(), "a round leaves no deletion behind");
+        assert!(
+            self.round.pending_stage.is_none() && self.own_deletions.is_none(),
+            "a round leaves no deletion behind"
+        );
     }
 }

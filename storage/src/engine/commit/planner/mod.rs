@@ -64,7 +64,7 @@ pub(crate) use window::{Proposal, Writer};
 /// The delay before another try at expiries that could not be logged, a flush, or a frame that found no room.
 const RETRY: Duration = Duration::from_millis(100);
 /// How often the planner looks at the callers of the frames in flight.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const CALLER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a wait for a flush is counted.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an orderly stop waits for a frame in flight.
@@ -74,7 +74,7 @@ const TIME_TICK_MIN: Duration = Duration::from_secs(1);
 
 /// What the committer does next.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum Action {
     /// Encode this frame, and add it to the window, unless it is empty.
     Commit(OwnFrame),
     Propose(Proposal),
@@ -122,10 +122,10 @@ struct Round {
     arrived: Option<Vec<Queued>>,
     is_log_trimmed: bool,
     /// The next frame takes the expiries that are due.
-    owes_expiries: bool,
+    takes_expiries: bool,
     /// This expiry gets a frame for its next stage, after the others.
-    owed_stage: Option<Due>,
-    owes_time: bool,
+    pending_stage: Option<Due>,
+    may_log_time: bool,
     /// Since when the next frame has had a place in the window.
     frame_begun: Option<Duration>,
     top_up: TopUp,
@@ -137,7 +137,7 @@ struct Round {
 enum TopUp {
     #[default]
     Possible,
-    Owed,
+    Pending,
     Taking,
     Over,
 }
@@ -159,7 +159,7 @@ pub(crate) struct Planner {
     /// Base is to reach this position, even if the active part is small.
     flush_asked: Option<Position>,
     /// The last try at an expiry has failed, so the next round may wait.
-    is_pinned: bool,
+    expiry_failed: bool,
     lacks_space: bool,
     time_logged: Duration,
 }
@@ -168,7 +168,7 @@ impl Planner {
     pub(crate) fn new(log: LogId, writer: Writer, queue: QueueLimits, batch_bytes: usize, now: Duration) -> Planner {
         Planner {
             batch_bytes,
-            round: Round { dequeued: now, owes_time: true, ..Round::default() },
+            round: Round { dequeued: now, may_log_time: true, ..Round::default() },
             parking: Parking::new(queue),
             ready: VecDeque::new(),
             window: Window::new(log, writer),
@@ -177,20 +177,20 @@ impl Planner {
             peer_deletions: None,
             memory_wait: None,
             flush_asked: None,
-            is_pinned: false,
+            expiry_failed: false,
             lacks_space: false,
             time_logged: now,
         }
     }
 
     /// Chooses the next step. Errors, final: those of the store.
-    pub(crate) fn next(&mut self, store: &impl Store) -> Result<Step, Error> {
-        let state = store.look();
-        let mut step = self.choose(store, &state)?;
+    pub(crate) fn next(&mut self, store: &impl Store) -> Result<Action, Error> {
+        let state = store.status();
+        let mut action = self.choose(store, &state)?;
 
-        if let Step::Wait(wait) = &mut step {
+        if let Action::Wait(wait) = &mut action {
             if !self.window.is_empty() {
-                wait.shorten(LOOK_INTERVAL);
+                wait.shorten(CALLER_CHECK_INTERVAL);
             }
             if self.lacks_space || self.flush_asked.is_some() {
                 wait.shorten(RETRY);
@@ -198,9 +198,9 @@ impl Planner {
         }
 
         if cfg!(debug_assertions) {
-            self.check_invariants(&step, &state);
+            self.check_invariants(&action, &state);
         }
-        Ok(step)
+        Ok(action)
     }
 
     /// Begins a round, or tops one up. Call this after each wait for commands.
@@ -213,7 +213,7 @@ impl Planner {
 
         assert!(self.ready.is_empty() && self.round.arrived.is_none(), "a round ends before the next begins");
         let arrived = Some(commands);
-        self.round = Round { dequeued: now, arrived, owes_expiries: true, owes_time: true, ..Round::default() };
+        self.round = Round { dequeued: now, arrived, takes_expiries: true, may_log_time: true, ..Round::default() };
     }
 
     /// Takes renewals while deletions wait. They need no admission.
@@ -227,18 +227,18 @@ impl Planner {
     }
 
     /// Notes that `apply` has seen a frame of any writer. Returns it if its callers are to get their replies now.
-    pub(crate) fn note_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
-        let frame = self.window.note_applied(header, has_effect, now)?;
-        self.is_pinned = false;
+    pub(crate) fn on_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
+        let frame = self.window.on_applied(header, has_effect, now)?;
+        self.expiry_failed = false;
         self.time_logged = now;
         Some(frame)
     }
 
     /// Returns the frame that a single node's log has refused.
-    pub(crate) fn note_refused(&mut self) -> OwnFrame {
-        self.is_pinned = true;
-        self.round.owes_expiries = false;
-        self.round.owes_time = false;
+    pub(crate) fn on_refused(&mut self) -> OwnFrame {
+        self.expiry_failed = true;
+        self.round.takes_expiries = false;
+        self.round.may_log_time = false;
         self.window.take_refused()
     }
 
@@ -258,39 +258,39 @@ impl Planner {
     }
 
     /// The rules, in the order of their priority.
-    fn choose(&mut self, store: &impl Store, state: &StoreState) -> Result<Step, Error> {
+    fn choose(&mut self, store: &impl Store, state: &StoreState) -> Result<Action, Error> {
         if state.end == Some(QueueEnd::Abrupt) {
-            return Ok(Step::Stop(QueueEnd::Abrupt));
+            return Ok(Action::Stop(QueueEnd::Abrupt));
         }
-        if let Some(step) = self.plan_flush(store.applied().applied.position, state) {
-            return Ok(step);
+        if let Some(action) = self.plan_flush(store.applied().applied.position, state) {
+            return Ok(action);
         }
 
         if let Some(peers) = state.peers {
-            if let Some(step) = self.plan_following(store, state, peers)? {
-                return Ok(step);
+            if let Some(action) = self.plan_following(store, state, peers)? {
+                return Ok(action);
             }
             self.recover_void_frames(store);
             if state.end.is_some() && self.window.frames().any(|own| state.now >= own.times.decided + STOP_TIMEOUT) {
                 // That frame may still be committed, so no other can take its number.
-                return Ok(Step::Stop(QueueEnd::Abrupt));
+                return Ok(Action::Stop(QueueEnd::Abrupt));
             }
             if let Some(proposal) = self.window.next_proposal(&store.applied().applied, peers.way, state.now) {
-                return Ok(Step::Propose(proposal));
+                return Ok(Action::Propose(proposal));
             }
         }
 
-        if let Some(step) = self.admit(store, state)? {
-            return Ok(step);
+        if let Some(action) = self.admit(store, state)? {
+            return Ok(action);
         }
-        if let Some(step) = self.plan_frames(store, state)? {
-            return Ok(step);
+        if let Some(action) = self.plan_frames(store, state)? {
+            return Ok(action);
         }
         Ok(self.end_round(state))
     }
 
     /// A running flush comes first, and may fulfil the request.
-    fn plan_flush(&mut self, applied: Position, state: &StoreState) -> Option<Step> {
+    fn plan_flush(&mut self, applied: Position, state: &StoreState) -> Option<Action> {
         if state.frozen.is_some() {
             return None;
         }
@@ -298,10 +298,10 @@ impl Planner {
         let asked = self.flush_asked.take();
         let is_due = state.memory == Memory::FlushIsDue && applied > state.flushed;
         if is_due || asked.is_some_and(|upto| upto > state.flushed) {
-            return Some(Step::Flush);
+            return Some(Action::Flush);
         }
         if asked.is_some() && applied == state.flushed {
-            return Some(Step::Rest);
+            return Some(Action::Rest);
         }
         None
     }
@@ -312,7 +312,7 @@ impl Planner {
         store: &impl Store,
         state: &StoreState,
         peers: PeerState,
-    ) -> Result<Option<Step>, Error> {
+    ) -> Result<Option<Action>, Error> {
         // The frames of others would fill the memory that the member's own deletions wait for.
         if !peers.has_committed_frame || (self.own_deletions.is_some() && self.window.is_empty()) {
             return Ok(None);
@@ -330,8 +330,8 @@ impl Planner {
             self.peer_deletions = Some(DeletionWait::new(usize::MAX, FrameOrigin::Peer));
         }
         if let Some(wait) = &mut self.peer_deletions {
-            if let Some(step) = wait.next(store, state) {
-                return Ok(Some(step));
+            if let Some(action) = wait.next(store, state) {
+                return Ok(Some(action));
             }
             self.lacks_space = !store.has_space_for_deletions(usize::MAX, FrameOrigin::Peer);
             if self.lacks_space {
@@ -341,11 +341,11 @@ impl Planner {
 
         self.peer_deletions = None;
         self.memory_wait = None;
-        Ok(Some(Step::Follow))
+        Ok(Some(Action::Follow))
     }
 
     /// Slows a frame down near the limit of `recent`, and stops it at the limit.
-    fn await_memory(&mut self, state: &StoreState) -> Option<Step> {
+    fn await_memory(&mut self, state: &StoreState) -> Option<Action> {
         let (awaited, timeout) = match (state.memory, self.memory_wait) {
             (Memory::NearlyFull(delay), None) => (Awaited::Slowdown, delay),
             (Memory::Full, Some(Awaited::Flush { .. })) => (Awaited::Flush { is_first: false }, FLUSH_INTERVAL),
@@ -353,7 +353,7 @@ impl Planner {
             _ => return None,
         };
         self.memory_wait = Some(awaited);
-        Some(Step::Wait(Wait { awaited, timeout: Some(timeout) }))
+        Some(Action::Wait(Wait { awaited, timeout: Some(timeout) }))
     }
 
     /// Gives the callers' commands of void frames new ones, in their order. The store repeats its own commands itself.
@@ -366,7 +366,7 @@ impl Planner {
         }
     }
 
-    fn admit(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Step>, Error> {
+    fn admit(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Action>, Error> {
         let Some(arrived) = self.round.arrived.take() else { return Ok(None) };
         let unapplied = || self.window.commands().chain(&self.ready);
         let ahead = unapplied().map(|queued| parking::needed_bytes(store, queued)).sum();
@@ -380,38 +380,38 @@ impl Planner {
             // A log that is larger than it need be would lower the limit.
             self.round.is_log_trimmed = true;
             self.round.arrived = Some(arrived);
-            return Ok(Some(Step::Trim));
+            return Ok(Some(Action::Trim));
         }
         Ok(None)
     }
 
     /// Works towards the round's next frame; `None` if the round has none left.
-    fn plan_frames(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Step>, Error> {
+    fn plan_frames(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Action>, Error> {
         loop {
             let mut intake = Intake::All;
             match self.own_deletions.as_mut().and_then(|wait| wait.next(store, state)) {
                 None => self.own_deletions = None,
-                Some(Step::Wait(_)) if self.ready.iter().any(Queued::is_renewal) => {
+                Some(Action::Wait(_)) if self.ready.iter().any(Queued::is_renewal) => {
                     self.ready.make_contiguous().sort_by_key(|queued| !queued.is_renewal());
                     intake = Intake::Renewals;
                 }
-                step => return Ok(step),
+                action => return Ok(action),
             }
 
-            let has_expiries = intake == Intake::All && self.round.owes_expiries && state.is_expiry_due();
-            let has_stage = self.round.owed_stage.is_some();
+            let has_expiries = intake == Intake::All && self.round.takes_expiries && state.is_expiry_due();
+            let has_stage = self.round.pending_stage.is_some();
             if !has_expiries && !has_stage && self.ready.is_empty() && !self.add_time_tick(state)? {
                 return Ok(None);
             }
             if let Some(wait) = self.await_window(state, has_expiries || has_stage) {
                 if self.round.top_up == TopUp::Possible {
-                    self.round.top_up = TopUp::Owed;
+                    self.round.top_up = TopUp::Pending;
                 }
                 return Ok(Some(wait));
             }
-            if self.round.top_up == TopUp::Owed && self.window.is_empty() && state.has_queued {
+            if self.round.top_up == TopUp::Pending && self.window.is_empty() && state.has_queued {
                 self.round.top_up = TopUp::Taking;
-                return Ok(Some(Step::Wait(Wait { awaited: Awaited::Commands, timeout: Some(Duration::ZERO) })));
+                return Ok(Some(Action::Wait(Wait { awaited: Awaited::Commands, timeout: Some(Duration::ZERO) })));
             }
             self.round.top_up = TopUp::Over;
             self.round.frame_begun.get_or_insert(state.now);
@@ -428,13 +428,13 @@ impl Planner {
             }
             self.drop_unfit(store, state, &mut due);
             if let Some(frame) = self.draft_frame(store, state, due, intake)? {
-                return Ok(Some(Step::Commit(frame)));
+                return Ok(Some(Action::Commit(frame)));
             }
         }
     }
 
     /// Expiries are planned on the effects of all earlier frames.
-    fn await_window(&self, state: &StoreState, has_expiries: bool) -> Option<Step> {
+    fn await_window(&self, state: &StoreState, has_expiries: bool) -> Option<Action> {
         if self.window.is_empty() {
             return None;
         }
@@ -444,14 +444,14 @@ impl Planner {
         if timeout == Some(Duration::ZERO) {
             return None;
         }
-        Some(Step::Wait(Wait { awaited: Awaited::Window, timeout }))
+        Some(Action::Wait(Wait { awaited: Awaited::Window, timeout }))
     }
 
     fn add_stage(&mut self, store: &impl Store, state: &StoreState) -> Result<(), Error> {
-        let Some(expiry) = self.round.owed_stage.take() else { return Ok(()) };
+        let Some(expiry) = self.round.pending_stage.take() else { return Ok(()) };
         match self.staged.next_command(store, state, expiry)? {
             Some(command) => self.ready.push_back(command),
-            None => self.is_pinned = true,
+            None => self.expiry_failed = true,
         }
         Ok(())
     }
@@ -459,7 +459,7 @@ impl Planner {
     /// Logs the time on a single node if there are leases, and no frame has done so lately. True if it does.
     fn add_time_tick(&mut self, state: &StoreState) -> Result<bool, Error> {
         let is_due = state.is_log_suspect || self.next_time_tick(state).is_some_and(|at| state.now >= at);
-        if !is_due || !std::mem::take(&mut self.round.owes_time) {
+        if !is_due || !std::mem::take(&mut self.round.may_log_time) {
             return Ok(false);
         }
 
@@ -485,7 +485,7 @@ impl Planner {
         self.refuse_ready(store, &Error::OutcomeUnknown, |queued| queued.is_withdrawn(state.now));
 
         if state.memory == Memory::Stuck {
-            self.hold_back(store, &std::mem::take(due));
+            self.retry_expiries_later(store, &std::mem::take(due));
             self.refuse_ready(store, &Error::NoSpace, |queued| !queued.command.needs_no_memory());
         }
     }
@@ -498,8 +498,8 @@ impl Planner {
         }
     }
 
-    fn hold_back(&mut self, store: &impl Store, due: &[Due]) {
-        self.is_pinned |= !due.is_empty();
+    fn retry_expiries_later(&mut self, store: &impl Store, due: &[Due]) {
+        self.expiry_failed |= !due.is_empty();
         store.lease_clock().put_back(due, &Error::NoSpace);
     }
 
@@ -522,7 +522,7 @@ impl Planner {
         let mut draft = FrameDraft::new(self.batch_bytes, budget);
         self.staged.retain_current(store.applied());
         let next_stage = draft.add_expiries(store, due, &mut self.staged, state.now)?;
-        self.round.owed_stage = self.round.owed_stage.or(next_stage);
+        self.round.pending_stage = self.round.pending_stage.or(next_stage);
         let ready_before = self.ready.len();
         let added = draft.add_commands(store, &mut self.ready, count);
 
@@ -541,7 +541,7 @@ impl Planner {
         if intake == Intake::All {
             let has_made_progress = self.ready.len() < ready_before;
             let needs_another_frame = !self.ready.is_empty();
-            self.round.owes_expiries = has_made_progress && needs_another_frame;
+            self.round.takes_expiries = has_made_progress && needs_another_frame;
         }
         self.memory_wait = None;
         frame.times.taken = self.round.frame_begun.take().unwrap_or(state.now);
@@ -553,8 +553,8 @@ impl Planner {
     /// Takes a frame apart whose deletions lack space. They wait for a flush, or are refused if that is in vain.
     fn put_off_deletions(&mut self, store: &impl Store, state: &StoreState, mut frame: OwnFrame, bytes: usize) {
         if state.is_flush_stuck() {
-            self.hold_back(store, &frame.expiries);
-            self.round.owes_expiries = false;
+            self.retry_expiries_later(store, &frame.expiries);
+            self.round.takes_expiries = false;
             let refused = frame.commands.extract_if(.., |queued| queued.command.deletes_many());
             refused.for_each(|queued| store.refuse(queued, Error::NoSpace));
         } else {
@@ -565,10 +565,10 @@ impl Planner {
     }
 
     /// Waits for the next round, or stops.
-    fn end_round(&self, state: &StoreState) -> Step {
+    fn end_round(&self, state: &StoreState) -> Action {
         let is_drained = !state.has_queued && self.parking.is_empty();
         if state.end.is_some() && is_drained && self.window.is_empty() {
-            return Step::Stop(QueueEnd::Orderly);
+            return Action::Stop(QueueEnd::Orderly);
         }
         // Commands stay in the queue until the window has a place, so that the next frame takes them all.
         if let Some(wait) = self.await_window(state, false) {
@@ -580,12 +580,12 @@ impl Planner {
             // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
             // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
             let timeout = deadline.saturating_sub(state.now) + Duration::from_millis(1);
-            wait.shorten(if self.is_pinned { timeout.max(RETRY) } else { timeout });
+            wait.shorten(if self.expiry_failed { timeout.max(RETRY) } else { timeout });
         }
         if state.end.is_some() && !is_drained {
             wait.shorten(Duration::ZERO);
         }
-        Step::Wait(wait)
+        Action::Wait(wait)
     }
 }
 

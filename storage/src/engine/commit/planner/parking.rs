@@ -165,7 +165,7 @@ impl Parking {
                 }
             }
             Admission::Full(shortage) => {
-                store.note_full(needed, shortage)?;
+                store.record_full(needed, shortage)?;
                 store.refuse(command.queued, Error::NoSpace);
             }
         }
@@ -214,7 +214,7 @@ impl Parking {
         round: &mut AdmissionRound,
     ) -> bool {
         let queued = self.commands.len();
-        if !self.limits.hold(queued + 1, round.parked_len + command.queued.bytes) {
+        if !self.limits.allow(queued + 1, round.parked_len + command.queued.bytes) {
             store.refuse(command.queued, Error::TooManyRequests { queued });
             return false;
         }

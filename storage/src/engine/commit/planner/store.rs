@@ -21,7 +21,7 @@ use crate::recent::Part;
 
 /// The store as the planner sees it. No method waits for another thread, and none writes to the log or to base.
 pub(crate) trait Store {
-    fn look(&self) -> StoreState;
+    fn status(&self) -> StoreState;
     fn applied(&self) -> &State;
     fn lease_clock(&self) -> &LeaseClock;
     fn refuse(&self, queued: Queued, error: Error);
@@ -30,7 +30,7 @@ pub(crate) trait Store {
     fn admit_put(&self, bytes: u64, ahead: u64) -> Admission;
     fn admit_deletion(&self) -> Admission;
     /// Notes that a command is refused for lack of space. With a shortage, all further puts are refused too.
-    fn note_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error>;
+    fn record_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error>;
     fn ask_for_space(&self, request: SpaceRequest);
 
     /// The bytes of the values that a command may keep. Errors: `RequestTooLarge`, `Io`, `Corrupt`.

@@ -211,7 +211,7 @@ impl Window {
     }
 
     /// Notes that `apply` has seen a frame of any writer. Returns the oldest frame, if that has taken effect.
-    pub(super) fn note_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
+    pub(super) fn on_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
         let writer = self.writer;
         if (header.member, header.generation, header.writer) != (writer.member, writer.generation, writer.id) {
             return None;

@@ -46,13 +46,13 @@ static EMPTY_BASE: LazyLock<(Base, Arc<BaseReader>)> = LazyLock::new(|| {
 });
 
 struct TestStore {
-    look: StoreState,
+    status: StoreState,
     state: State,
     sources: Sources,
     lease_clock: LeaseClock,
     /// The page bytes that the bench's own commands may still add, and the answer beyond that.
-    room: u64,
-    without_room: Admission,
+    space: u64,
+    without_space: Admission,
     space_request: Cell<SpaceRequest>,
     deletion_budget: DeletionBudget,
     has_deletion_space: bool,
@@ -64,7 +64,7 @@ struct TestStore {
 }
 
 impl TestStore {
-    fn note(&self, line: impl FnOnce() -> String) {
+    fn record(&self, line: impl FnOnce() -> String) {
         if let Some(trace) = &mut *self.trace.borrow_mut() {
             trace.push(line());
         }
@@ -72,8 +72,8 @@ impl TestStore {
 }
 
 impl Store for TestStore {
-    fn look(&self) -> StoreState {
-        StoreState { next_expiry: self.lease_clock.next_deadline(), ..self.look.clone() }
+    fn status(&self) -> StoreState {
+        StoreState { next_expiry: self.lease_clock.next_deadline(), ..self.status.clone() }
     }
     fn applied(&self) -> &State {
         &self.state
@@ -83,16 +83,16 @@ impl Store for TestStore {
     }
     fn refuse(&self, queued: Queued, error: Error) {
         let kind = format!("{error:?}");
-        self.note(|| format!("refuse {}: {}", name(&queued.command), kind.split(' ').next().unwrap()));
+        self.record(|| format!("refuse {}: {}", name(&queued.command), kind.split(' ').next().unwrap()));
         queued.answer(Err(error));
     }
     fn admit_put(&self, bytes: u64, ahead: u64) -> Admission {
-        if bytes + ahead <= self.room { Admission::Fits } else { self.without_room }
+        if bytes + ahead <= self.space { Admission::Fits } else { self.without_space }
     }
     fn admit_deletion(&self) -> Admission {
         Admission::Fits
     }
-    fn note_full(&self, _: u64, _: Option<Shortage>) -> Result<(), Error> {
+    fn record_full(&self, _: u64, _: Option<Shortage>) -> Result<(), Error> {
         Ok(())
     }
     fn ask_for_space(&self, request: SpaceRequest) {
@@ -150,12 +150,12 @@ struct Bench {
 impl Bench {
     fn single() -> Bench {
         let store = TestStore {
-            look: StoreState { measurements_done: u64::MAX, ..StoreState::default() },
+            status: StoreState { measurements_done: u64::MAX, ..StoreState::default() },
             state: State::new(SmallTables::default()),
             sources: Sources::of_base(Arc::clone(&EMPTY_BASE.1)),
             lease_clock: LeaseClock::new(Arc::default()),
-            room: u64::MAX / 2,
-            without_room: Admission::Waits,
+            space: u64::MAX / 2,
+            without_space: Admission::Waits,
             space_request: Cell::default(),
             deletion_budget: DeletionBudget::Ample,
             has_deletion_space: true,
@@ -180,22 +180,22 @@ impl Bench {
     fn member(id: u64) -> Bench {
         let mut bench = Bench::single();
         bench.planner = planner(MemberId(id), 1, Duration::ZERO);
-        bench.store.look.peers = Some(PeerState { takes_several_frames: true, ..PeerState::default() });
+        bench.store.status.peers = Some(PeerState { takes_several_frames: true, ..PeerState::default() });
         bench
     }
 
     fn peers(&mut self) -> &mut PeerState {
-        self.store.look.peers.as_mut().unwrap()
+        self.store.status.peers.as_mut().unwrap()
     }
 
     fn pass_ms(&mut self, ms: u64) {
-        self.store.look.now += Duration::from_millis(ms);
+        self.store.status.now += Duration::from_millis(ms);
     }
 
     fn send(&mut self, command: Command) -> oneshot::Receiver<Settled> {
         let (reply, outcome) = oneshot::channel();
         let bytes = command.bytes_within(usize::MAX).unwrap();
-        let called = Some(Call::new(self.store.look.now));
+        let called = Some(Call::new(self.store.status.now));
         self.queue.push(Queued { command, bytes, effort_max: 20_000, reply: Some(reply), called });
         outcome
     }
@@ -203,7 +203,7 @@ impl Bench {
     /// Ends the last wait, and goes on to the next that would sleep. Returns the steps.
     fn run(&mut self) -> String {
         loop {
-            let now = self.store.look.now;
+            let now = self.store.status.now;
             match self.awaited {
                 Awaited::Commands => self.planner.take(std::mem::take(&mut self.queue), now),
                 Awaited::DeletionSpace(FrameOrigin::Own) => {
@@ -212,8 +212,8 @@ impl Bench {
                 _ => {}
             }
 
-            while self.step() {}
-            if self.store.look.peers.is_some() && self.planner.is_late(now) {
+            while self.action() {}
+            if self.store.status.peers.is_some() && self.planner.is_late(now) {
                 self.queue.retain(|queued| !queued.is_abandoned());
             }
             if self.awaited != Awaited::Commands || self.queue.is_empty() {
@@ -224,42 +224,42 @@ impl Bench {
     }
 
     /// False at a wait, or at the end.
-    fn step(&mut self) -> bool {
-        self.store.look.has_queued = !self.queue.is_empty();
-        self.store.look.frozen = self.frozen.as_ref().map(Arc::downgrade);
-        if let Some(peers) = &mut self.store.look.peers {
+    fn action(&mut self) -> bool {
+        self.store.status.has_queued = !self.queue.is_empty();
+        self.store.status.frozen = self.frozen.as_ref().map(Arc::downgrade);
+        if let Some(peers) = &mut self.store.status.peers {
             peers.has_committed_frame = !self.committed.is_empty();
         }
 
         match self.planner.next(&self.store).unwrap() {
-            Step::Commit(frame) if frame.is_empty() => {}
-            Step::Commit(frame) => self.commit(frame),
-            Step::Propose(proposal) => {
+            Action::Commit(frame) if frame.is_empty() => {}
+            Action::Commit(frame) => self.commit(frame),
+            Action::Propose(proposal) => {
                 if proposal.replaces_earlier {
-                    self.store.note(|| format!("replace {}", proposal.frames.len()));
+                    self.store.record(|| format!("replace {}", proposal.frames.len()));
                     self.outbox.clear();
                 }
                 self.outbox.extend(proposal.frames);
             }
-            Step::Follow => {
-                self.store.note(|| "follow".into());
+            Action::Follow => {
+                self.store.record(|| "follow".into());
                 let bytes = self.committed.pop_front().unwrap();
                 self.apply(bytes);
             }
-            Step::Flush => {
-                self.store.note(|| "flush".into());
+            Action::Flush => {
+                self.store.record(|| "flush".into());
                 assert!(self.frozen.replace(Arc::default()).is_none());
             }
-            Step::Wait(wait) => {
+            Action::Wait(wait) => {
                 (self.awaited, self.timeout) = (wait.awaited, wait.timeout);
                 if wait.awaited != Awaited::Commands {
-                    self.store.note(|| format!("await {:?}", wait.awaited));
+                    self.store.record(|| format!("await {:?}", wait.awaited));
                 }
                 return false;
             }
-            other @ (Step::Rest | Step::Trim | Step::Stop(_)) => {
-                self.store.note(|| format!("{other:?}").to_lowercase());
-                return !matches!(other, Step::Stop(_));
+            other @ (Action::Rest | Action::Trim | Action::Stop(_)) => {
+                self.store.record(|| format!("{other:?}").to_lowercase());
+                return !matches!(other, Action::Stop(_));
             }
         }
         true
@@ -268,12 +268,12 @@ impl Bench {
     fn commit(&mut self, mut frame: OwnFrame) {
         let expiries: Vec<_> = frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
         let commands = || frame.commands.iter().map(|queued| &queued.command).chain(&expiries);
-        self.store.note(|| format!("[{}]", commands().map(name).collect::<Vec<_>>().join(" ")));
+        self.store.record(|| format!("[{}]", commands().map(name).collect::<Vec<_>>().join(" ")));
 
         let mut buffer = FrameBuffer::new(&self.planner.window.next_header(&self.store.state.applied, 0));
         ValueLimits::new(4 << 20).fill(&mut buffer, commands());
-        frame.times.decided = self.store.look.now;
-        if self.store.look.peers.is_some() {
+        frame.times.decided = self.store.status.now;
+        if self.store.status.peers.is_some() {
             return self.planner.window.add_proposal(frame, buffer);
         }
 
@@ -288,7 +288,7 @@ impl Bench {
         let (frame, commands) = decode(&StoredFrame { position, bytes }).unwrap();
         let incoming = Incoming { header: &frame.header, position, digest, commands: &commands, len: 0 };
         let effects = store.state.apply(&store.sources, &incoming).unwrap();
-        store.lease_clock.learn(&effects.leases, store.look.now, Duration::ZERO);
+        store.lease_clock.learn(&effects.leases, store.status.now, Duration::ZERO);
         for (command, outcome) in commands.iter().zip(&effects.outcomes) {
             if let (Command::Put(put), Ok(Reply::Put(reply))) = (command, outcome) {
                 self.written.push((put.key.bytes().clone(), reply.revision));
@@ -297,11 +297,11 @@ impl Bench {
             }
         }
 
-        let Some(own) = self.planner.note_applied(&frame.header, !effects.outcomes.is_empty(), store.look.now) else {
+        let Some(own) = self.planner.on_applied(&frame.header, !effects.outcomes.is_empty(), store.status.now) else {
             return;
         };
         let added = own.commands.iter().map(|queued| parking::needed_bytes(store, queued)).sum();
-        store.room = store.room.checked_sub(added).expect("the admitted commands fit");
+        store.space = store.space.checked_sub(added).expect("the admitted commands fit");
         own.commands.into_iter().zip(effects.outcomes).for_each(|(queued, outcome)| queued.answer(outcome));
     }
 }

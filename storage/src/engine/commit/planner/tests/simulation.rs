@@ -72,7 +72,7 @@ impl World {
     }
 
     fn now(&self) -> Duration {
-        self.members[0].store.look.now
+        self.members[0].store.status.now
     }
 
     fn count(&mut self, event: &'static str) {
@@ -125,7 +125,7 @@ impl World {
     fn flush(&mut self, member: usize) {
         let bench = &mut self.members[member];
         if bench.frozen.is_some() {
-            bench.store.look.memory = Memory::Full;
+            bench.store.status.memory = Memory::Full;
             self.count("waits for a flush");
         } else {
             bench.planner.ask_for_flush(Some(bench.store.state.applied.position));
@@ -226,7 +226,7 @@ impl World {
     fn set_volume_full(&mut self, member: usize, is_full: bool) {
         let bench = &mut self.members[member];
         bench.frozen = is_full.then(Arc::default);
-        bench.store.look.memory = if is_full { Memory::Stuck } else { Memory::Free };
+        bench.store.status.memory = if is_full { Memory::Stuck } else { Memory::Free };
     }
 
     fn restart(&mut self, member: usize) {
@@ -423,7 +423,7 @@ fn live(seed: u64) -> BTreeMap<&'static str, u64> {
         world.filter = Some(BTreeMap::new());
     }
     if random.chance(30) {
-        (world.members[0].store.room, world.members[0].store.without_room) = (3000, Admission::Full(None));
+        (world.members[0].store.space, world.members[0].store.without_space) = (3000, Admission::Full(None));
     }
 
     if random.chance(40) {

@@ -50,13 +50,13 @@ impl Bench {
 
     fn begin_flush(&mut self, memory: Memory) {
         self.frozen = Some(Arc::default());
-        self.store.look.memory = memory;
+        self.store.status.memory = memory;
     }
 
     fn end_flush(&mut self) {
         self.frozen = None;
-        self.store.look.flushed = self.store.state.applied.position;
-        self.store.look.memory = Memory::Free;
+        self.store.status.flushed = self.store.state.applied.position;
+        self.store.status.memory = Memory::Free;
     }
 }
 
@@ -92,7 +92,7 @@ fn create(range: KeyRange, key: &str) -> Command {
 
 #[test]
 fn a_frame_ends_at_the_first_command_that_passes_a_limit() {
-    for (commands, steps) in [
+    for (commands, actions) in [
         (vec![put("a"), put("b"), put("c")], "[a b c]"),
         (vec![sized("a", 400), sized("b", 400), sized("c", 400), put("d")], "[a b], [c d]"),
         (vec![put("a"), sized("b", 5000), put("c")], "[a], [b], [c]"),
@@ -104,7 +104,7 @@ fn a_frame_ends_at_the_first_command_that_passes_a_limit() {
         bench.run_with([sized("kept", 600)]);
         [("x", 2), ("y", 2), ("z", 4)].into_iter().for_each(|(prefix, keys)| bench.fill(prefix, keys, 0));
         bench.store.deletion_budget = DeletionBudget::Bytes(3 * KEY_BYTES);
-        assert_eq!(bench.run_with(commands), steps);
+        assert_eq!(bench.run_with(commands), actions);
     }
 }
 
@@ -112,7 +112,7 @@ fn a_frame_ends_at_the_first_command_that_passes_a_limit() {
 fn a_condition_is_decided_unless_a_command_before_it_may_change_what_it_looks_at() {
     let unconditional = Command::Txn(Txn { success: vec![Op::Put(put_of("a", 0))], ..Txn::default() }, None);
     let costly = |compared, times, key| put_if(single(compared), CompareResult::Greater, times, key);
-    for (commands, steps) in [
+    for (commands, actions) in [
         (vec![create(single("a"), "a"), create(single("b"), "b")], "[a! b!]"),
         (vec![create(single("a"), "a"), create(single("a"), "a")], "[a! a?]"),
         (vec![create(single("a"), "b"), create(range("b"), "c")], "[b! c?]"),
@@ -125,13 +125,13 @@ fn a_condition_is_decided_unless_a_command_before_it_may_change_what_it_looks_at
         let mut bench = Bench::single();
         bench.planner.batch_bytes = 1 << 20;
         bench.run_with([put("x")]);
-        assert_eq!(bench.run_with(commands), steps);
+        assert_eq!(bench.run_with(commands), actions);
     }
 }
 
 #[test]
 fn expiries_join_the_next_frame_and_keep_no_command_out_twice() {
-    for (budget, commands, steps) in [
+    for (budget, commands, actions) in [
         (DeletionBudget::Ample, vec![], "[expire1 expire2]"),
         (DeletionBudget::Ample, vec![put("a")], "[a expire1 expire2]"),
         (DeletionBudget::Ample, vec![sized("a", 2 << 20)], "[expire1 expire2], [a]"),
@@ -143,7 +143,7 @@ fn expiries_join_the_next_frame_and_keep_no_command_out_twice() {
         [("x", 1), ("y", 2), ("z", 0)].into_iter().for_each(|(prefix, lease)| bench.fill(prefix, 2, lease));
         bench.store.deletion_budget = budget;
         bench.pass_ms(10_000);
-        assert_eq!(bench.run_with(commands), steps);
+        assert_eq!(bench.run_with(commands), actions);
     }
 }
 
@@ -171,25 +171,25 @@ fn a_single_node_logs_the_time_while_it_has_leases_or_a_suspect_log() {
     bench.pass_ms(1250);
     assert_eq!(bench.run_with([put("a")]), "[a]");
 
-    bench.store.look.is_log_suspect = true;
+    bench.store.status.is_log_suspect = true;
     assert_eq!([bench.run(), bench.run()], ["[time]", "[time]"]);
 }
 
 #[test]
 fn a_put_without_room_is_parked_until_a_measurement_decides() {
-    for (answer, is_measured, steps) in [
+    for (answer, is_measured, actions) in [
         (Admission::Waits, true, "trim, [b]"),
         (Admission::Full(None), false, "trim, [b]"),
         (Admission::Full(None), true, "trim, refuse a: NoSpace, [b -a]"),
     ] {
         let mut bench = Bench::single();
-        (bench.store.room, bench.store.without_room) = (600, answer);
-        bench.store.look.measurements_done = u64::from(is_measured);
-        assert_eq!(bench.run_with([sized("a", 700), put("b"), delete("a")]), steps);
+        (bench.store.space, bench.store.without_space) = (600, answer);
+        bench.store.status.measurements_done = u64::from(is_measured);
+        assert_eq!(bench.run_with([sized("a", 700), put("b"), delete("a")]), actions);
 
-        let was_parked = !steps.contains("refuse");
+        let was_parked = !actions.contains("refuse");
         assert_eq!(bench.store.space_request.get().measurement, u64::from(was_parked));
-        bench.store.room = 6000;
+        bench.store.space = 6000;
         assert_eq!(bench.run(), if was_parked { "trim, [a -a]" } else { "" });
     }
 }
@@ -225,13 +225,13 @@ fn an_expiry_without_memory_is_tried_again_after_a_pause() {
 #[test]
 fn a_flush_follows_a_full_part_or_a_request_once_the_last_one_is_done() {
     let mut bench = Bench::single();
-    bench.store.look.memory = Memory::FlushIsDue;
+    bench.store.status.memory = Memory::FlushIsDue;
     assert_eq!([bench.run(), bench.run_with([put("a")]), bench.run_with([put("b")])], ["", "[a], flush", "[b]"]);
 
     bench.planner.ask_for_flush(Some(Position(2)));
     assert_eq!(bench.run(), "");
     bench.end_flush();
-    bench.store.look.flushed = Position(1);
+    bench.store.status.flushed = Position(1);
     assert_eq!(bench.run(), "flush");
 
     bench.end_flush();
@@ -251,7 +251,7 @@ fn deletions_wait_for_a_flush_and_its_readers_while_renewals_pass() {
         assert_eq!(bench.run_with([put("b"), renew()]), format!("[leaserenew], {WAIT}"));
 
         if is_in_vain {
-            bench.store.look.is_disk_full = true;
+            bench.store.status.is_disk_full = true;
             assert_eq!(bench.run(), "refuse -x: NoSpace, [a], [b]");
             continue;
         }
@@ -274,7 +274,7 @@ fn a_member_lags_while_it_has_no_room_for_a_committed_frame() {
     bench.end_flush();
     (bench.store.committed_frame_fits, bench.store.has_deletion_space) = (false, false);
     assert_eq!(bench.run(), "flush, await DeletionSpace(Peer)");
-    bench.store.look.is_disk_full = true;
+    bench.store.status.is_disk_full = true;
     assert_eq!((bench.run(), bench.planner.lacks_space()), (String::new(), true));
 
     bench.end_flush();
@@ -286,7 +286,7 @@ fn a_member_lags_while_it_has_no_room_for_a_committed_frame() {
 fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
     const BEHIND: &str = "await Window";
     let many = || (0..COMMANDS_MAX).map(|_| put("b")).collect::<Vec<_>>();
-    for (round_trip_ms, peers_agree, commands, steps) in [
+    for (round_trip_ms, peers_agree, commands, actions) in [
         (10, true, vec![put("b"), create(single("c"), "c")], "[b c!], await Window"),
         (2, true, vec![put("b")], BEHIND),
         (10, false, vec![put("b")], BEHIND),
@@ -300,10 +300,10 @@ fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
         bench.peers().takes_several_frames = peers_agree;
         assert_eq!(bench.run_with([put("a")]), "[a], await Window");
         bench.pass_ms(3);
-        assert_eq!(bench.run_with(commands), steps);
+        assert_eq!(bench.run_with(commands), actions);
 
         let after = bench.commit_all();
-        assert_eq!(after.contains('['), steps == BEHIND, "{after}");
+        assert_eq!(after.contains('['), actions == BEHIND, "{after}");
     }
 }
 
@@ -363,7 +363,7 @@ fn the_expiries_of_a_void_frame_are_due_again() {
 #[test]
 fn admission_counts_the_frames_in_flight() {
     let mut bench = Bench::member_after(10);
-    (bench.store.room, bench.store.without_room) = (1000, Admission::Full(None));
+    (bench.store.space, bench.store.without_space) = (1000, Admission::Full(None));
     assert_eq!(bench.run_with([sized("a", 600)]), "[a], await Window");
     bench.pass_ms(3);
     assert_eq!(bench.run_with([sized("b", 600)]), "trim, refuse b: NoSpace");
@@ -371,14 +371,14 @@ fn admission_counts_the_frames_in_flight() {
 
 #[test]
 fn a_stop_finishes_all_work_unless_it_is_abrupt_or_a_frame_stays_away() {
-    for (end, steps) in [(QueueEnd::Orderly, "[a], stop(orderly)"), (QueueEnd::Abrupt, "stop(abrupt)")] {
+    for (end, actions) in [(QueueEnd::Orderly, "[a], stop(orderly)"), (QueueEnd::Abrupt, "stop(abrupt)")] {
         let mut bench = Bench::single();
-        bench.store.look.end = Some(end);
-        assert_eq!(bench.run_with([put("a")]), steps);
+        bench.store.status.end = Some(end);
+        assert_eq!(bench.run_with([put("a")]), actions);
     }
 
     let mut bench = Bench::member_after(0);
-    bench.store.look.end = Some(QueueEnd::Orderly);
+    bench.store.status.end = Some(QueueEnd::Orderly);
     let mut replies = [bench.send(sized("a", 900)), bench.send(sized("b", 900))];
     assert_eq!(bench.run(), "[a], await Window");
     bench.pass_ms(1000);

@@ -11,7 +11,7 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::local::read_buffer::ReadBuffer;
-use crate::log::local::recover::{FoundFile, LogWalk, RecoveryPlan, list, open_segment, place};
+use crate::log::local::recover::{FoundFile, LogWalk, RecoveryPlan, file_location, list, open_segment};
 use crate::log::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind};
 use crate::log::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment, error_at};
 use crate::log::local::tail::Tail;
@@ -119,9 +119,11 @@ fn needed(
         match open_segment(fs, &path, first, log) {
             Ok(FoundFile::Segment(segment)) => segments.push(segment),
             Ok(_) if Some(file) == names.last() && !segments.is_empty() => return Ok((segments, Some(path), None)),
-            Ok(FoundFile::Blank) => return Ok((segments, None, Some(Error::corrupt(place(&path, 0), "no header")))),
-            Ok(FoundFile::Damaged(reason)) => {
-                return Ok((segments, None, Some(Error::corrupt(place(&path, 0), reason))));
+            Ok(FoundFile::Blank) => {
+                return Ok((segments, None, Some(Error::corrupt(file_location(&path, 0), "no header"))));
+            }
+            Ok(FoundFile::Corrupt(reason)) => {
+                return Ok((segments, None, Some(Error::corrupt(file_location(&path, 0), reason))));
             }
             Err(error @ Error::Corrupt { .. }) => return Ok((segments, None, Some(error))),
             Err(error) => return Err(error),
@@ -167,7 +169,7 @@ fn footing(buffer: &mut ReadBuffer, segment: &Segment, log: LogId, wanted: Posit
     while next != (wanted, at) {
         let Some(sector) = buffer.get(at, SECTOR)? else {
             let reason = format!("no intact frame says where position {wanted} begins, which is not in base");
-            return Err(Error::corrupt(place(&segment.path, next.1), reason));
+            return Err(Error::corrupt(file_location(&segment.path, next.1), reason));
         };
         if layout.kind(sector) == SectorKind::First
             && let Ok(head) = buffer.head(at)?
