@@ -12,10 +12,12 @@ use crate::api::types::Position;
 use crate::apply::Outcome;
 use crate::apply::command::Command;
 use crate::apply::deferred_reads::Settled;
-use crate::base::file::pacer::Pacer;
 use crate::engine::sequencer::LATE;
 use crate::locks::{CountedCondvar, lock};
 use crate::log::frame::RECORD_HEAD_LEN;
+
+/// A frame may wait for more commands once this many are queued.
+const GATHER_FROM: usize = 32;
 
 /// A command with its reply channel.
 #[derive(Debug)]
@@ -317,7 +319,7 @@ impl Queue {
         let mut before = None;
         loop {
             let queued = self.lock().gatherable(bytes);
-            if !Pacer::gathers(before, queued) {
+            if !gathers(before, queued) {
                 return;
             }
             let_others_run();
@@ -373,6 +375,11 @@ impl Queue {
     }
 }
 
+/// True if a frame should wait for more commands: the queue is long, and has grown by 50 % since the last check.
+fn gathers(before: Option<usize>, queued: usize) -> bool {
+    queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
+}
+
 impl QueueInner {
     /// The number of queued commands, or 0 if the queue is held, is ending, or already fills a frame.
     fn gatherable(&self, bytes: usize) -> usize {
@@ -386,8 +393,8 @@ impl QueueInner {
 mod tests {
     use std::cell::Cell;
 
+    use super::GATHER_FROM as MANY;
     use super::*;
-    use crate::base::file::pacer::GATHER_FROM as MANY;
 
     const FRAME: usize = 1000;
 

@@ -11,19 +11,10 @@
 //! While a caller waits for a rewrite or a sweep, the thread is brisk: it writes contiguous pages back in larger steps,
 //! and rests a quarter as long.
 //!
-//! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while
-//! another one is flushed:
-//!
-//! | fill | effect |
-//! |---|---|
-//! | 25 % | flushing is urgent: the maintenance thread writes back in larger steps |
-//! | 75 % | each frame is delayed, by 5 ms at most; a member's own frame twice |
-//! | 100 % | frames wait for the flush |
+//! A flush is urgent once the new active part is 25 % full. The thread then writes back in larger steps. If memory goes
+//! on filling, `engine/commit/backpressure.rs` slows the clients down.
 //!
 //! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent, and it never rests.
-//!
-//! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they
-//! are about to add more.
 //!
 //! All keyspaces of a process share its processors and mostly its disk, so they share the pacer.
 
@@ -33,12 +24,6 @@ use std::time::Duration;
 
 /// The fill from which a flush is urgent.
 const URGENT_FROM: f64 = 0.25;
-/// The fill from which frames are delayed.
-const DELAY_FROM: f64 = 0.75;
-/// The longest delay of a frame.
-const DELAY_MAX: Duration = Duration::from_millis(5);
-/// A frame may wait for more commands once this many are queued.
-pub(crate) const GATHER_FROM: usize = 32;
 
 /// One step of reading values into the page cache.
 const READ_BACK_BYTES: u64 = 256 << 10;
@@ -122,17 +107,6 @@ impl Pacer {
         AWAITED.get() || URGENT.load(Relaxed)
     }
 
-    /// How long the next frame waits at this fill; `None` until the flush is done.
-    pub(crate) fn frame_delay(fill: f64) -> Option<Duration> {
-        let share = ((fill - DELAY_FROM) / (1.0 - DELAY_FROM)).max(0.0);
-        (share < 1.0).then(|| DELAY_MAX.mul_f64(share))
-    }
-
-    /// True if a frame should wait for more commands: the queue is long and grew by 50 % since the last check.
-    pub(crate) fn gathers(before: Option<usize>, queued: usize) -> bool {
-        queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
-    }
-
     /// The bytes that this thread reads back at a time after a flush; `None` if it must not wait for them.
     pub(crate) fn read_back_bytes() -> Option<u64> {
         (BACKGROUND.get() && !Pacer::is_urgent()).then_some(READ_BACK_BYTES)
@@ -160,12 +134,5 @@ mod tests {
         assert_eq!(Pacer::write_back_step().map(|step| step.bytes), Some(WriteBackStep::LARGE.bytes));
         Pacer::set_awaited(false);
         BACKGROUND.set(false);
-    }
-
-    #[test]
-    fn frames_are_delayed_more_and_more_until_they_wait() {
-        let delays = [0.0, 0.5, 0.75, 0.875, 1.0, 2.0].map(Pacer::frame_delay);
-        let [none, half] = [Duration::ZERO, DELAY_MAX / 2].map(Some);
-        assert_eq!(delays, [none, none, none, half, None, None]);
     }
 }

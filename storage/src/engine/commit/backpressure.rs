@@ -1,4 +1,13 @@
 //! Keeps memory and the log within their limits: the committer freezes parts for flushing and trims flushed frames.
+//!
+//! When memory fills faster than it is flushed, clients begin to wait. The *fill* is that of the active part while the
+//! frozen part is being flushed:
+//!
+//! | fill | effect |
+//! |---|---|
+//! | 25 % | the flush is urgent, and writes its pages back in larger steps (`base/file/pacer.rs`) |
+//! | 75 % | each frame is delayed, by 5 ms at most; a member's own frame twice |
+//! | 100 % | frames wait for the flush |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,6 +22,11 @@ use crate::engine::commit::Committer;
 use crate::engine::commit::planner::Memory;
 use crate::engine::shared::{Published, Shared};
 use crate::recent::Bounds;
+
+/// The fill from which frames are delayed.
+const DELAY_FROM: f64 = 0.75;
+/// The longest delay of a frame.
+const DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
@@ -112,7 +126,7 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
         return if is_due { Memory::FlushIsDue } else { Memory::Free };
     }
 
-    match Pacer::frame_delay(current.fill(active)) {
+    match frame_delay(current.fill(active)) {
         Some(Duration::ZERO) => Memory::Free,
         Some(delay) => Memory::NearlyFull(delay),
         None if !head.disk.is_commit_blocked() => Memory::Full,
@@ -120,6 +134,12 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
         None if !shared.sequencer.is_shared() && !bounds.reached(active) => Memory::Free,
         None => Memory::Stuck,
     }
+}
+
+/// How long the next frame waits at this fill; `None` if it waits until the flush is done.
+fn frame_delay(fill: f64) -> Option<Duration> {
+    let share = ((fill - DELAY_FROM) / (1.0 - DELAY_FROM)).max(0.0);
+    (share < 1.0).then(|| DELAY_MAX.mul_f64(share))
 }
 
 /// The fill at which a part is flushed. Members apply the same changes, and may share a disk or a host. So their ids
@@ -155,4 +175,16 @@ fn is_tight(head: &Published) -> bool {
 fn overstates_data(head: &Published) -> bool {
     let remaining = head.disk.limit().bytes.saturating_sub(head.disk.sizes().in_use);
     head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.resume_margin()) / DATA_SPACE_SHARE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_are_delayed_more_and_more_until_they_wait() {
+        let delays = [0.0, 0.5, 0.75, 0.875, 1.0, 2.0].map(frame_delay);
+        let [none, half] = [Duration::ZERO, DELAY_MAX / 2].map(Some);
+        assert_eq!(delays, [none, none, none, half, None, None]);
+    }
 }
