@@ -248,11 +248,9 @@ fn write_txn(txn: &Txn, out: &mut impl Output, values: &mut ValueReport) {
                 }
                 Op::Range(_) | Op::DeleteRange(_) => encode(op, out),
             }
-            values
-                .spans
-                .iter_mut()
-                .skip(earlier)
-                .for_each(|span| span.path.push(TxnOperation { succeeded, op: number }));
+            for span in values.spans.iter_mut().skip(earlier) {
+                span.path.push(TxnOperation { succeeded, op: number });
+            }
         }
     }
 }

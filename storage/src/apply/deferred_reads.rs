@@ -54,7 +54,10 @@ const SHORT_READS_MAX: usize = 4;
 impl DeferredReads {
     /// Returns `None` if `reads` is empty.
     pub(super) fn new(sources: &Sources, reads: Vec<DeferredRead>) -> Option<Box<DeferredReads>> {
-        (!reads.is_empty()).then(|| Box::new(DeferredReads { sources: sources.clone(), reads }))
+        if reads.is_empty() {
+            return None;
+        }
+        Some(Box::new(DeferredReads { sources: sources.clone(), reads }))
     }
 
     /// True if only a few single keys must be read.
@@ -75,6 +78,7 @@ impl DeferredReads {
             Reply::Txn(txn) => collect_slots(txn, &mut slots),
             Reply::LeaseGrant(_) | Reply::Done(..) | Reply::Refused(_) => {}
         }
+
         let mut reads = self.reads.into_iter().peekable();
         for (op, slot) in slots.into_iter().enumerate() {
             let Some(DeferredRead { read, .. }) = reads.next_if(|deferred| deferred.op == op) else { continue };

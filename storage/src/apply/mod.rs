@@ -112,6 +112,236 @@ pub(crate) struct Incoming<'a> {
 }
 
 impl State {
+    /// Applies the next frame: changes go into the active part, above every reader's revision.
+    pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
+        self.check_continuity(frame)?;
+        self.begin_frame(sources, frame);
+
+        let mut effects = Effects::default();
+        if self.admit(sources, frame)? {
+            if frame.header.member == TERM_WRITER {
+                self.renew_all_leases(sources, &mut effects.leases);
+            }
+            effects.clock = self.take_time(sources, frame)?;
+            self.apply_commands(sources, frame, &mut effects)?;
+        }
+
+        self.applied.position = frame.position;
+        self.applied.digest = frame.digest;
+        Ok(effects)
+    }
+
+    /// Applies the commands of a frame in order, and adds one outcome for each to `effects`.
+    fn apply_commands(&mut self, sources: &Sources, frame: &Incoming<'_>, effects: &mut Effects) -> Result<(), Error> {
+        // The logged branches of transactions are valid only in the state in which the writer chose them.
+        let branches_are_valid =
+            frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;
+
+        for (index, command) in frame.commands.iter().enumerate() {
+            failpoint!(ApplyCommand, Err);
+            let revision_before = self.applied.revision;
+            let mut reads = Vec::new();
+            let outcome = self.command(sources, command, branches_are_valid, &mut effects.leases, &mut reads);
+            if let Err(error) = &outcome
+                && error.is_final()
+            {
+                return Err(error.clone());
+            }
+
+            if outcome.is_ok()
+                && let Some(deferred) = DeferredReads::new(sources, reads)
+            {
+                effects.unread.push((index, deferred));
+            }
+            effects.outcomes.push(outcome);
+            if self.applied.revision > revision_before {
+                self.mark(sources);
+            }
+        }
+        Ok(())
+    }
+
+    fn command(
+        &mut self,
+        sources: &Sources,
+        command: &Command,
+        branches_are_valid: bool,
+        lease_events: &mut Vec<LeaseEvent>,
+        reads: &mut Vec<DeferredRead>,
+    ) -> Outcome {
+        self.check_alarms(command)?;
+
+        match command {
+            Command::OnBehalf(caller, action) => match permissions::verdict(&self.access, sources, caller, action)? {
+                Ok(()) => self.command(sources, action, branches_are_valid, lease_events, reads),
+                Err(refusal) => Ok(Reply::Refused(refusal)),
+            },
+            Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
+            Command::Put(put) => self.put(sources, put, reads),
+            Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),
+            Command::Txn(txn, decided) => {
+                let branches = if branches_are_valid { decided.as_ref() } else { None };
+                self.txn(sources, txn, branches, reads)
+            }
+            Command::Compact(revision) => self.compact(*revision),
+            Command::Forget(range, upto) => self.forget(sources, range, *upto),
+            Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
+            Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
+            Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
+            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, lease_events),
+            Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
+            Command::OutOfSpace(member, raised) => {
+                let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);
+                Ok(Reply::Done(self.applied.revision, *raised || was_raised))
+            }
+        }
+    }
+
+    fn compact(&mut self, revision: i64) -> Outcome {
+        let Applied { revision: current, compacted, .. } = self.applied;
+        if revision <= compacted.0 {
+            return Err(Error::Compacted { asked: revision, floor: compacted.0 });
+        }
+        if revision > current.0 {
+            return Err(Error::Future { asked: revision, current: current.0 });
+        }
+
+        self.applied.compacted = Revision(revision);
+        Ok(Reply::Done(current, true))
+    }
+
+    fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
+        if upto > self.applied.compacted.0 {
+            self.compact(upto)?;
+        }
+        let begins = self.applied.compacted;
+        if !range.is_empty() {
+            sources.active.write().forgotten.push(HistoryGap::new(range.clone(), begins));
+        }
+        Ok(Reply::Done(begins, true))
+    }
+
+    /// Tells the active part that a frame begins: a partial flush may end here, and the frame takes space in the WAL.
+    fn begin_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
+        let mut active = sources.active.write();
+        active.note_cut(self.applied);
+        active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
+    }
+
+    /// The log must continue this state, and so must the writer on a single node.
+    ///
+    /// On a shared log a writer with another history is the one that is wrong, and must not end the others. Its commands
+    /// are sound, so they apply, with their conditions evaluated again.
+    fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
+        let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
+        if frame.position != self.applied.position.next() {
+            return mismatch(format!("the frame after {} was expected", self.applied.position));
+        }
+
+        let theirs = frame.header.applied_digest;
+        let ours = self.applied.digest;
+        if self.term() == 0 && frame.header.applied == self.applied.position && theirs != ours {
+            return mismatch(format!(
+                "its writer had digest {theirs:?} at {}, here it is {ours:?}",
+                self.applied.position
+            ));
+        }
+        Ok(())
+    }
+
+    /// The generation that has closed the writer of a frame, if there is one. The frame then never takes effect.
+    pub(crate) fn closer_of(&self, header: &FrameHeader) -> Option<u64> {
+        let last = self.writers.get(&header.member)?;
+        let is_rival = header.generation == last.generation && header.writer != last.writer;
+        (header.generation < last.generation || is_rival).then_some(last.generation)
+    }
+
+    /// True if the frame is new. A frame of a closed writer or one applied already is a no-op. A gap in a writer's numbers
+    /// is a fault on a single node. On a shared log it means that the writer has another history, and the frame is a no-op.
+    fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
+        let header = frame.header;
+        if self.closer_of(header).is_some() {
+            return Ok(false);
+        }
+
+        let last = self.writers.get(&header.member).filter(|last| last.generation == header.generation);
+        let expected = last.map_or(1, |last| last.number + 1);
+        if header.number > expected && self.term() == 0 {
+            let reason = format!("frame {} of writer {}, {expected} expected", header.number, header.writer);
+            return Err(Error::LogMismatch { position: frame.position, reason });
+        }
+        if header.number != expected {
+            return Ok(false);
+        }
+
+        if expected == 1 && self.term() == 0 {
+            self.restart_leases(sources, header.time_ms);
+        }
+        let row = WriterRow { generation: header.generation, writer: header.writer, number: header.number };
+        self.writers.insert(header.member, row);
+        sources.active.write().writers.insert(header.member, row);
+        Ok(true)
+    }
+
+    fn check_alarms(&self, command: &Command) -> Result<(), Error> {
+        let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
+        let exempt = matches!(
+            command.action(),
+            Command::ChangeAccess(_)
+                | Command::SetAlarm(..)
+                | Command::OutOfSpace(..)
+                | Command::LeaseRenew(_)
+                | Command::LeaseExpire(..)
+        );
+
+        if !exempt && raised(AlarmKind::Corrupt) {
+            return Err(Error::CorruptAlarm);
+        }
+        if command.needs_space() && raised(AlarmKind::NoSpace) {
+            return Err(Error::NoSpace);
+        }
+        Ok(())
+    }
+
+    fn change_access(&mut self, sources: &Sources, change: &AccessChange) -> Reply {
+        let mut access = Access::clone(&self.access);
+        if let Err(refusal) = access.change(change) {
+            return Reply::Refused(refusal);
+        }
+        if access != *self.access {
+            self.access = Arc::new(access);
+            sources.active.write().access = Some(Arc::clone(&self.access));
+        }
+        Reply::Done(self.applied.revision, true)
+    }
+
+    /// Raises or clears an alarm for an operator. Clearing NOSPACE also clears the store's own NOSPACE alarm.
+    fn set_alarm(&mut self, sources: &Sources, member: MemberId, kind: AlarmKind, raised: bool) -> Reply {
+        let mut was_raised = self.set_alarm_row(sources, (member, AlarmRow::Asked(kind)), raised);
+        if !raised && kind == AlarmKind::NoSpace {
+            was_raised |= self.set_alarm_row(sources, (member, AlarmRow::NoSpace), false);
+        }
+        Reply::Done(self.applied.revision, raised || was_raised)
+    }
+
+    /// Returns true if the alarm was raised before.
+    fn set_alarm_row(&mut self, sources: &Sources, alarm: (MemberId, AlarmRow), raised: bool) -> bool {
+        let was_raised = if raised { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
+        if was_raised != raised {
+            sources.active.write().alarms.insert(alarm, raised);
+        }
+        was_raised
+    }
+
+    /// Records a mark, which maps the wall-clock time to the revision, at most once a second.
+    fn mark(&mut self, sources: &Sources) {
+        let now = self.applied.time_ms;
+        if now >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) {
+            self.last_mark_ms = now;
+            sources.active.write().marks.insert(now, self.applied.revision);
+        }
+    }
+
     /// The state that base holds.
     pub(crate) fn new(tables: SmallTables) -> State {
         let applied = match tables.applied {
@@ -155,212 +385,6 @@ impl State {
     /// True if this member raised NOSPACE itself.
     pub(crate) fn is_out_of_space(&self, member: MemberId) -> bool {
         self.alarms.contains(&(member, AlarmRow::NoSpace))
-    }
-
-    /// Applies the next frame: changes go into the active part, above every reader's revision.
-    pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
-        self.check_continuity(frame)?;
-        let mut active = sources.active.write();
-        active.note_cut(self.applied);
-        active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
-        drop(active);
-
-        let mut effects = Effects::default();
-        if self.admit(sources, frame)? {
-            if frame.header.member == TERM_WRITER {
-                self.renew_all_leases(sources, &mut effects.leases);
-            }
-            effects.clock = self.take_time(sources, frame)?;
-            // Logged branches are valid only in the very state in which the writer decided them.
-            let as_decided =
-                frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;
-            for (number, command) in frame.commands.iter().enumerate() {
-                failpoint!(ApplyCommand, Err);
-                let before = self.applied.revision;
-                let mut reads = Vec::new();
-                let outcome = self.command(sources, command, as_decided, &mut effects.leases, &mut reads);
-                if let Err(error) = &outcome
-                    && error.is_final()
-                {
-                    return Err(error.clone());
-                }
-                if outcome.is_ok() {
-                    effects.unread.extend(DeferredReads::new(sources, reads).map(|unread| (number, unread)));
-                }
-                effects.outcomes.push(outcome);
-                if self.applied.revision > before {
-                    self.mark(sources);
-                }
-            }
-        }
-        self.applied.position = frame.position;
-        self.applied.digest = frame.digest;
-        Ok(effects)
-    }
-
-    /// The log must continue this state, and so must the writer on a single node.
-    ///
-    /// On a shared log a writer with another history is the one that is wrong, and must not end the others. Its commands
-    /// are sound, so they apply, with their conditions evaluated again.
-    fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
-        let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
-        if frame.position != self.applied.position.next() {
-            return mismatch(format!("the frame after {} was expected", self.applied.position));
-        }
-        let theirs = frame.header.applied_digest;
-        let ours = self.applied.digest;
-        if self.term() == 0 && frame.header.applied == self.applied.position && theirs != ours {
-            return mismatch(format!(
-                "its writer had digest {theirs:?} at {}, here it is {ours:?}",
-                self.applied.position
-            ));
-        }
-        Ok(())
-    }
-
-    /// The generation that has closed the writer of a frame, if there is one. The frame then never takes effect.
-    pub(crate) fn closer_of(&self, header: &FrameHeader) -> Option<u64> {
-        let last = self.writers.get(&header.member)?;
-        let is_rival = header.generation == last.generation && header.writer != last.writer;
-        (header.generation < last.generation || is_rival).then_some(last.generation)
-    }
-
-    /// True if the frame is new. A frame of a closed writer or one applied already is a no-op. A gap in a writer's numbers
-    /// is a fault on a single node. On a shared log it means that the writer has another history, and the frame is a no-op.
-    fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
-        let header = frame.header;
-        if self.closer_of(header).is_some() {
-            return Ok(false);
-        }
-        let last = self.writers.get(&header.member).filter(|last| last.generation == header.generation);
-        let expected = last.map_or(1, |last| last.number + 1);
-        if header.number > expected && self.term() == 0 {
-            let reason = format!("frame {} of writer {}, {expected} expected", header.number, header.writer);
-            return Err(Error::LogMismatch { position: frame.position, reason });
-        }
-        if header.number != expected {
-            return Ok(false);
-        }
-        if expected == 1 && self.term() == 0 {
-            self.restart_leases(sources, header.time_ms);
-        }
-        let row = WriterRow { generation: header.generation, writer: header.writer, number: header.number };
-        self.writers.insert(header.member, row);
-        sources.active.write().writers.insert(header.member, row);
-        Ok(true)
-    }
-
-    fn command(
-        &mut self,
-        sources: &Sources,
-        command: &Command,
-        as_decided: bool,
-        lease_events: &mut Vec<LeaseEvent>,
-        reads: &mut Vec<DeferredRead>,
-    ) -> Outcome {
-        self.check_alarms(command)?;
-        match command {
-            Command::OnBehalf(caller, action) => match permissions::verdict(&self.access, sources, caller, action)? {
-                Ok(()) => self.command(sources, action, as_decided, lease_events, reads),
-                Err(refusal) => Ok(Reply::Refused(refusal)),
-            },
-            Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
-            Command::Put(put) => self.put(sources, put, reads),
-            Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),
-            Command::Txn(txn, decided) => self.txn(sources, txn, decided.as_ref().filter(|_| as_decided), reads),
-            Command::Compact(revision) => self.compact(*revision),
-            Command::Forget(range, upto) => self.forget(sources, range, *upto),
-            Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
-            Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
-            Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
-            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, lease_events),
-            Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
-            Command::OutOfSpace(member, raised) => {
-                let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);
-                Ok(Reply::Done(self.applied.revision, *raised || was_raised))
-            }
-        }
-    }
-
-    fn check_alarms(&self, command: &Command) -> Result<(), Error> {
-        let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
-        let exempt = matches!(
-            command.action(),
-            Command::ChangeAccess(_)
-                | Command::SetAlarm(..)
-                | Command::OutOfSpace(..)
-                | Command::LeaseRenew(_)
-                | Command::LeaseExpire(..)
-        );
-        if !exempt && raised(AlarmKind::Corrupt) {
-            return Err(Error::CorruptAlarm);
-        }
-        if command.needs_space() && raised(AlarmKind::NoSpace) {
-            return Err(Error::NoSpace);
-        }
-        Ok(())
-    }
-
-    fn change_access(&mut self, sources: &Sources, change: &AccessChange) -> Reply {
-        let mut access = Access::clone(&self.access);
-        if let Err(refusal) = access.change(change) {
-            return Reply::Refused(refusal);
-        }
-        if access != *self.access {
-            self.access = Arc::new(access);
-            sources.active.write().access = Some(Arc::clone(&self.access));
-        }
-        Reply::Done(self.applied.revision, true)
-    }
-
-    fn compact(&mut self, revision: i64) -> Outcome {
-        let Applied { revision: current, compacted, .. } = self.applied;
-        if revision <= compacted.0 {
-            return Err(Error::Compacted { asked: revision, floor: compacted.0 });
-        }
-        if revision > current.0 {
-            return Err(Error::Future { asked: revision, current: current.0 });
-        }
-        self.applied.compacted = Revision(revision);
-        Ok(Reply::Done(current, true))
-    }
-
-    fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
-        if upto > self.applied.compacted.0 {
-            self.compact(upto)?;
-        }
-        let begins = self.applied.compacted;
-        if !range.is_empty() {
-            sources.active.write().forgotten.push(HistoryGap::new(range.clone(), begins));
-        }
-        Ok(Reply::Done(begins, true))
-    }
-
-    /// Raises or clears an alarm for an operator. Clearing NOSPACE also clears the store's own NOSPACE alarm.
-    fn set_alarm(&mut self, sources: &Sources, member: MemberId, kind: AlarmKind, raised: bool) -> Reply {
-        let mut was_raised = self.set_alarm_row(sources, (member, AlarmRow::Asked(kind)), raised);
-        if !raised && kind == AlarmKind::NoSpace {
-            was_raised |= self.set_alarm_row(sources, (member, AlarmRow::NoSpace), false);
-        }
-        Reply::Done(self.applied.revision, raised || was_raised)
-    }
-
-    /// Returns true if the alarm was raised before.
-    fn set_alarm_row(&mut self, sources: &Sources, alarm: (MemberId, AlarmRow), raised: bool) -> bool {
-        let was_raised = if raised { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
-        if was_raised != raised {
-            sources.active.write().alarms.insert(alarm, raised);
-        }
-        was_raised
-    }
-
-    /// Records a mark, which maps the wall-clock time to the revision, at most once a second.
-    fn mark(&mut self, sources: &Sources) {
-        let now = self.applied.time_ms;
-        if now >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) {
-            self.last_mark_ms = now;
-            sources.active.write().marks.insert(now, self.applied.revision);
-        }
     }
 
     /// Stores the applied state in the active part, just before that part is frozen.

@@ -9,17 +9,6 @@ use crate::api::types::LeaseId;
 use crate::apply::command::Command;
 use crate::read::Sources;
 
-/// Everything that can be judged without stored keys. A command that is not named here is root's.
-pub(crate) fn without_leases(access: &Access, caller: &Caller, command: &Command) -> Judged<()> {
-    match command {
-        Command::Put(put) => access.rights(caller)?.check_put(put),
-        Command::DeleteRange(delete) => access.rights(caller)?.check_delete(delete),
-        Command::Txn(txn, _) => access.rights(caller)?.check_txn(txn),
-        Command::LeaseGrant(..) | Command::LeaseRevoke(_) => access.check_named(caller),
-        _ => access.check_root(caller),
-    }
-}
-
 /// The whole verdict. Revoking a lease, or attaching a key to it, needs the right to write all of its keys.
 pub(super) fn verdict(
     access: &Access,
@@ -30,6 +19,7 @@ pub(super) fn verdict(
     if !access.is_enabled() {
         return Ok(Ok(()));
     }
+
     let mut verdict = without_leases(access, caller, command);
     for lease in leases(command) {
         if verdict.is_ok() {
@@ -37,6 +27,17 @@ pub(super) fn verdict(
         }
     }
     Ok(verdict)
+}
+
+/// Everything that can be judged without stored keys. A command that is not named here is root's.
+pub(crate) fn without_leases(access: &Access, caller: &Caller, command: &Command) -> Judged<()> {
+    match command {
+        Command::Put(put) => access.rights(caller)?.check_put(put),
+        Command::DeleteRange(delete) => access.rights(caller)?.check_delete(delete),
+        Command::Txn(txn, _) => access.rights(caller)?.check_txn(txn),
+        Command::LeaseGrant(..) | Command::LeaseRevoke(_) => access.check_named(caller),
+        _ => access.check_root(caller),
+    }
 }
 
 /// Checks that the caller may write every key of a lease.
@@ -49,6 +50,7 @@ pub(crate) fn lease_writable(
     if access.check_root(caller).is_ok() {
         return Ok(Ok(()));
     }
+
     let check = |start: &[u8], end: &RangeEnd| access.rights(caller)?.check_writable(start, end);
     // One permission covers all keys of most leases. Then a put takes the same time for any number of keys.
     let Some((first, last)) = sources.lease_bounds(lease)? else { return Ok(Ok(())) };

@@ -32,8 +32,10 @@ impl State {
                 &chosen
             }
         };
+
         self.check_txn(&writer, txn, &mut branches.taken())?;
         let mut reply = execute(&mut writer, txn, &mut branches.taken())?;
+
         self.applied.revision = writer.revision();
         reply.revision = writer.revision();
         Ok(Reply::Txn(reply))
@@ -53,6 +55,21 @@ impl State {
     }
 }
 
+/// Executes the operations of the chosen branch in order, nested transactions included.
+fn execute(writer: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<TxnReply, Error> {
+    let (succeeded, ops) = taken.branch(txn)?;
+    let mut responses = Vec::with_capacity(ops.len());
+    for op in ops {
+        responses.push(match op {
+            Op::Range(request) => OpReply::Range(writer.range(request)),
+            Op::Put(put) => OpReply::Put(writer.put(put)?),
+            Op::DeleteRange(delete) => OpReply::DeleteRange(writer.delete_range(delete)?),
+            Op::Txn(txn) => OpReply::Txn(execute(writer, txn, taken)?),
+        });
+    }
+    Ok(TxnReply { revision: writer.revision(), succeeded, responses })
+}
+
 /// Runs a read-only transaction at the reader's revision. Calls `read` for each range of the chosen branch, with a
 /// reader for that range. Returns whether the compares held.
 pub(crate) fn read_only(
@@ -63,6 +80,7 @@ pub(crate) fn read_only(
 ) -> Result<bool, Error> {
     let branches = choose(reader, txn, &mut Effort::unbounded())?;
     let (succeeded, ops) = branches.taken().branch(txn)?;
+
     let reads = || ops.iter().filter_map(|op| if let Op::Range(read) = op { Some(read) } else { None });
     for request in reads() {
         check_at(request.at, compacted, reader.current)?;
@@ -136,9 +154,10 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
             break;
         }
     }
-    if let (true, Some(hollow), Some(found)) = (succeeded, &reader.sources.hollow, undecidable) {
-        return Err(hollow.need(found.key(), found.revision_pair()));
+    if succeeded && let Some(found) = undecidable {
+        refuse_hollow(reader, &found)?;
     }
+
     for op in branches.take(txn, succeeded) {
         if let Op::Txn(txn) = op {
             choose_into(reader, txn, effort, branches)?;
@@ -161,21 +180,21 @@ fn holds(
     reader.visit_in_steps(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
         any = true;
         effort.spend(if needs_value { found.numbers().value_len } else { 0 })?;
-        if reader
-            .sources
-            .hollow
-            .as_ref()
-            .is_some_and(|hollow| hollow.leaves_open(found.revision_pair(), &compare.target))
-        {
+        if is_undecidable(reader, &found, compare) {
             undecidable.get_or_insert(found);
             return Ok(true);
         }
+
         let kv = if needs_value { reader.sources.key_value(&found)? } else { found.without_value() };
         all = fulfils(compare, &kv);
         Ok(all)
     })?;
-    let missing_fails = matches!(compare.target, CompareTarget::Value(_));
-    Ok(if any { all } else { !missing_fails && fulfils(compare, &KeyValue::default()) })
+
+    if any {
+        return Ok(all);
+    }
+    // A missing key has no value to compare, and all its numbers are 0.
+    Ok(!needs_value && fulfils(compare, &KeyValue::default()))
 }
 
 fn fulfils(compare: &Compare, kv: &KeyValue) -> bool {
@@ -196,16 +215,15 @@ fn fulfils(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-fn execute(writer: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<TxnReply, Error> {
-    let (succeeded, ops) = taken.branch(txn)?;
-    let mut responses = Vec::with_capacity(ops.len());
-    for op in ops {
-        responses.push(match op {
-            Op::Range(request) => OpReply::Range(writer.range(request)),
-            Op::Put(put) => OpReply::Put(writer.put(put)?),
-            Op::DeleteRange(delete) => OpReply::DeleteRange(writer.delete_range(delete)?),
-            Op::Txn(txn) => OpReply::Txn(execute(writer, txn, taken)?),
-        });
+/// False outside a salvage. There, true if the version is *hollow*, and has lost the field that the condition compares.
+fn is_undecidable(reader: &RangeReader<'_>, found: &FoundVersion, compare: &Compare) -> bool {
+    reader.sources.hollow.as_ref().is_some_and(|hollow| hollow.leaves_open(found.revision_pair(), &compare.target))
+}
+
+/// Ends a salvage's replay at this transaction: its branch depends on a field that the version has lost.
+fn refuse_hollow(reader: &RangeReader<'_>, found: &FoundVersion) -> Result<(), Error> {
+    match &reader.sources.hollow {
+        Some(hollow) => Err(hollow.need(found.key(), found.revision_pair())),
+        None => Ok(()),
     }
-    Ok(TxnReply { revision: writer.revision(), succeeded, responses })
 }

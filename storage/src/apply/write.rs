@@ -41,90 +41,105 @@ impl<'a> RequestWriter<'a> {
         RequestWriter { sources, start_revision, next_sub: 0, next_op: 0, reads, deleted_keys: KeyArena::default() }
     }
 
-    /// The revision that a read within the request sees.
-    pub(super) fn revision(&self) -> Revision {
-        if self.next_sub > 0 { self.start_revision.next() } else { self.start_revision }
-    }
-
-    fn revision_pair(&mut self) -> RevisionPair {
-        failpoint!(Change);
-        let place = RevisionPair { main: self.start_revision.next(), sub: self.next_sub };
-        self.next_sub += 1;
-        place
-    }
-
-    pub(super) fn current(&self, key: &[u8]) -> Result<Option<FoundVersion>, Error> {
-        self.sources.get_live(key, RevisionPair::MAX)
-    }
-
-    /// Writes a key. `check_put` has verified the preconditions, but the same transaction may have deleted the key
-    /// since.
+    /// Adds a new version of a key, and assigns its version triple.
+    ///
+    /// `check_put` has passed, but the same transaction may have deleted the key since. A value or lease that the put
+    /// wants to keep is then empty.
     pub(super) fn put(&mut self, put: &Put) -> Result<PutReply, Error> {
-        let before = self.current(put.key.bytes())?;
-        let old = before.as_ref().map(FoundVersion::without_value).unwrap_or_default();
-        let value = match (&put.value, &before) {
-            // Copied, so that a small key or value never holds a large request in memory.
-            (PutValue::Set(value), _) => Bytes::copy_from_slice(value),
-            (PutValue::Keep, Some(found)) => self.sources.key_value(found)?.value,
-            (PutValue::Keep, None) => Bytes::new(),
-        };
+        let previous = self.current(put.key.bytes())?;
+        let old = previous.as_ref().map(FoundVersion::without_value).unwrap_or_default();
+        let value = self.value_to_store(put, previous.as_ref())?;
         let lease = match put.lease {
             PutLease::Detach => 0,
             PutLease::Attach(id) => id.0,
             PutLease::Keep => old.lease,
         };
-        let key = before.as_ref().map_or_else(|| Bytes::copy_from_slice(put.key.bytes()), |found| found.key().clone());
-        let at = self.revision_pair();
-        let create = if before.is_some() { Revision(old.create_revision) } else { at.main };
-        if let (Some(hollow), Some(before)) = (&self.sources.hollow, &before) {
-            hollow.put_over(before.revision_pair(), put, &key, at);
-        }
-        let kind = ChangeKind::Put { create, version: old.version + 1, lease, value };
+        let key = match &previous {
+            Some(found) => found.key().clone(),
+            None => Bytes::copy_from_slice(put.key.bytes()),
+        };
+
+        // The version triple.
+        let at = self.next_revision_pair();
+        let mod_revision = at.main;
+        let (create_revision, version) = match previous {
+            Some(_) => (Revision(old.create_revision), old.version + 1),
+            None => (mod_revision, 1),
+        };
+
+        self.track_hollow_version(previous.as_ref(), put, &key, at);
         self.reattach(&key, old.lease, lease);
+        let kind = ChangeKind::Put { create: create_revision, version, lease, value };
         self.sources.active.write().push(Change { key, at, kind });
-        self.finish_op(before.filter(|_| put.prev_kv).map(|found| ReadKind::Before(vec![found])));
-        Ok(PutReply { revision: at.main, prev_kv: None })
+
+        if put.prev_kv
+            && let Some(found) = previous
+        {
+            self.defer(ReadKind::Before(vec![found]));
+        }
+        self.next_op += 1;
+        Ok(PutReply { revision: mod_revision, prev_kv: None })
     }
 
     /// Deletes every key of a range, in key order.
     pub(super) fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, Error> {
-        let before = self.next_sub;
+        let first_sub = self.next_sub;
         let mut previous = Vec::new();
         self.reader(RevisionPair::MAX).visit_in_steps(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
             self.delete(&found);
-            previous.extend(delete.prev_kv.then_some(found));
+            if delete.prev_kv {
+                previous.push(found);
+            }
             Ok(true)
         })?;
+        let deleted = self.next_sub - first_sub;
 
-        let deleted = self.next_sub - before;
-        self.finish_op(delete.prev_kv.then_some(ReadKind::Before(previous)));
+        if delete.prev_kv {
+            self.defer(ReadKind::Before(previous));
+        }
+        self.next_op += 1;
         Ok(DeleteRangeReply { revision: self.revision(), deleted, prev_kvs: Vec::new() })
     }
 
-    /// Defers a range read to the caller. The read sees the request's earlier changes, but no later ones.
+    /// Deletes an existing key by adding a tombstone. Its earlier versions stay readable until a compaction.
+    pub(super) fn delete(&mut self, found: &FoundVersion) {
+        let key = self.deleted_keys.store(found.key());
+        let at = self.next_revision_pair();
+
+        self.reattach(&key, found.numbers().lease, 0);
+        self.sources.active.write().push(Change { key, at, kind: ChangeKind::Tombstone });
+    }
+
+    /// Defers a range read to the caller, and returns an empty reply for it to fill. The read sees the request's
+    /// earlier changes, but no later ones.
     pub(super) fn range(&mut self, request: &RangeRequest) -> RangeReply {
         let newest = match self.next_sub {
             0 => RevisionPair::last_of(self.start_revision),
             next_sub => RevisionPair { main: self.start_revision.next(), sub: next_sub - 1 },
         };
         let at = place(request.at, newest);
-        let current = self.revision();
-        self.finish_op(Some(ReadKind::Range { request: request.clone(), at, current }));
+
+        self.defer(ReadKind::Range { request: request.clone(), at, current: self.revision() });
+        self.next_op += 1;
         RangeReply::default()
     }
 
-    /// Finishes an operation and records its deferred read, if any.
-    fn finish_op(&mut self, read: Option<ReadKind>) {
-        self.reads.extend(read.map(|read| DeferredRead { op: self.next_op, read }));
-        self.next_op += 1;
+    /// The store's revision with the request's changes so far. A request that changes nothing uses up no revision.
+    pub(super) fn revision(&self) -> Revision {
+        if self.next_sub > 0 { self.start_revision.next() } else { self.start_revision }
     }
 
-    /// Deletes one key, known to exist.
-    pub(super) fn delete(&mut self, found: &FoundVersion) {
-        let key = self.deleted_keys.store(found.key());
-        let at = self.revision_pair();
-        self.reattach(&key, found.numbers().lease, 0);
-        self.sources.active.write().push(Change { key, at, kind: ChangeKind::Tombstone });
+    /// Assigns the main revision and the sub-revision of the next change.
+    fn next_revision_pair(&mut self) -> RevisionPair {
+        failpoint!(Change);
+        let at = RevisionPair { main: self.start_revision.next(), sub: self.next_sub };
+        self.next_sub += 1;
+        at
+    }
+
+    /// The newest version of a key, with the request's changes so far. `None` if the key is missing or deleted.
+    pub(super) fn current(&self, key: &[u8]) -> Result<Option<FoundVersion>, Error> {
+        self.sources.get_live(key, RevisionPair::MAX)
     }
 
     /// A reader that can see the request's changes so far.
@@ -139,16 +154,40 @@ impl<'a> RequestWriter<'a> {
         }
     }
 
+    fn value_to_store(&self, put: &Put, previous: Option<&FoundVersion>) -> Result<Bytes, Error> {
+        Ok(match (&put.value, previous) {
+            // A slice would keep the whole request in memory, so the value is copied, as a new key is.
+            (PutValue::Set(value), _) => Bytes::copy_from_slice(value),
+            (PutValue::Keep, Some(found)) => self.sources.key_value(found)?.value,
+            (PutValue::Keep, None) => Bytes::new(),
+        })
+    }
+
+    /// Moves a key from the key set of its old lease to that of its new lease. 0 means no lease.
     fn reattach(&self, key: &Bytes, old: i64, new: i64) {
         if old == new {
             return;
         }
+
         let mut active = self.sources.active.write();
         if old != 0 {
             active.set_lease_key(LeaseId(old), key, false);
         }
         if new != 0 {
             active.set_lease_key(LeaseId(new), key, true);
+        }
+    }
+
+    /// Records a read that the caller performs for the reply of the current operation.
+    fn defer(&mut self, read: ReadKind) {
+        self.reads.push(DeferredRead { op: self.next_op, read });
+    }
+
+    /// Does nothing outside a salvage. There, the previous version may be *hollow*: only its key and revision are
+    /// known. A new version that inherits one of the lost fields is hollow too.
+    fn track_hollow_version(&self, previous: Option<&FoundVersion>, put: &Put, key: &Bytes, at: RevisionPair) {
+        if let (Some(hollow), Some(previous)) = (&self.sources.hollow, previous) {
+            hollow.put_over(previous.revision_pair(), put, key, at);
         }
     }
 }
@@ -169,6 +208,7 @@ impl State {
         {
             return Err(Error::LeaseNotFound(id));
         }
+
         let keeps = put.value == PutValue::Keep || put.lease == PutLease::Keep;
         if keeps && writer.current(put.key.bytes())?.is_none() {
             return Err(Error::KeyNotFound);

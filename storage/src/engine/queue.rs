@@ -181,11 +181,13 @@ impl Queue {
         if inner.end.is_some() {
             return Err(Error::Stopped);
         }
+
         let size = queued.bytes;
         if !self.limits.allow(inner.waiting.len() + 1, inner.bytes + size) && slot == QueueSlot::IfFree {
             return Err(Error::TooManyRequests { queued: inner.waiting.len() });
         }
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));
+
         inner.bytes += size;
         inner.waiting.push_back(queued);
         let is_awaited = inner.idle.is_some();
@@ -194,6 +196,65 @@ impl Queue {
             self.wake.notify_all();
         }
         Ok(())
+    }
+
+    /// The committer's one wait: until there are more events than `seen`, or for `timeout` at most.
+    pub(crate) fn wait(&self, seen: Events, wake_for: WakeFor, timeout: Option<Duration>) -> Wake {
+        let wants_commands = wake_for == WakeFor::EventsAndCommands;
+        if wants_commands {
+            self.advanced.notify_waiters();
+        }
+
+        let is_quiet = |inner: &mut QueueInner| {
+            inner.events == seen && !(wants_commands && !inner.is_paused && !inner.waiting.is_empty())
+        };
+        let mut inner = self.lock();
+        if is_quiet(&mut inner) && timeout != Some(Duration::ZERO) {
+            if wants_commands {
+                inner.idle = Some(seen);
+                self.idle.notify_all();
+            }
+            inner = self.wake.wait_while(inner, timeout, is_quiet);
+            inner.idle = None;
+        }
+        Wake { events: inner.events, flush: inner.flush.take() }
+    }
+
+    /// Moves up to about `bytes` of commands to `commands`.
+    pub(crate) fn take(&self, bytes: usize, commands: &mut Vec<Queued>) {
+        self.gather(bytes, std::thread::yield_now);
+        let mut inner = self.lock();
+        failpoint!(Take);
+        if inner.is_paused {
+            return;
+        }
+
+        let mut taken = 0;
+        while let Some(size) = inner.waiting.front().map(|next| next.bytes) {
+            if taken > 0 && taken + size > bytes {
+                break;
+            }
+            taken += size + RECORD_HEAD_LEN;
+            commands.extend(inner.waiting.pop_front());
+            inner.bytes -= size;
+        }
+    }
+
+    /// Yields to other threads if many commands are queued, and repeats while each yield grows the queue by 50 %.
+    ///
+    /// With a spare core, yielding costs nothing. Without one, the other threads are about to add commands, and a large
+    /// frame takes about as long as a small one. Sleeping 0.25 to 2 ms instead gives larger frames but no more
+    /// throughput. Sleeping under a light load saves CPU time, but slows clients that wait for each answer.
+    fn gather(&self, bytes: usize, let_others_run: impl Fn()) {
+        let mut before = None;
+        loop {
+            let queued = self.lock().gatherable(bytes);
+            if !gathers(before, queued) {
+                return;
+            }
+            let_others_run();
+            before = Some(queued);
+        }
     }
 
     /// Half of the commands that the queue holds, and at least one.
@@ -266,65 +327,6 @@ impl Queue {
     pub(crate) fn end_and_backlog(&self) -> (Option<QueueEnd>, bool) {
         let inner = self.lock();
         (inner.end, !inner.waiting.is_empty())
-    }
-
-    /// The committer's one wait: until there are more events than `seen`, or for `timeout` at most.
-    pub(crate) fn wait(&self, seen: Events, wake_for: WakeFor, timeout: Option<Duration>) -> Wake {
-        let wants_commands = wake_for == WakeFor::EventsAndCommands;
-        if wants_commands {
-            self.advanced.notify_waiters();
-        }
-
-        let is_quiet = |inner: &mut QueueInner| {
-            inner.events == seen && !(wants_commands && !inner.is_paused && !inner.waiting.is_empty())
-        };
-        let mut inner = self.lock();
-        if is_quiet(&mut inner) && timeout != Some(Duration::ZERO) {
-            if wants_commands {
-                inner.idle = Some(seen);
-                self.idle.notify_all();
-            }
-            inner = self.wake.wait_while(inner, timeout, is_quiet);
-            inner.idle = None;
-        }
-        Wake { events: inner.events, flush: inner.flush.take() }
-    }
-
-    /// Moves up to about `bytes` of commands to `commands`.
-    pub(crate) fn take(&self, bytes: usize, commands: &mut Vec<Queued>) {
-        self.gather(bytes, std::thread::yield_now);
-        let mut inner = self.lock();
-        failpoint!(Take);
-        if inner.is_paused {
-            return;
-        }
-
-        let mut taken = 0;
-        while let Some(size) = inner.waiting.front().map(|next| next.bytes) {
-            if taken > 0 && taken + size > bytes {
-                break;
-            }
-            taken += size + RECORD_HEAD_LEN;
-            commands.extend(inner.waiting.pop_front());
-            inner.bytes -= size;
-        }
-    }
-
-    /// Yields to other threads if many commands are queued, and repeats while each yield grows the queue by 50 %.
-    ///
-    /// With a spare core, yielding costs nothing. Without one, the other threads are about to add commands, and a large
-    /// frame takes about as long as a small one. Sleeping 0.25 to 2 ms instead gives larger frames but no more
-    /// throughput. Sleeping under a light load saves CPU time, but slows clients that wait for each answer.
-    fn gather(&self, bytes: usize, let_others_run: impl Fn()) {
-        let mut before = None;
-        loop {
-            let queued = self.lock().gatherable(bytes);
-            if !gathers(before, queued) {
-                return;
-            }
-            let_others_run();
-            before = Some(queued);
-        }
     }
 
     /// True once the end must be abrupt.

@@ -109,44 +109,6 @@ impl Retention {
         }
     }
 
-    /// Takes the figures of a commit of base.
-    pub(super) fn set_base_reader(&mut self, base: &BaseReader) {
-        let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
-        let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
-        if has_other_gaps || before.encodings != self.stored.encodings {
-            self.count.upto = None;
-        }
-    }
-
-    pub(super) fn set_compacted(&mut self, compacted: Revision) {
-        self.compacted = compacted;
-    }
-
-    /// The history that base keeps, if it keeps any.
-    pub(crate) fn kept(&self) -> Option<&KeptHistory> {
-        self.stored.kept.as_ref()
-    }
-
-    /// True if a flush compresses values.
-    pub(super) fn compresses(&self) -> bool {
-        self.stored.encodings.compresses
-    }
-
-    /// Lets the policy drop history from now on.
-    pub(crate) fn confirm_settings(&mut self) {
-        self.awaits_settings = false;
-    }
-
-    /// The sweep has visited all changes up to this revision, and kept none of them as history.
-    pub(crate) fn swept(&self) -> Revision {
-        self.stored.swept
-    }
-
-    /// The sweep has visited all changes up to this revision, with one of its cursors.
-    pub(crate) fn visited(&self) -> Revision {
-        self.kept().map_or(self.swept(), |kept| kept.gaps_swept.max(self.swept()))
-    }
-
     /// The revision up to which compacted versions may be dropped.
     pub(super) fn droppable(&self) -> Revision {
         self.pins.lowest().map_or(self.compacted, |pinned| pinned.min(self.compacted))
@@ -186,6 +148,44 @@ impl Retention {
     /// Ends the holds below the compacted revision that have stalled, and all of them if space is scarce.
     pub(super) fn end_pins(&mut self, space_is_scarce: bool, now: Duration) {
         self.pins.end_below(self.compacted, space_is_scarce, now);
+    }
+
+    /// Takes the figures of a commit of base.
+    pub(super) fn set_base_reader(&mut self, base: &BaseReader) {
+        let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
+        let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
+        if has_other_gaps || before.encodings != self.stored.encodings {
+            self.count.upto = None;
+        }
+    }
+
+    pub(super) fn set_compacted(&mut self, compacted: Revision) {
+        self.compacted = compacted;
+    }
+
+    /// The history that base keeps, if it keeps any.
+    pub(crate) fn kept(&self) -> Option<&KeptHistory> {
+        self.stored.kept.as_ref()
+    }
+
+    /// True if a flush compresses values.
+    pub(super) fn compresses(&self) -> bool {
+        self.stored.encodings.compresses
+    }
+
+    /// Lets the policy drop history from now on.
+    pub(crate) fn confirm_settings(&mut self) {
+        self.awaits_settings = false;
+    }
+
+    /// The sweep has visited all changes up to this revision, and kept none of them as history.
+    pub(crate) fn swept(&self) -> Revision {
+        self.stored.swept
+    }
+
+    /// The sweep has visited all changes up to this revision, with one of its cursors.
+    pub(crate) fn visited(&self) -> Revision {
+        self.kept().map_or(self.swept(), |kept| kept.gaps_swept.max(self.swept()))
     }
 
     /// Asks for a policy to be stored, unless base has it already.
@@ -230,7 +230,7 @@ impl Retention {
     }
 
     pub(crate) fn kept_bytes(&self) -> KeptBytes {
-        self.compacted_history().map_or(KeptBytes::default(), |_| self.count.bytes)
+        if self.compacted_history().is_some() { self.count.bytes } else { KeptBytes::default() }
     }
 
     /// The most bytes that kept history may take.
@@ -241,7 +241,11 @@ impl Retention {
 
     /// True if versions may have become too old.
     pub(super) fn age_is_due(&self, now: Duration) -> bool {
-        let Some(kept) = self.compacted_history().filter(|_| self.is_in_force()) else { return false };
+        let Some(kept) = self.compacted_history() else { return false };
+        if !self.is_in_force() {
+            return false;
+        }
+
         let interval = age_step(kept.policy.retention);
         self.aged.is_none_or(|(compacted, at)| compacted != self.compacted || now >= at + interval)
     }
@@ -257,7 +261,7 @@ impl Retention {
 
     /// The sweep, if it may still free space or find history to drop.
     pub(super) fn pending_sweep(&self) -> Option<Remedy> {
-        (self.sweep_is_due() || self.count_is_due() || self.is_pinned()).then_some(Remedy::Sweep)
+        if self.sweep_is_due() || self.count_is_due() || self.is_pinned() { Some(Remedy::Sweep) } else { None }
     }
 
     /// The history that must go next. None must while the count includes versions that are about to go.

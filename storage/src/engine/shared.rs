@@ -178,6 +178,59 @@ impl Shared {
         }
     }
 
+    /// Locks the published state. Hold the guard only briefly.
+    pub(crate) fn published(&self) -> MutexGuard<'_, Published> {
+        lock(&self.head)
+    }
+
+    /// Publishes the effects of a frame.
+    pub(crate) fn publish_frame(&self, change: impl FnOnce(&mut Published)) {
+        let mut head = self.published();
+        let compacted = head.compacted;
+        change(&mut head);
+        let compacts = head.compacted > compacted;
+        drop(head);
+
+        self.applied.notify_waiters();
+        if compacts {
+            self.base_changed.notify_all();
+        }
+    }
+
+    /// The newest view. Published data stays readable after the keyspace has failed.
+    pub(crate) fn view(&self) -> View {
+        self.published().view()
+    }
+
+    /// A view for reading at a revision. Errors: `Compacted`, `Future`.
+    pub(crate) fn view_at(&self, at: At) -> Result<View, Error> {
+        self.published_for(at).map(|head| head.view())
+    }
+
+    /// Locks the published state for a read, and notes the revision that it names. Errors: `Compacted`, `Future`.
+    fn published_for(&self, at: At) -> Result<MutexGuard<'_, Published>, Error> {
+        let mut head = self.published();
+        check_at(at, head.compacted, head.revision)?;
+        if let At::Revision(revision @ 1..) = at {
+            head.lists.record(Revision(revision), self.clock.monotonic());
+        }
+        Ok(head)
+    }
+
+    /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
+    /// `Compacted`, `Future`.
+    pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
+        let mut head = self.published_for(request.at)?;
+        Ok((head.view(), head.ask_count(request)))
+    }
+
+    /// Caches the count that a reader found, if the reader holds a ticket.
+    pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
+        if let Answer::Count(ticket) = question.answer {
+            self.published().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
+        }
+    }
+
     /// The current base. A rewrite replaces it.
     pub(crate) fn base(&self) -> Arc<Base> {
         lock(&self.base).clone()
@@ -196,24 +249,6 @@ impl Shared {
             self.base().refuse_changes();
         }
         self.base_changed.notify_all();
-    }
-
-    /// Locks the published state. Hold the guard only briefly.
-    pub(crate) fn published(&self) -> MutexGuard<'_, Published> {
-        lock(&self.head)
-    }
-
-    /// Publishes the effects of a frame.
-    pub(crate) fn publish_frame(&self, change: impl FnOnce(&mut Published)) {
-        let mut head = self.published();
-        let compacted = head.compacted;
-        change(&mut head);
-        let compacts = head.compacted > compacted;
-        drop(head);
-        self.applied.notify_waiters();
-        if compacts {
-            self.base_changed.notify_all();
-        }
     }
 
     /// Lets the hub deliver the published changes.
@@ -296,40 +331,6 @@ impl Shared {
         self.base_changed.notify_all();
     }
 
-    /// The newest view. Published data stays readable after the keyspace has failed.
-    pub(crate) fn view(&self) -> View {
-        self.published().view()
-    }
-
-    /// A view for reading at a revision. Errors: `Compacted`, `Future`.
-    pub(crate) fn view_at(&self, at: At) -> Result<View, Error> {
-        self.published_for(at).map(|head| head.view())
-    }
-
-    /// Locks the published state for a read, and notes the revision that it names. Errors: `Compacted`, `Future`.
-    fn published_for(&self, at: At) -> Result<MutexGuard<'_, Published>, Error> {
-        let mut head = self.published();
-        check_at(at, head.compacted, head.revision)?;
-        if let At::Revision(revision @ 1..) = at {
-            head.lists.record(Revision(revision), self.clock.monotonic());
-        }
-        Ok(head)
-    }
-
-    /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
-    /// `Compacted`, `Future`.
-    pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
-        let mut head = self.published_for(request.at)?;
-        Ok((head.view(), head.ask_count(request)))
-    }
-
-    /// Caches the count that a reader found, if the reader holds a ticket.
-    pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
-        if let Answer::Count(ticket) = question.answer {
-            self.published().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
-        }
-    }
-
     /// Ends the keyspace and keeps the first error. Further writes are refused; published data stays readable.
     pub(crate) fn fail(&self, error: Error) {
         // Any step may be the first to stumble over a lost directory.
@@ -372,8 +373,16 @@ impl Shared {
 
     /// The reason why the keyspace has ended, if it has: its failure, `CorruptAlarm` or `Stopped`.
     pub(crate) fn over(&self) -> Option<Error> {
-        let refusal = self.failure().or_else(|| self.read_only.get().map(|_| Error::CorruptAlarm));
-        refusal.or_else(|| self.stopped.load(Ordering::Acquire).then_some(Error::Stopped))
+        if let Some(failure) = self.failure() {
+            return Some(failure);
+        }
+        if self.read_only.get().is_some() {
+            return Some(Error::CorruptAlarm);
+        }
+        if self.stopped.load(Ordering::Acquire) {
+            return Some(Error::Stopped);
+        }
+        None
     }
 
     /// Refuses the scrubs and rewrites that wait, if the keyspace has ended. A request that was served keeps its answer,
@@ -397,7 +406,9 @@ impl Shared {
             if self.published().position >= position {
                 return Ok(());
             }
-            self.over().map_or(Ok(()), Err)?;
+            if let Some(error) = self.over() {
+                return Err(error);
+            }
             notified.await;
         }
     }
@@ -428,7 +439,11 @@ impl Published {
     /// Asks for the count that a request needs at the current revision, if it needs one. The caller must settle it.
     pub(crate) fn ask_count(&mut self, request: &RangeRequest) -> Option<Question> {
         let newest = place(request.at, RevisionPair::MAX).main >= self.revision;
-        let (start, end) = (newest && request.counts_unread_keys()).then(|| bounds(&request.range))??;
+        if !newest || !request.counts_unread_keys() {
+            return None;
+        }
+
+        let (start, end) = bounds(&request.range)?;
         let answer = self.tallies.ask(&start, end.as_ref());
         Some(Question { start, end, answer })
     }

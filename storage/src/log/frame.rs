@@ -193,6 +193,7 @@ impl FrameBuffer {
         self.fill(RECORDS_AT, &self.records.to_le_bytes());
         self.fill(LOG_AT, &log.0.to_le_bytes());
         self.fill(POSITION_AT, &position.0.to_le_bytes());
+
         let covered = self.bytes.get(..HEADER_CRC_AT).expect("a frame has its whole header");
         let header_crc = crc32fast::hash(covered);
         self.fill(HEADER_CRC_AT, &header_crc.to_le_bytes());
@@ -242,6 +243,7 @@ pub(super) fn decode_head(bytes: &[u8]) -> Result<FrameHead, String> {
     if !covered.starts_with(&MAGIC) {
         return Err("no frame begins here".to_owned());
     }
+
     debug_assert_eq!(covered.len(), HEADER_CRC_AT);
     let stored = u32::from_le_bytes(*crc);
     let computed = crc32fast::hash(covered);
@@ -270,6 +272,7 @@ fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
         applied_digest: Digest(rest.array()?),
         time_ms: rest.le_u64()?,
     };
+
     if format != FORMAT {
         return Ok(Err(format!("frame format {format}, this version reads {FORMAT}")));
     }
@@ -304,6 +307,7 @@ fn body<'a>(bytes: &'a [u8], head: &FrameHead) -> Result<&'a [u8], String> {
     if bytes.len() != head.len {
         return Err(format!("{} bytes, the header says {}", bytes.len(), head.len));
     }
+
     let (covered, crc) = bytes.split_last_chunk::<CRC_LEN>().ok_or("no checksum")?;
     let stored = u32::from_le_bytes(*crc);
     let computed = crc32fast::hash(covered);

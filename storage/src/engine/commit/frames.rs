@@ -40,6 +40,7 @@ impl Committer {
         self.encode_and_log(frame, time_ms)
     }
 
+    /// Step 1: encodes the frame and persists it. On a single node, `append` returns after `take_effect`.
     pub(super) fn encode_and_log(&mut self, mut frame: OwnFrame, time_ms: u64) -> Result<(), Error> {
         frame.times.decided = self.shared.clock.monotonic();
         self.at_rest = false;
@@ -52,6 +53,7 @@ impl Committer {
         let values = self.value_limits.fill(&mut buffer, commands.chain(&expiries));
 
         if self.shared.sequencer.is_shared() {
+            // Raft persists a member's frame. Once it is committed, it comes back through `apply_stored`.
             self.planner.window.add_proposal(frame, buffer);
             return Ok(());
         }
@@ -63,28 +65,6 @@ impl Committer {
         self.append(&header, &mut buffer, &commands, values)
     }
 
-    /// Applies a frame that was read from the log. Any member may have written it.
-    pub(super) fn apply_stored(&mut self, stored: &StoredFrame) -> Result<(), Error> {
-        let (frame, commands) = decode(stored)?;
-        for command in &commands {
-            // The writer has waited for its own watches only.
-            if let Command::Compact(upto) | Command::Forget(_, upto) = command.action() {
-                (self.await_delivery)(Revision(*upto).min(self.state.applied.revision));
-            }
-        }
-
-        let incoming = Incoming {
-            header: &frame.header,
-            position: stored.position,
-            digest: self.state.applied.digest.chain(&stored.bytes),
-            commands: &commands,
-            len: self.log.frame_bytes(stored.bytes.len()),
-        };
-        let location = self.value_limits.lasting(self.log.place_of(stored.position));
-        let values = location.map(|_| self.value_limits.find(&commands, stored.bytes.len())).unwrap_or_default();
-        self.take_effect(&incoming, values, location)
-    }
-
     /// Applies and publishes a frame of the log, and replies to the callers if it is one of this process.
     pub(super) fn take_effect(
         &mut self,
@@ -92,19 +72,23 @@ impl Committer {
         values: FrameValues,
         location: Option<FramePlace>,
     ) -> Result<(), Error> {
+        // Persisted. After a crash from here on, the next start replays the frame from the WAL.
         debug_assert!(incoming.position < self.log.end(), "a frame is in the log before it is applied");
         let logged = self.shared.clock.monotonic();
         let (effects, turnover) = self.apply(incoming, logged)?;
         let values = values.stored(&effects.outcomes);
 
+        // Applied, but above the published revision. A crash here loses only memory that no reader has seen.
         assert_eq!(self.state.applied.position, incoming.position, "a frame is applied before it is published");
         self.publish(&effects, &turnover);
 
+        // Published. After a crash here the callers have no reply, and the replay restores what readers have seen.
         if let Some(mut frame) = self.planner.on_applied(incoming.header, !effects.outcomes.is_empty(), logged) {
             assert_eq!(self.shared.published().position, incoming.position, "a frame is published before its replies");
             frame.times.logged = logged;
             self.reply(frame, effects);
         }
+
         self.record_locations(location, &values);
         Ok(())
     }
@@ -131,10 +115,12 @@ impl Committer {
         failpoint!(Publish);
         let log_bytes = self.log.size_bytes();
         let now = self.shared.clock.monotonic();
+
         self.shared.publish_frame(|head| {
             let compacted = head.compacted;
             head.take_over(&self.state, self.shared.volume.member);
             failpoint!(PublishHalf);
+
             if head.compacted > compacted {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
             }
@@ -147,6 +133,7 @@ impl Committer {
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
         });
+
         if !(self.deliver_if_small)(&self.shared, self.state.applied.revision) {
             self.shared.wake_hub();
         }
@@ -166,6 +153,36 @@ impl Committer {
         for (number, (queued, outcome)) in frame.commands.into_iter().zip(effects.outcomes).enumerate() {
             let unread = unread.next_if(|(of, _)| *of == number).map(|(_, unread)| unread);
             queued.settle(Settled { outcome, unread });
+        }
+    }
+
+    /// Applies a frame that was read from the log. Any member may have written it.
+    pub(super) fn apply_stored(&mut self, stored: &StoredFrame) -> Result<(), Error> {
+        let (frame, commands) = decode(stored)?;
+        self.await_watches_before_compaction(&commands);
+
+        let incoming = Incoming {
+            header: &frame.header,
+            position: stored.position,
+            digest: self.state.applied.digest.chain(&stored.bytes),
+            commands: &commands,
+            len: self.log.frame_bytes(stored.bytes.len()),
+        };
+        let location = self.value_limits.lasting(self.log.place_of(stored.position));
+        let values = match location {
+            Some(_) => self.value_limits.find(&commands, stored.bytes.len()),
+            None => FrameValues::default(),
+        };
+        self.take_effect(&incoming, values, location)
+    }
+
+    /// Before a compaction is applied, lets this process's watches receive the events that it would take from them.
+    /// The frame's writer has waited only for its own watches.
+    fn await_watches_before_compaction(&self, commands: &[Command]) {
+        for command in commands {
+            if let Command::Compact(upto) | Command::Forget(_, upto) = command.action() {
+                (self.await_delivery)(Revision(*upto).min(self.state.applied.revision));
+            }
         }
     }
 }

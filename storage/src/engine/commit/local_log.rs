@@ -34,13 +34,11 @@ impl Committer {
             let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
             match append(self.log.as_mut(), frame, self.state.applied.digest) {
                 Ok(position) if position == self.state.applied.position.next() => {
-                    let digest = self.state.applied.digest.chain(frame.bytes());
-                    let len = self.log.frame_bytes(frame.len());
-                    let incoming = Incoming { header, position, digest, commands, len };
-                    let location = self.value_limits.lasting(self.log.last_appended());
-                    self.take_effect(&incoming, values, location)?;
+                    self.apply_appended(header, frame, position, commands, values)?;
                     return self.check_effect(position);
                 }
+
+                // The remaining cases are rare. Here, the log has earlier frames that are not applied yet.
                 Ok(position) => {
                     self.catch_up()?;
                     return self.check_effect(position);
@@ -66,11 +64,29 @@ impl Committer {
                 }
                 Err(AppendError::Final(error)) => return Err(error),
             }
+
+            // The window is empty if `catch_up` has found the frame in the log, and applied it.
             if self.planner.window.is_empty() {
                 return Ok(());
             }
         }
         Err(Error::OutcomeUnknown)
+    }
+
+    /// Lets the frame that was just appended take effect, without reading it back.
+    fn apply_appended(
+        &mut self,
+        header: &FrameHeader,
+        frame: &FrameBuffer,
+        position: Position,
+        commands: &[Command],
+        values: FrameValues,
+    ) -> Result<(), Error> {
+        let digest = self.state.applied.digest.chain(frame.bytes());
+        let len = self.log.frame_bytes(frame.len());
+        let incoming = Incoming { header, position, digest, commands, len };
+        let location = self.value_limits.lasting(self.log.last_appended());
+        self.take_effect(&incoming, values, location)
     }
 
     /// Checks that the logged and applied frame took effect. If not, a later process writes as the same member.
@@ -103,7 +119,9 @@ impl Committer {
         }
 
         self.finish()?;
-        self.shared.write_failure().map_or(Ok(()), Err)?;
+        if let Some(error) = self.shared.write_failure() {
+            return Err(error);
+        }
 
         let flushed = self.shared.published().sources.base.applied().position;
         self.log.release(flushed.next(), self.state.applied.digest)?;

@@ -102,12 +102,59 @@ impl Maintenance<'_> {
         }
     }
 
+    fn work(&mut self, next: Next) -> Result<(), Error> {
+        self.remove_value_files()?;
+        match next {
+            Next::Flush => self.flush()?,
+            Next::Sweep(compacted) => {
+                sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
+                self.stuck = false;
+            }
+            Next::Retention => oldest_retained::follow(self.shared)?,
+            // The update below does that.
+            Next::Measure => {}
+            Next::Compression => compression::store_setting(self.shared)?,
+            Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
+            Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
+            Next::BeginDefragmentation => {
+                let obstacle = self.backlog.take_obstacle(&self.shared.published());
+                self.defragmentation.begin(self.shared, obstacle);
+            }
+            Next::Defragmentation => {
+                self.defragmentation.step(self.shared)?;
+                self.stuck &= self.defragmentation.is_running();
+            }
+            Next::Scrub => return self.scrub.step(self.shared),
+            Next::CheckOldReaders | Next::End => return Ok(()),
+        }
+        self.update_space()
+    }
+
+    /// Writes the frozen part to base.
+    fn flush(&mut self) -> Result<(), Error> {
+        let part = self.shared.published().sources.frozen.clone().expect("only this thread removes the frozen part");
+        let garbage = self.garbage();
+        let values = self.large_values();
+
+        let flushed = if self.needs_partial_flush(&part)? {
+            partial_flush::flush_oldest(self.shared, &part)
+        } else {
+            flush_part(self.shared, &part, garbage, values)
+        };
+        self.stuck = flushed == Err(Error::NoSpace);
+        flushed?;
+
+        self.defragmentation.flushed(part.read().changes.len());
+        self.flushed_parts.push(part);
+        Ok(())
+    }
+
     /// Only tests make the thread wait here. Returns false for a scrub or the end, which need no turn.
     fn await_turn(&self, ended: &dyn Fn() -> bool) -> bool {
         self.shared.wait_for_base(|head| {
             let has_turn = self.shared.test_turns.has_turn();
             let may_run = has_turn || matches!(self.next(head, true, ended), Some(Next::Scrub | Next::End));
-            may_run.then_some(has_turn)
+            if may_run { Some(has_turn) } else { None }
         })
     }
 
@@ -145,7 +192,7 @@ impl Maintenance<'_> {
             policy: head.retention.policy_waits(),
             compression: head.compression_asked.is_some(),
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
-            sweep: head.retention.sweep_is_due().then(|| head.retention.droppable()),
+            sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
             oldest_retained: head.retention_is_due(self.shared.clock.monotonic()),
             is_commit_blocked: head.disk.is_commit_blocked(),
         };
@@ -162,48 +209,20 @@ impl Maintenance<'_> {
         })
     }
 
-    fn work(&mut self, next: Next) -> Result<(), Error> {
-        self.remove_value_files()?;
-        match next {
-            Next::Flush => {
-                let part = self.shared.published().sources.frozen.clone().expect("only this thread takes it away");
-                let is_pinned = self.shared.published().retention.is_pinned();
-                let garbage = if is_pinned { Garbage::Keep } else { self.defragmentation.garbage() };
-                let defragmentations = self.defragmentation.is_running() || !self.shared.defragmentations.is_empty();
-                let leaves = !defragmentations && value_files::may_leave_values(self.shared, &self.shared.published());
-                let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
-                let flushed = if self.needs_partial_flush(&part)? {
-                    partial_flush::flush_oldest(self.shared, &part)
-                } else {
-                    flush_part(self.shared, &part, garbage, values)
-                };
-                self.stuck = flushed == Err(Error::NoSpace);
-                flushed?;
-                self.defragmentation.flushed(part.read().changes.len());
-                self.flushed_parts.push(part);
-            }
-            Next::Sweep(compacted) => {
-                sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
-                self.stuck = false;
-            }
-            Next::Retention => oldest_retained::follow(self.shared)?,
-            // The update below does that.
-            Next::Measure => {}
-            Next::Compression => compression::store_setting(self.shared)?,
-            Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
-            Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
-            Next::BeginDefragmentation => {
-                let obstacle = self.backlog.take_obstacle(&self.shared.published());
-                self.defragmentation.begin(self.shared, obstacle);
-            }
-            Next::Defragmentation => {
-                self.defragmentation.step(self.shared)?;
-                self.stuck &= self.defragmentation.is_running();
-            }
-            Next::Scrub => return self.scrub.step(self.shared),
-            Next::CheckOldReaders | Next::End => return Ok(()),
+    /// Whether a flush drops the versions that are compacted already. A pin or a running defragmentation keeps them.
+    fn garbage(&self) -> Garbage {
+        let is_pinned = self.shared.published().retention.is_pinned();
+        if is_pinned { Garbage::Keep } else { self.defragmentation.garbage() }
+    }
+
+    /// Whether a flush copies large values into base, or leaves them in their WAL segment, as a value file.
+    fn large_values(&self) -> LargeValues {
+        let defragments = self.defragmentation.is_running() || !self.shared.defragmentations.is_empty();
+        if !defragments && value_files::may_leave_values(self.shared, &self.shared.published()) {
+            LargeValues::Leave
+        } else {
+            LargeValues::Copy
         }
-        self.update_space()
     }
 
     /// True if the part may not fit at once. A rewrite that frees space comes first: the pieces could take its room.
@@ -290,12 +309,14 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values:
     let base = shared.base();
     let data = part.read();
     let garbage = base.reserve(&data, garbage)?;
+
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
     let report = base.flush_with(&data, garbage, values)?;
     let took = shared.clock.monotonic().saturating_sub(begun);
     shared.meters.flushed(data.changes.len(), report, took);
     drop(data);
+
     failpoint!(FlushPublish, Err);
     publish(shared, |head| head.sources.frozen = None)?;
     shared.queue.poke();
@@ -314,6 +335,7 @@ fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, r
     let report = base.sweep(compacted, *rows)?;
     shared.meters.swept(compacted, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;
+
     *rows = next_rows(*rows, within, shared.published().sources.frozen.is_some());
     rest_after_step(shared, begun);
     Ok(())

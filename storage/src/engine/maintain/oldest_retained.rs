@@ -31,6 +31,7 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     if shared.published().retention.age_is_due(now) {
         drop_aged(shared, now)?;
     }
+
     let counted = count(shared)?;
     if counted.upto.is_some() {
         store_count(shared)?;
@@ -42,7 +43,10 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     }
 
     let demand = shared.published().kept_history_demand();
-    demand.map_or(Ok(()), |demand| drop_demanded(shared, demand))
+    if let Some(demand) = demand {
+        drop_demanded(shared, demand)?;
+    }
+    Ok(())
 }
 
 fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {

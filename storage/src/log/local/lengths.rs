@@ -136,7 +136,7 @@ impl LocalLog {
         self.growth.as_ref().is_some_and(|growth| !growth.is_busy(self.now()))
     }
 
-    fn now(&self) -> Duration {
+    pub(super) fn now(&self) -> Duration {
         self.timed.as_ref().map(|(clock, _)| clock.monotonic()).unwrap_or_default()
     }
 

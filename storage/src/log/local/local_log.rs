@@ -16,19 +16,15 @@ use crate::log::local::growth::SegmentGrowth;
 use crate::log::local::open_files::OpenFiles;
 use crate::log::local::read_buffer::ReadBuffer;
 use crate::log::local::recover::{Recovery, file_location};
-use crate::log::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
-use crate::log::local::sectors::{Layout, Use, data_offset};
-use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
+use crate::log::local::refusal::{RefusedOperation, is_refusal};
+use crate::log::local::sectors::{Layout, Use};
+use crate::log::local::segment::{FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
 use crate::log::local::skip_corruption::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
 use crate::log::local::{recover, segment, skip_corruption, spares};
 use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
-use crate::recent::rows::ValueLocation;
-
-/// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
-const LARGE: u64 = 12 * 1024;
 
 /// The log keeps files for reuse while its total size is at most this many normal segments. That suits
 /// `KEPT_FOR_RECENT_BYTES` of changes in memory.
@@ -46,7 +42,7 @@ const REPAIRS_MAX: usize = 3;
 pub struct LocalLog {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) dir: PathBuf,
-    id: LogId,
+    pub(super) id: LogId,
     pub(super) segment_bytes: u64,
     /// `None` if the size of segments is fixed.
     pub(super) growth: Option<SegmentGrowth>,
@@ -72,14 +68,15 @@ pub struct LocalLog {
     /// The position and offset after the last frame read, so that sequential reads need no search.
     cursor: Option<(Position, u64)>,
     failure: Option<Error>,
-    sectors: Aligned,
+    /// The buffer for the sectors of the next append.
+    pub(super) sectors: Aligned,
     recovery: Recovery,
     bytes_read: u64,
     pub(super) timed: Option<(Arc<dyn Clock>, Arc<LogMeters>)>,
     /// The segments that base points into.
     pub(super) values: Option<Arc<ValueFiles>>,
     pub(super) files: Arc<OpenFiles>,
-    last_appended: Option<FramePlace>,
+    pub(super) last_appended: Option<FramePlace>,
 }
 
 impl LocalLog {
@@ -208,7 +205,7 @@ impl LocalLog {
         self.bytes_read
     }
 
-    fn usable(&self) -> Result<(), Error> {
+    pub(super) fn usable(&self) -> Result<(), Error> {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
@@ -217,7 +214,7 @@ impl LocalLog {
         Err(error)
     }
 
-    fn active(&mut self) -> &mut Segment {
+    pub(super) fn active(&mut self) -> &mut Segment {
         self.segments.last_mut().expect("a log has one segment at least")
     }
 
@@ -229,80 +226,6 @@ impl LocalLog {
 
     fn has_erased_segments(&self) -> bool {
         self.segments.first().is_some_and(|oldest| oldest.header.first < self.erased_below)
-    }
-
-    /// How many zeros to write behind a frame that reaches untouched blocks.
-    fn zeros_ahead(&mut self, need: u64) -> usize {
-        let frame_end = self.offset + need;
-        let active = self.active();
-        if frame_end <= active.written || need >= LARGE {
-            return 0;
-        }
-        let end = frame_end.next_multiple_of(AHEAD).min(active.header.len).max(frame_end);
-        usize::try_from(end - frame_end).unwrap_or(0)
-    }
-
-    fn append_within(
-        &mut self,
-        frame: &mut FrameBuffer,
-        digest: Digest,
-        limit: usize,
-    ) -> Result<Position, AppendError> {
-        self.usable().map_err(AppendError::Final)?;
-        if frame.len() > limit {
-            return Err(AppendError::TooLarge { size: frame.len(), limit });
-        }
-        self.roll_if_full(frame.len(), digest)?;
-        let position = self.end;
-        let offset = self.offset;
-        let layout = self.active().header.layout;
-        let need = layout.stretch(frame.len());
-        let zeros = self.zeros_ahead(need as u64);
-        self.sectors.fill(need + zeros, |sectors| {
-            layout.spread(frame.stamp(self.id, position), sectors);
-            sectors.resize(sectors.len() + zeros, 0);
-        });
-        failpoint!(Write, |error| self.fail(error).map_err(AppendError::Final));
-        let segment = self.segments.last().expect("a log has one segment at least");
-        let now = || self.timed.as_ref().map(|(clock, _)| clock.monotonic()).unwrap_or_default();
-        let begun = now();
-        let written = segment.file.write_direct(offset, &self.sectors);
-        if let Some(error) = written.as_ref().err().filter(|error| is_refusal(error))
-            && ReadBuffer::of(segment).and_then(|mut buffer| buffer.first_written(offset)) == Ok(None)
-        {
-            self.files.record_refusal(WalRefusal::new(RefusedOperation::Append, &segment.path, error));
-            return Err(AppendError::Full);
-        }
-        failpoint!(Sync, |error| self.fail(error).map_err(AppendError::Final));
-        let synced_from = now();
-        let written = written.and_then(|()| segment.file.sync());
-        if let Err(error) = written {
-            let error = error_at("appending to", &segment.path, &error);
-            return self.fail(error).map_err(AppendError::Final);
-        }
-        if let Some((_, meters)) = &self.timed {
-            meters.write.observe_duration(synced_from.saturating_sub(begun));
-            meters.sync.observe_duration(now().saturating_sub(synced_from));
-            meters.bytes.add(self.sectors.len() as u64);
-        }
-        let start = ValueLocation { segment: segment.header.first, offset: data_offset(offset) };
-        let keeps_values = self.values.is_some() && layout != Layout::Tagged;
-        let place = FramePlace { start, segment_len: segment.header.len, write_len: frame.len() };
-        self.last_appended = keeps_values.then_some(place);
-        if !segment.is_in_place() {
-            self.repair().map_err(AppendError::Final)?;
-            self.refuse_if_cut()?;
-        }
-        self.files.appended(position, offset);
-        self.files.record_success(RefusedOperation::Append);
-        let end = offset + self.sectors.len() as u64;
-        let active = self.active();
-        active.written = active.written.max(end);
-        self.offset += need as u64;
-        self.end = position.next();
-        self.record_load(need as u64);
-        failpoint!(Durable);
-        Ok(position)
     }
 }
 
@@ -503,7 +426,7 @@ impl LocalLog {
     }
 
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
-    fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
+    pub(super) fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         // A refusal must end also while only small frames come.
         let retries = self.files.is_suspect() && self.files.refusal().is_some_and(|it| it.is_of_new_segment());
         self.repair_if_suspect()?;

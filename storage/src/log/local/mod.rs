@@ -1,5 +1,6 @@
 //! The log on this machine's disk: write-ahead segment files in one directory.
 
+mod append;
 mod directory;
 mod end_file;
 mod frame_reader;

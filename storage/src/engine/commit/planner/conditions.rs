@@ -26,19 +26,6 @@ pub(super) struct Decision {
     pub(super) replay_effort: usize,
 }
 
-/// The transaction, if it has conditions.
-fn conditional(command: &Command) -> Option<&Txn> {
-    match command.action() {
-        Command::Txn(txn, _) => conditions(txn).next().is_some().then_some(txn),
-        _ => None,
-    }
-}
-
-/// All conditions of a transaction, those of the transactions within included.
-fn conditions(txn: &Txn) -> impl Iterator<Item = &Compare> {
-    txn.with_nested().flat_map(|txn| &txn.compares)
-}
-
 /// The keys that the commands of a frame may change.
 #[derive(Default)]
 pub(super) struct WrittenKeys {
@@ -67,7 +54,7 @@ impl WrittenKeys {
             });
         }
 
-        let branches = chosen.map(|branches| Some(branches).filter(|branches| branches.len() <= BRANCHES_MAX));
+        let branches = chosen.map(|branches| if branches.len() <= BRANCHES_MAX { Some(branches) } else { None });
         Some(Decision { branches, effort: effort.spent, replay_effort: 0 })
     }
 
@@ -129,4 +116,17 @@ impl WrittenKeys {
             _ => !self.ranges.is_empty() || self.keys.iter().any(|key| range.contains(key)),
         }
     }
+}
+
+/// The transaction, if it has conditions.
+fn conditional(command: &Command) -> Option<&Txn> {
+    match command.action() {
+        Command::Txn(txn, _) if conditions(txn).next().is_some() => Some(txn),
+        _ => None,
+    }
+}
+
+/// All conditions of a transaction, those of the transactions within included.
+fn conditions(txn: &Txn) -> impl Iterator<Item = &Compare> {
+    txn.with_nested().flat_map(|txn| &txn.compares)
 }

@@ -203,6 +203,30 @@ impl Planner {
         Ok(action)
     }
 
+    /// The rules, in the order of their priority.
+    fn choose(&mut self, store: &impl Store, state: &StoreState) -> Result<Action, Error> {
+        if state.end == Some(QueueEnd::Abrupt) {
+            return Ok(Action::Stop(QueueEnd::Abrupt));
+        }
+        if let Some(action) = self.plan_flush(store.applied().applied.position, state) {
+            return Ok(action);
+        }
+
+        if let Some(peers) = state.peers
+            && let Some(action) = self.plan_replication(store, state, peers)?
+        {
+            return Ok(action);
+        }
+
+        if let Some(action) = self.admit(store, state)? {
+            return Ok(action);
+        }
+        if let Some(action) = self.plan_frames(store, state)? {
+            return Ok(action);
+        }
+        Ok(self.end_round(state))
+    }
+
     /// Begins a round, or tops one up. Call this after each wait for commands.
     pub(crate) fn take(&mut self, commands: Vec<Queued>, now: Duration) {
         if self.round.top_up == TopUp::Taking {
@@ -257,36 +281,23 @@ impl Planner {
         self.time_logged
     }
 
-    /// The rules, in the order of their priority.
-    fn choose(&mut self, store: &impl Store, state: &StoreState) -> Result<Action, Error> {
-        if state.end == Some(QueueEnd::Abrupt) {
-            return Ok(Action::Stop(QueueEnd::Abrupt));
-        }
-        if let Some(action) = self.plan_flush(store.applied().applied.position, state) {
-            return Ok(action);
-        }
-
-        if let Some(peers) = state.peers {
-            if let Some(action) = self.plan_following(store, state, peers)? {
-                return Ok(action);
-            }
-            self.recover_void_frames(store);
-            if state.end.is_some() && self.window.frames().any(|own| state.now >= own.times.decided + STOP_TIMEOUT) {
-                // That frame may still be committed, so no other can take its number.
-                return Ok(Action::Stop(QueueEnd::Abrupt));
-            }
-            if let Some(proposal) = self.window.next_proposal(&store.applied().applied, peers.way, state.now) {
-                return Ok(Action::Propose(proposal));
-            }
+    /// A member first applies the frames that Raft has committed, and then proposes its own.
+    fn plan_replication(
+        &mut self,
+        store: &impl Store,
+        state: &StoreState,
+        peers: PeerState,
+    ) -> Result<Option<Action>, Error> {
+        if let Some(action) = self.plan_following(store, state, peers)? {
+            return Ok(Some(action));
         }
 
-        if let Some(action) = self.admit(store, state)? {
-            return Ok(action);
+        self.recover_void_frames(store);
+        if state.end.is_some() && self.window.frames().any(|own| state.now >= own.times.decided + STOP_TIMEOUT) {
+            // The overdue frame may still be committed, so no other frame can take its number.
+            return Ok(Some(Action::Stop(QueueEnd::Abrupt)));
         }
-        if let Some(action) = self.plan_frames(store, state)? {
-            return Ok(action);
-        }
-        Ok(self.end_round(state))
+        Ok(self.window.next_proposal(&store.applied().applied, peers.way, state.now).map(Action::Propose))
     }
 
     /// A running flush comes first, and may fulfil the request.
@@ -403,17 +414,10 @@ impl Planner {
             if !has_expiries && !has_stage && self.ready.is_empty() && !self.add_time_tick(state)? {
                 return Ok(None);
             }
-            if let Some(wait) = self.await_window(state, has_expiries || has_stage) {
-                if self.round.top_up == TopUp::Possible {
-                    self.round.top_up = TopUp::Pending;
-                }
+
+            if let Some(wait) = self.await_slot(state, has_expiries || has_stage) {
                 return Ok(Some(wait));
             }
-            if self.round.top_up == TopUp::Pending && self.window.is_empty() && state.has_queued {
-                self.round.top_up = TopUp::Taking;
-                return Ok(Some(Action::Wait(Wait { awaited: Awaited::Commands, timeout: Some(Duration::ZERO) })));
-            }
-            self.round.top_up = TopUp::Over;
             self.round.frame_begun.get_or_insert(state.now);
             if let Some(wait) = self.await_memory(state) {
                 return Ok(Some(wait));
@@ -431,6 +435,23 @@ impl Planner {
                 return Ok(Some(Action::Commit(frame)));
             }
         }
+    }
+
+    /// Waits until the window has a slot for the next frame, and then tops the round up if it had to wait.
+    fn await_slot(&mut self, state: &StoreState, has_expiries: bool) -> Option<Action> {
+        if let Some(wait) = self.await_window(state, has_expiries) {
+            if self.round.top_up == TopUp::Possible {
+                self.round.top_up = TopUp::Pending;
+            }
+            return Some(wait);
+        }
+
+        if self.round.top_up == TopUp::Pending && self.window.is_empty() && state.has_queued {
+            self.round.top_up = TopUp::Taking;
+            return Some(Action::Wait(Wait { awaited: Awaited::Commands, timeout: Some(Duration::ZERO) }));
+        }
+        self.round.top_up = TopUp::Over;
+        None
     }
 
     /// Expiries are planned on the effects of all earlier frames.
