@@ -1,4 +1,4 @@
-//! The branch that each transaction takes. It is decided once, logged, and reused by every replay.
+//! The branch that each transaction takes. The planner usually chooses and logs it, so that a replay can reuse it.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ impl Branches {
         Taken(self.0.iter())
     }
 
-    /// How many transactions are carried out.
+    /// How many transactions are executed.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

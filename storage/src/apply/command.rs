@@ -1,4 +1,7 @@
-//! The commands that the log records, and their only encoder and decoder.
+//! The commands that the WAL records, and their only encoder and decoder.
+//!
+//! The WAL is logical: a record contains the request, such as a put, and not its result. A replay applies the request
+//! again. A record's payload is the command's fields in bincode, and its kind is one of the numbers in `kind`.
 
 use std::io::{self, Write};
 
@@ -19,16 +22,16 @@ use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 pub(crate) enum Command {
     Put(Put),
     DeleteRange(DeleteRange),
-    /// With the branches that it takes, if they were decided before it was logged.
+    /// A transaction, with its branches if the planner chose them before it was logged.
     Txn(Txn, Option<Branches>),
     /// The revision to compact to.
     Compact(i64),
-    /// Compacts to the revision unless that is done, and ends the compacted history of the range.
+    /// Compacts to the revision unless the store is compacted that far, and drops the kept history of the range.
     Forget(KeyRange, i64),
     /// A lease and its TTL in seconds.
     LeaseGrant(LeaseId, i64),
     LeaseRevoke(LeaseId),
-    /// The first renewal after a grant or a start.
+    /// A logged renewal. The first one after a grant or a start is logged, and all are while leases have checkpoints.
     LeaseRenew(LeaseId),
     /// Expires a lease, but only if its last grant or logged renewal is still the one at this position.
     LeaseExpire(LeaseId, Position),
@@ -37,11 +40,12 @@ pub(crate) enum Command {
     /// NOSPACE, raised or cleared by the store itself. Does not affect an alarm that an operator raised.
     OutOfSpace(MemberId, bool),
     ChangeAccess(Box<AccessChange>),
-    /// A command that users and roles judge first. In the log: the caller, the kind, the command.
+    /// A command that RBAC must authorize for this caller. The record contains the caller, the command's kind and the
+    /// command.
     OnBehalf(Caller, Box<Command>),
 }
 
-/// The numbers that name the kinds in the log. A number is never used again.
+/// The numbers of the record kinds in the WAL. A number is never reused for another kind.
 mod kind {
     pub(super) const PUT: u8 = 1;
     pub(super) const DELETE_RANGE: u8 = 2;
@@ -59,7 +63,8 @@ mod kind {
     pub(super) const FORGET: u8 = 14;
 }
 
-/// The numbers that the decoder, which is derived, expects for the variants of `Op` that may hold values.
+/// The variant numbers of `Op::Put` and `Op::Txn`. `write_txn` writes them by hand, so they must match the derived
+/// decoder.
 const OP_PUT: u32 = 1;
 const OP_TXN: u32 = 3;
 
@@ -93,12 +98,12 @@ impl Command {
         }
     }
 
-    /// How many bytes `write` writes. Errors: `RequestTooLarge` if no frame can hold it.
+    /// The encoded size. Errors: `RequestTooLarge` if the command fits into no frame.
     pub(crate) fn bytes(&self) -> Result<usize, Error> {
         self.bytes_within(COMMAND_BYTES_MAX)
     }
 
-    /// The same with another limit.
+    /// Like `bytes`, with another limit.
     pub(crate) fn bytes_within(&self, limit: usize) -> Result<usize, Error> {
         let mut counter = ByteCounter(0);
         self.write(&mut counter, usize::MAX);
@@ -108,8 +113,10 @@ impl Command {
         }
     }
 
-    /// Encodes the command in the log's format. Returns the spans of the values of `value_min` bytes or more that it
-    /// may put, in the order of the puts.
+    /// Encodes the command in the WAL's format.
+    ///
+    /// Returns where in `out` the values of its puts lie, for each value of at least `value_min` bytes, in the order of
+    /// the puts. A flush can leave such a value in the WAL's segment instead of copying it.
     pub(crate) fn write(&self, out: &mut impl Output, value_min: usize) -> Vec<ValueSpan> {
         let mut values = ValueReport { value_min, spans: Vec::new() };
         self.write_reporting(out, &mut values);
@@ -141,7 +148,7 @@ impl Command {
         }
     }
 
-    /// A command from the log. Errors: `Corrupt` for an unknown kind or bytes that do not fit.
+    /// Decodes a record of the WAL. Errors: `Corrupt` for an unknown kind or a malformed payload.
     pub(crate) fn decode(kind: u8, payload: &Bytes) -> Result<Command, Error> {
         Ok(match kind {
             kind::PUT => Command::Put(from_bytes(kind, payload)?),
@@ -200,7 +207,7 @@ pub const LARGE_COMMAND_BYTES_MAX: usize = LARGE_FRAME_LEN_MAX - 1024;
 /// never decoded.
 const DECODE_LIMIT: usize = 16 * LARGE_FRAME_LEN_MAX;
 
-/// Variable-length integers keep records small. The limit stops a damaged length from causing a huge allocation.
+/// Variable-length integers keep records small. The limit stops a corrupt length from causing a huge allocation.
 fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<DECODE_LIMIT>()
 }
@@ -215,21 +222,21 @@ struct ValueReport {
     spans: Vec<ValueSpan>,
 }
 
-/// Writes the bytes that `encode` would write.
+/// Encodes a put exactly as `encode` would, and reports the span of a large value.
 fn write_put(put: &Put, out: &mut impl Output, values: &mut ValueReport) {
     let Put { key, value, lease, prev_kv } = put;
     encode(&(key, value), out);
     if let PutValue::Set(value) = value
         && value.len() >= values.value_min
     {
-        // A byte string is its length and then its bytes.
+        // bincode writes a byte string as its length and then its bytes, so the output now ends with the value.
         let bytes = out.written() - value.len()..out.written();
         values.spans.push(ValueSpan { bytes, key: key.clone(), path: Vec::new() });
     }
     encode(&(lease, prev_kv), out);
 }
 
-/// Writes the bytes that `encode` would write.
+/// Encodes a transaction exactly as `encode` would, and reports the spans of large values in all its branches.
 fn write_txn(txn: &Txn, out: &mut impl Output, values: &mut ValueReport) {
     let Txn { compares, success, failure } = txn;
     encode(compares, out);
@@ -257,7 +264,7 @@ fn write_txn(txn: &Txn, out: &mut impl Output, values: &mut ValueReport) {
 
 /// A writer that cannot fail.
 pub(crate) trait Output: Write {
-    /// The bytes that it has taken so far.
+    /// The number of bytes written so far.
     fn written(&self) -> usize;
 }
 
@@ -267,7 +274,7 @@ impl Output for Vec<u8> {
     }
 }
 
-/// Takes bytes and only counts them.
+/// A writer that counts bytes and discards them.
 pub(crate) struct ByteCounter(pub(crate) usize);
 
 impl Output for ByteCounter {
@@ -290,11 +297,14 @@ impl Write for ByteCounter {
 fn from_bytes<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<T, Error> {
     match from_front(kind, payload)? {
         (value, used) if used == payload.len() => Ok(value),
-        (_, used) => Err(Error::corrupt("log", format!("record of kind {kind}: {used} of {} bytes", payload.len()))),
+        (_, used) => Err(Error::corrupt(
+            "log",
+            format!("a record of kind {kind} uses only {used} of its {} bytes", payload.len()),
+        )),
     }
 }
 
-/// The value at the front of a payload, and its length.
+/// Decodes the value at the front of a payload. Also returns the number of bytes that it takes.
 fn from_front<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<(T, usize), Error> {
     bincode::serde::decode_from_slice(payload, config())
         .map_err(|error| Error::corrupt("log", format!("record of kind {kind}: {error}")))

@@ -1,5 +1,8 @@
-//! Deferred reads of a reply: ranges and previous versions of keys. The caller performs them after apply, so they delay
-//! neither other writers nor a replay.
+//! The reads that a write's reply needs: the ranges of a transaction, and previous versions (`prev_kv`).
+//!
+//! Apply only records these reads. The caller performs them once its write is published, on the memtables and the
+//! reader of the database file that apply used. MVCC keeps the result the same, and the reads delay neither other
+//! writers nor a replay.
 
 use std::fmt;
 
@@ -19,7 +22,7 @@ pub(crate) struct Settled {
     pub(crate) unread: Option<Box<DeferredReads>>,
 }
 
-/// The reads that a reply lacks, and the state that they see.
+/// The reads that a reply still needs, and the data that they read from.
 pub(crate) struct DeferredReads {
     sources: Sources,
     reads: Vec<DeferredRead>,
@@ -37,11 +40,11 @@ pub(crate) struct DeferredRead {
 pub(crate) enum ReadKind {
     /// A range, including the changes that the request made before this operation.
     Range { request: RangeRequest, at: RevisionPair, current: Revision },
-    /// Keys as they were before the request wrote them.
+    /// The versions that the operation replaced or deleted.
     Before(Vec<FoundVersion>),
 }
 
-/// Where in a reply the result of a read belongs.
+/// The field of a reply that receives the result of a read.
 enum ReplySlot<'a> {
     Range(&'a mut RangeReply),
     Put(&'a mut Option<KeyValue>),
@@ -94,14 +97,14 @@ impl DeferredReads {
                 (ReplySlot::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
                     *prev_kvs = fetched_in_steps(&self.sources.base, &found, permit)?;
                 }
-                _ => unreachable!("an operation owes reads of its own kind"),
+                _ => unreachable!("a deferred read matches the kind of its operation"),
             }
         }
         Ok(())
     }
 }
 
-/// The places of a transaction's operations, in the order in which they were carried out.
+/// Collects one slot for each operation of a transaction, in the order of execution.
 fn collect_slots<'a>(txn: &'a mut TxnReply, slots: &mut Vec<ReplySlot<'a>>) {
     for response in &mut txn.responses {
         match response {

@@ -1,7 +1,28 @@
-//! Apply: a deterministic, total function of (state, position, frame).
+//! The state machine of the MVCC store: turns the commands of a logged frame into new versions of keys.
 //!
-//! Apply uses no clock and no randomness; the time comes from the frame. A bad request yields an outcome, not an error.
-//! Only the disk can cause an error, and an error ends the keyspace.
+//! Apply is a deterministic function of the state and the frame, so the same log always gives the same state. That is
+//! why a replay after a crash, and every member of a cluster, reach the same revisions. Apply reads no clock, no random
+//! numbers and no free space. Its time comes from the frame's header.
+//!
+//! For each command, apply checks the alarms and the caller's permissions, assigns the next revision if a key changes,
+//! and stores the changes in the active memtable (`recent`). It reads the database file, but never writes to it. A
+//! compaction only raises the compacted revision here: `engine/maintain` deletes the old versions later.
+//!
+//! A refused command is an ordinary *outcome*, and changes nothing. Apply itself fails only if the disk fails, if data
+//! is corrupt, or if the log does not continue the state. Such an error ends the keyspace.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `command.rs` | the commands, and their bytes in the WAL |
+//! | `write.rs` | puts and deletions; the version triple |
+//! | `txn.rs` | transactions and their conditions |
+//! | `deferred_reads.rs` | the reads that a caller performs after its write |
+//! | `lease.rs`, `permissions.rs` | leases; RBAC |
+//! | `time.rs` | the times of revisions, and their correction after the clock was set back |
+//!
+//! On a shared log, apply skips a frame that arrives twice or out of order. It also evaluates a frame's conditions
+//! again if another frame came in between. All members must apply a record alike, whatever their release. So to change
+//! how apply treats an existing kind of record, raise `cluster::LOG_VERSION`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,16 +66,18 @@ pub(crate) enum Reply {
     DeleteRange(DeleteRangeReply),
     Txn(TxnReply),
     LeaseGrant(LeaseGrantReply),
-    /// The store's revision, and a flag: the alarm was or is raised, or the lease was found.
+    /// The store's revision, and a flag. For an alarm, the flag says that it was or is raised. For a lease, it says
+    /// that the lease was found.
     Done(Revision, bool),
-    /// Users and roles refused the command.
+    /// RBAC has refused the command.
     Refused(AccessError),
 }
 
 /// A command's reply or refusal. Both are deterministic, so every replica agrees on them.
 pub(crate) type Outcome = Result<Reply, Error>;
 
-/// A change to a lease, reported to the lease clock.
+/// A change to a lease, reported to the lease clock. A lease's *mark* is the log position of its last grant, logged
+/// renewal or restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseEvent {
     /// Granted, with its TTL in seconds and its mark.
@@ -67,7 +90,7 @@ pub(crate) enum LeaseEvent {
     TermBegun,
     /// The leader of this term has logged a checkpoint.
     Checkpoint,
-    /// Its expiry has begun. Nothing renews it any more.
+    /// The lease's expiry has begun, so it can no longer be renewed.
     Expiring(LeaseId),
     /// Revoked or expired.
     Gone(LeaseId),
@@ -80,7 +103,7 @@ pub(crate) enum LeaseEvent {
 pub(crate) struct State {
     pub(crate) applied: Applied,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
-    /// A sum over the ids and TTLs of `leases`.
+    /// A checksum over the ids and TTLs of `leases`.
     pub(crate) leases_sum: u64,
     pub(crate) alarms: BTreeSet<(MemberId, AlarmRow)>,
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
@@ -91,7 +114,7 @@ pub(crate) struct State {
 /// The results of applying a frame.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    /// One outcome per command; none if the frame had been applied before.
+    /// One outcome per command; empty if the frame was skipped.
     pub(crate) outcomes: Vec<Outcome>,
     /// The changes to leases, in order.
     pub(crate) leases: Vec<LeaseEvent>,
@@ -112,7 +135,8 @@ pub(crate) struct Incoming<'a> {
 }
 
 impl State {
-    /// Applies the next frame: changes go into the active part, above every reader's revision.
+    /// Applies the next frame of the log. Its changes go into the active memtable, above the published revision, so no
+    /// reader sees them yet.
     pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
         self.check_continuity(frame)?;
         self.begin_frame(sources, frame);
@@ -161,6 +185,7 @@ impl State {
         Ok(())
     }
 
+    /// Applies one command. Adds its changes to leases to `lease_events`, and its deferred reads to `reads`.
     fn command(
         &mut self,
         sources: &Sources,
@@ -197,6 +222,7 @@ impl State {
         }
     }
 
+    /// Raises the compacted revision. Reads below it fail from now on, but no version is deleted here.
     fn compact(&mut self, revision: i64) -> Outcome {
         let Applied { revision: current, compacted, .. } = self.applied;
         if revision <= compacted.0 {
@@ -210,6 +236,7 @@ impl State {
         Ok(Reply::Done(current, true))
     }
 
+    /// Compacts up to `upto` if needed, and ends the kept history of `range` at the compacted revision.
     fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
         if upto > self.applied.compacted.0 {
             self.compact(upto)?;
@@ -228,36 +255,41 @@ impl State {
         active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
     }
 
-    /// The log must continue this state, and so must the writer on a single node.
+    /// Checks that the frame has the next position. On a single node, also checks that its writer had this very state.
     ///
-    /// On a shared log a writer with another history is the one that is wrong, and must not end the others. Its commands
-    /// are sound, so they apply, with their conditions evaluated again.
+    /// On a shared log, a different digest means that the writer has diverged. That must not stop the healthy members.
+    /// The writer's commands are still valid, so they are applied, and their conditions are evaluated again.
     fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
         let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
         if frame.position != self.applied.position.next() {
-            return mismatch(format!("the frame after {} was expected", self.applied.position));
+            return mismatch(format!("expected the frame that follows position {}", self.applied.position));
         }
 
         let theirs = frame.header.applied_digest;
         let ours = self.applied.digest;
         if self.term() == 0 && frame.header.applied == self.applied.position && theirs != ours {
             return mismatch(format!(
-                "its writer had digest {theirs:?} at {}, here it is {ours:?}",
+                "the frame's writer had digest {theirs:?} at position {}, but this store has {ours:?}",
                 self.applied.position
             ));
         }
         Ok(())
     }
 
-    /// The generation that has closed the writer of a frame, if there is one. The frame then never takes effect.
+    /// The generation that has superseded the frame's writer, if any. Such a frame never takes effect.
+    ///
+    /// A writer is superseded by a later generation of its member, or by another writer that used its generation first.
     pub(crate) fn closer_of(&self, header: &FrameHeader) -> Option<u64> {
         let last = self.writers.get(&header.member)?;
         let is_rival = header.generation == last.generation && header.writer != last.writer;
         (header.generation < last.generation || is_rival).then_some(last.generation)
     }
 
-    /// True if the frame is new. A frame of a closed writer or one applied already is a no-op. A gap in a writer's numbers
-    /// is a fault on a single node. On a shared log it means that the writer has another history, and the frame is a no-op.
+    /// Returns true if the frame is the next one of its writer, and records its number. Returns false for a frame to
+    /// skip: a duplicate, or a frame of a superseded writer.
+    ///
+    /// A gap in a writer's numbers is an error on a single node. On a shared log the frame is skipped: an earlier frame
+    /// was lost, or the writer has diverged.
     fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
         let header = frame.header;
         if self.closer_of(header).is_some() {
@@ -267,7 +299,8 @@ impl State {
         let last = self.writers.get(&header.member).filter(|last| last.generation == header.generation);
         let expected = last.map_or(1, |last| last.number + 1);
         if header.number > expected && self.term() == 0 {
-            let reason = format!("frame {} of writer {}, {expected} expected", header.number, header.writer);
+            let reason =
+                format!("found frame {} of writer {}, but expected frame {expected}", header.number, header.writer);
             return Err(Error::LogMismatch { position: frame.position, reason });
         }
         if header.number != expected {
@@ -283,6 +316,8 @@ impl State {
         Ok(true)
     }
 
+    /// CORRUPT refuses all commands but those that manage alarms, RBAC and the lifetime of leases. NOSPACE refuses the
+    /// commands that add data.
     fn check_alarms(&self, command: &Command) -> Result<(), Error> {
         let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
         let exempt = matches!(
@@ -333,7 +368,7 @@ impl State {
         was_raised
     }
 
-    /// Records a mark, which maps the wall-clock time to the revision, at most once a second.
+    /// Records which revision the store had at this wall-clock time, at most once a second.
     fn mark(&mut self, sources: &Sources) {
         let now = self.applied.time_ms;
         if now >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) {
@@ -342,7 +377,7 @@ impl State {
         }
     }
 
-    /// The state that base holds.
+    /// The state that is stored in the database file. A replay of the WAL continues from it.
     pub(crate) fn new(tables: SmallTables) -> State {
         let applied = match tables.applied {
             Applied { position: Position(0), .. } => {
@@ -361,7 +396,7 @@ impl State {
         }
     }
 
-    /// The last term that began; 0 unless the log is shared.
+    /// The last Raft term that began; 0 on a single node.
     pub(crate) fn term(&self) -> u64 {
         self.writers.get(&TERM_WRITER).map_or(0, |row| row.generation)
     }

@@ -1,4 +1,6 @@
-//! Judges a caller's command by the users and roles at its place in the log.
+//! Authorizes a command (RBAC) by the users and roles that are in force at its position in the log.
+//!
+//! So a permission that was revoked earlier in the log never authorizes a write, however long that write was queued.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,9 @@ use crate::api::types::LeaseId;
 use crate::apply::command::Command;
 use crate::read::Sources;
 
-/// The whole verdict. Revoking a lease, or attaching a key to it, needs the right to write all of its keys.
+/// Runs all permission checks of a command. The inner error refuses the command; the outer error is a failed read.
+///
+/// To revoke a lease, or to attach a key to it, the caller needs the permission to write all keys of that lease.
 pub(super) fn verdict(
     access: &Access,
     sources: &Sources,
@@ -29,7 +33,7 @@ pub(super) fn verdict(
     Ok(verdict)
 }
 
-/// Everything that can be judged without stored keys. A command that is not named here is root's.
+/// The permission checks that read no stored keys. A command that is not listed here needs the role `root`.
 pub(crate) fn without_leases(access: &Access, caller: &Caller, command: &Command) -> Judged<()> {
     match command {
         Command::Put(put) => access.rights(caller)?.check_put(put),
@@ -52,7 +56,8 @@ pub(crate) fn lease_writable(
     }
 
     let check = |start: &[u8], end: &RangeEnd| access.rights(caller)?.check_writable(start, end);
-    // One permission covers all keys of most leases. Then a put takes the same time for any number of keys.
+    // Usually one permission covers the range from the lease's first key to its last. The check then takes the same
+    // time for any number of keys.
     let Some((first, last)) = sources.lease_bounds(lease)? else { return Ok(Ok(())) };
     if check(&first, &RangeEnd::Before([last.as_ref(), &[0]].concat().into())).is_ok() {
         return Ok(Ok(()));

@@ -1,5 +1,8 @@
-//! Applies transactions: evaluates the conditions, validates the operations, then executes them. Only a disk error can
-//! interrupt execution.
+//! Applies a transaction in three steps: chooses its branches, checks their operations, and executes them.
+//!
+//! All conditions, those of nested transactions too, see the state before the transaction. Every check precedes the
+//! first write, so a transaction takes effect completely or not at all. Only an I/O error or corruption can interrupt
+//! the execution, and that ends the keyspace. All writes of a transaction share one revision.
 
 use std::cmp::Ordering;
 
@@ -15,7 +18,8 @@ use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources};
 
 impl State {
-    /// Runs a transaction; `decided` are the branches that it takes, if that was settled before it was logged.
+    /// Applies a transaction. `decided` has the branches that the planner chose and logged. Without them, the
+    /// conditions are evaluated here, in a replay too.
     pub(super) fn txn(
         &mut self,
         sources: &Sources,
@@ -41,6 +45,7 @@ impl State {
         Ok(Reply::Txn(reply))
     }
 
+    /// Checks all operations of the chosen branches against the state before the transaction.
     fn check_txn(&self, writer: &RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> Result<(), Error> {
         let (_, ops) = taken.branch(txn)?;
         for op in ops {
@@ -71,7 +76,7 @@ fn execute(writer: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> 
 }
 
 /// Runs a read-only transaction at the reader's revision. Calls `read` for each range of the chosen branch, with a
-/// reader for that range. Returns whether the compares held.
+/// reader for that range. Returns whether the conditions held.
 pub(crate) fn read_only(
     reader: &RangeReader<'_>,
     compacted: Revision,
@@ -91,8 +96,9 @@ pub(crate) fn read_only(
     Ok(succeeded)
 }
 
-/// Checks that a revision is readable. It is compared unchanged, so after any compaction a negative revision counts as
-/// compacted.
+/// Checks that a revision is neither compacted nor in the future. The compacted revision itself is readable.
+///
+/// A negative revision gets no special treatment here, so after any compaction it counts as compacted.
 pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result<(), Error> {
     match at {
         At::Latest => Ok(()),
@@ -102,7 +108,8 @@ pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result
     }
 }
 
-/// The revision to read at; 0 and below mean the newest.
+/// The revision pair that a read at `at` sees: the last change of that revision. A revision of 0 or below means
+/// `newest`.
 pub(crate) fn place(at: At, newest: RevisionPair) -> RevisionPair {
     match at {
         At::Revision(revision) if revision > 0 => RevisionPair::last_of(Revision(revision)),
@@ -135,7 +142,8 @@ impl Effort {
     }
 }
 
-/// Keys per scan step of a range condition. Small, because the first key decides most conditions.
+/// How many keys a condition on a range reads at a time. The number is small, because the first key decides most
+/// conditions.
 const KEYS_PER_STEP: usize = 32;
 
 /// Chooses a transaction's branches from the state before it. Errors: `TooManyOps` if `effort` exceeds its limit.
@@ -166,8 +174,10 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
     Ok(())
 }
 
-/// True if every key of the range meets the condition. An empty range counts as one missing key. During a salvage, a
-/// key that cannot be evaluated counts as meeting it, and the first such key is stored in `undecidable`.
+/// True if every key of the range meets the condition. An empty range counts as one missing key.
+///
+/// In a salvage, a key may have lost the compared field. It then counts as meeting the condition, and the first such
+/// key is stored in `undecidable`.
 fn holds(
     reader: &RangeReader<'_>,
     compare: &Compare,

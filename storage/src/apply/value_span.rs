@@ -13,7 +13,7 @@ pub(crate) struct ValueSpan {
     /// Its bytes in the encoder's output.
     pub(crate) bytes: Range<usize>,
     pub(crate) key: Key,
-    /// The put's place in its transactions, the innermost first. Empty if the put is the command.
+    /// The put's path through its transactions, the innermost first. Empty if the put is the command.
     pub(super) path: Vec<TxnOperation>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct TxnOperation {
 }
 
 impl ValueSpan {
-    /// The revision at which the put was carried out, given its command's reply. `None` if it was not.
+    /// The revision at which the put was executed, given its command's reply. `None` if it was not.
     pub(crate) fn stored_at(&self, reply: &Reply) -> Option<Revision> {
         let mut txn = match reply {
             Reply::Put(put) => return Some(put.revision),

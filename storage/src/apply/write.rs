@@ -1,4 +1,14 @@
-//! One request's changes: each takes the next sub-revision of one new revision.
+//! Puts and deletions: the MVCC rule that gives each change its revision and its version triple.
+//!
+//! Nothing is overwritten. A put adds a new version of its key, and a deletion adds a tombstone. All changes of one
+//! request share one new revision, and are ordered by their sub-revisions 0, 1, 2 and so on.
+//!
+//! `RequestWriter::put` assigns the version triple:
+//!
+//! | the key | `create_revision` | `mod_revision` | `version` |
+//! |---|---|---|---|
+//! | is missing or deleted | the new revision | the new revision | 1 |
+//! | exists | unchanged | the new revision | one more |
 
 use bytes::Bytes;
 
@@ -15,19 +25,19 @@ use crate::apply::{Outcome, Reply, State};
 use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources};
 
-/// The keys that a deletion reads at a time. Few, because a key can be as large as a request.
+/// How many keys a deletion reads at a time. The number is small, because a key can be as large as a request.
 pub(super) const DELETION_STEP: usize = 64;
 
-/// A request that is being carried out, after all its checks have passed.
+/// Writes the changes of one request to the active memtable. Nothing is rolled back, so all checks must pass first.
 pub(super) struct RequestWriter<'a> {
     pub(super) sources: &'a Sources,
-    /// The revision before the request.
+    /// The store's revision before the request.
     pub(super) start_revision: Revision,
-    /// The changes made so far.
+    /// The sub-revision of the next change, which is the number of changes so far.
     next_sub: i64,
-    /// The operations carried out so far.
+    /// The index of the current operation, in the order of execution.
     next_op: usize,
-    /// The deferred reads of those operations.
+    /// The deferred reads of the operations so far.
     reads: &'a mut Vec<DeferredRead>,
     deleted_keys: KeyArena,
 }
@@ -193,6 +203,7 @@ impl<'a> RequestWriter<'a> {
 }
 
 impl State {
+    /// Applies a put that is a request of its own.
     pub(super) fn put(&mut self, sources: &Sources, put: &Put, reads: &mut Vec<DeferredRead>) -> Outcome {
         let mut writer = RequestWriter::new(sources, self.applied.revision, reads);
         self.check_put(&writer, put)?;

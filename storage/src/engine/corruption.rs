@@ -14,7 +14,7 @@ pub(crate) fn end_after(shared: &Shared, error: Error) {
         return shared.fail(loss);
     }
 
-    // redb answers with `Io` once a commit has met a damaged page.
+    // redb answers with `Io` once a commit has met a corrupt page.
     let cause = match (base.verdict().worst(), &error) {
         (Some((Severity::Unwritable, cause)), Error::Corrupt { .. } | Error::Io { .. }) => cause,
         (Some((Severity::Rows, _)), Error::Corrupt { .. }) => base.named(error),
@@ -35,7 +35,7 @@ pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
 
     if let Some(reader) = base.snapshot_after_damage() {
         shared.publish_base(|head| {
-            // A reader may have met the damage after the last I/O of a flush, which has then succeeded.
+            // A reader may have met the corruption after the last I/O of a flush, which has then succeeded.
             let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == reader.applied()).is_some();
             if is_flushed || head.sources.base.applied() == reader.applied() {
                 head.set_base_reader(reader, &base);

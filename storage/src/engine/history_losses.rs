@@ -1,4 +1,4 @@
-//! Holds the early losses of kept history until a server logs them: the store itself never logs.
+//! Keeps the early losses of kept history until a server logs them: the store itself never logs.
 
 use crate::api::history::HistoryLoss;
 

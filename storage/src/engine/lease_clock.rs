@@ -84,7 +84,7 @@ struct Timer {
     logged: bool,
     /// The log says that its expiry has begun, so only a new term moves the deadline.
     is_final: bool,
-    /// Set while an expiry is pending. Holds the keep-alives that wait for its outcome.
+    /// Set while an expiry is pending. Contains the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
 }
 
@@ -93,7 +93,7 @@ impl LeaseClock {
         LeaseClock { pauses, inner: Mutex::default() }
     }
 
-    /// Starts the clocks of the leases that base and log hold, `last_ms` being the time of the last frame.
+    /// Starts the clocks of the leases that base and log contain, `last_ms` being the time of the last frame.
     pub(crate) fn start(&self, leases: &BTreeMap<LeaseId, LeaseRow>, last_ms: u64, now: Duration) {
         let mut inner = self.lock();
         for (id, row) in leases {
@@ -293,7 +293,7 @@ impl LeaseClock {
         Some((timer.ttl, left_ms.min(ms(seconds(timer.ttl)))))
     }
 
-    /// Every lease as a snapshot holds it, in the order of ids.
+    /// Every lease as a snapshot stores it, in the order of ids.
     pub(crate) fn all(&self, now: Duration) -> Vec<Lease> {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let now = self.pauses.running(now);

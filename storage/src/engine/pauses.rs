@@ -30,7 +30,7 @@ impl Default for Pauses {
 }
 
 impl Pauses {
-    /// Notes that the process runs. Only one thread calls this.
+    /// Records that the process runs. Only one thread calls this.
     pub(crate) fn beat(&self, now: Duration) {
         let running = self.running(now);
         // In this order: with the new beat and the old pauses, a reader would count another gap.

@@ -9,7 +9,7 @@ use crate::api::types::Revision;
 use crate::engine::shared::Published;
 use crate::locks::lock;
 
-/// A hold that delays a compaction ends after this time without a step.
+/// A pin that delays a compaction ends after this time without progress.
 const PIN_IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps a revision stored. Dropping it releases the revision.
@@ -19,7 +19,7 @@ pub(crate) struct RevisionPin {
     last_step: Mutex<Duration>,
 }
 
-/// The holds that have not ended.
+/// The pins that have not ended.
 #[derive(Debug, Default)]
 pub(super) struct RevisionPins(Vec<Weak<RevisionPin>>);
 
@@ -31,7 +31,7 @@ impl RevisionPins {
         pin
     }
 
-    /// Notes a step of the holder. False if the hold has ended.
+    /// Records that the pin's owner has made progress. Returns false if the pin has been ended.
     pub(super) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
         pin.note_step(now);
         self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(pin))
@@ -45,7 +45,7 @@ impl RevisionPins {
         self.0.iter().filter_map(Weak::upgrade).map(|pin| pin.revision).filter(|pinned| *pinned >= from).min()
     }
 
-    /// Ends the holds below `compacted` that have stalled, and all of them if space is scarce.
+    /// Ends the pins below `compacted` that have stalled, and all of them if space is scarce.
     pub(super) fn end_below(&mut self, compacted: Revision, space_is_scarce: bool, now: Duration) {
         let stays = |pin: Arc<RevisionPin>| {
             pin.revision >= compacted || (!space_is_scarce && now < *lock(&pin.last_step) + PIN_IDLE_MAX)
@@ -59,14 +59,14 @@ impl RevisionPin {
         self.revision
     }
 
-    /// Keeps the hold from counting as stalled.
+    /// Keeps the pin from counting as stalled.
     pub(crate) fn note_step(&self, now: Duration) {
         *lock(&self.last_step) = now;
     }
 }
 
 impl Published {
-    /// Holds a past revision. It must be the compacted revision or later, or another hold must keep it stored.
+    /// Pins a past revision. It must be the compacted revision or later, or another pin must keep it stored.
     pub(crate) fn pin_at(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
         self.retention.pin(revision, now)
     }

@@ -1,4 +1,12 @@
 //! The bounded queue of commands that wait for the committer.
+//!
+//! The queue gives the store its group commit. While the committer fsyncs one frame, new commands collect here. The
+//! committer then takes them together, up to the size of a frame, so they share one fsync. A lone command never waits
+//! for others. Only if many commands are queued does the committer first yield to other threads, which are about to add
+//! more (`Queue::gather`).
+//!
+//! A full queue refuses a command with `TooManyRequests`. The committer also sleeps here, so every other reason to wake
+//! it is an *event* of the queue.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +40,7 @@ pub(crate) struct Queued {
     pub(crate) called: Option<Call>,
 }
 
-/// What a caller and its command share.
+/// The state that a waiting caller shares with its queued command.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     /// The time of the call on the monotonic clock.
@@ -45,14 +53,14 @@ impl Call {
         Call { at, is_withdrawn: Arc::default() }
     }
 
-    /// Asks that the command does not run late.
+    /// Records that the caller has given up. The committer then drops the command, unless it has begun.
     pub(crate) fn withdraw(&self) {
         self.is_withdrawn.store(true, Ordering::SeqCst);
     }
 }
 
 impl Queued {
-    /// A command of the store itself, whose outcome nobody needs.
+    /// A command that the store issues itself. Nobody waits for its outcome.
     pub(crate) fn unanswered(command: Command) -> Result<Queued, Error> {
         Ok(Queued { bytes: command.bytes()?, command, effort_max: 0, reply: None, called: None })
     }
@@ -77,18 +85,22 @@ impl Queued {
         self.reply.as_ref().is_some_and(oneshot::Sender::is_closed)
     }
 
-    /// True if it must not begin any more. A late renewal does no harm, and saves a lease whose holder has kept trying.
+    /// True if the command must be dropped: its caller has withdrawn it, and it has waited for `LATE`.
+    ///
+    /// A lease renewal is never dropped. It does no harm when it is late, and may save the lease of a client that has
+    /// kept trying.
     pub(crate) fn is_withdrawn(&self, now: Duration) -> bool {
         let is_late = |call: &Call| now >= call.at + LATE && call.is_withdrawn.load(Ordering::SeqCst);
         self.called.as_ref().is_some_and(is_late) && !self.is_renewal()
     }
 }
 
-/// A command's claim to its place in the queue.
+/// Whether a command may exceed the queue's limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueSlot {
+    /// A full queue refuses the command.
     IfFree,
-    /// The caller has waited for room, so a full queue takes the command too.
+    /// The caller has already waited for capacity, so even a full queue accepts the command.
     Reserved,
 }
 
@@ -101,7 +113,9 @@ pub(crate) enum QueueEnd {
     Abrupt,
 }
 
-/// Counts pokes, flush requests and requests to end. A wait names the count that it has seen, so it consumes no event.
+/// The number of events so far: pokes, flush requests and requests to end.
+///
+/// A waiter passes the count that it has seen, and wakes when the count differs. So no event is lost or consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Events(u64);
 
@@ -112,15 +126,15 @@ pub(crate) enum WakeFor {
     EventsAndCommands,
 }
 
-/// The news at the end of a wait.
+/// What the committer learns when its wait ends.
 #[derive(Debug)]
 pub(crate) struct Wake {
     pub(crate) events: Events,
-    /// Base is to reach this position, even if the active part is small.
+    /// A requested flush: the database file must reach this position, even if the active memtable is small.
     pub(crate) flush: Option<Position>,
 }
 
-/// The most commands that wait, and their bytes together.
+/// The maximum number of queued commands, and their maximum total size.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLimits {
     pub(crate) commands: usize,
@@ -128,7 +142,7 @@ pub(crate) struct QueueLimits {
 }
 
 impl QueueLimits {
-    /// True if so many commands, of `bytes` together, are within the limits. One command always is.
+    /// True if this many commands with this total size are within the limits. A single command of any size is allowed.
     pub(crate) fn allow(self, commands: usize, bytes: usize) -> bool {
         commands == 1 || (commands <= self.commands && bytes <= self.bytes)
     }
@@ -153,7 +167,7 @@ struct QueueInner {
     flush: Option<Position>,
     events: Events,
     is_paused: bool,
-    /// The committer is blocked until the next command, and has seen so many events.
+    /// Set while the committer sleeps until the next command. Contains the count of events that it has seen.
     idle: Option<Events>,
     end: Option<QueueEnd>,
 }
@@ -175,7 +189,7 @@ impl Queue {
         self.push_to(QueueSlot::IfFree, queued)
     }
 
-    /// Like `push`, but the place may be reserved.
+    /// Like `push`, but a reserved slot may exceed the limits.
     pub(crate) fn push_to(&self, slot: QueueSlot, queued: Queued) -> Result<(), Error> {
         let mut inner = self.lock();
         if inner.end.is_some() {
@@ -198,7 +212,8 @@ impl Queue {
         Ok(())
     }
 
-    /// The committer's one wait: until there are more events than `seen`, or for `timeout` at most.
+    /// Puts the committer to sleep until there are more events than `seen`, or for `timeout` at most. With
+    /// `EventsAndCommands`, a queued command also ends the sleep.
     pub(crate) fn wait(&self, seen: Events, wake_for: WakeFor, timeout: Option<Duration>) -> Wake {
         let wants_commands = wake_for == WakeFor::EventsAndCommands;
         if wants_commands {
@@ -220,7 +235,7 @@ impl Queue {
         Wake { events: inner.events, flush: inner.flush.take() }
     }
 
-    /// Moves up to about `bytes` of commands to `commands`.
+    /// Moves the oldest commands to `commands`, up to about `bytes` in total. The first command may have any size.
     pub(crate) fn take(&self, bytes: usize, commands: &mut Vec<Queued>) {
         self.gather(bytes, std::thread::yield_now);
         let mut inner = self.lock();
@@ -257,7 +272,7 @@ impl Queue {
         }
     }
 
-    /// Half of the commands that the queue holds, and at least one.
+    /// Half of the limit for commands, and at least 1.
     pub(crate) fn half_limit(&self) -> usize {
         (self.limits.commands / 2).max(1)
     }
@@ -274,7 +289,7 @@ impl Queue {
         (inner.waiting.len() as u64, inner.bytes as u64)
     }
 
-    /// Asks the committer to bring base up to a position. Of two requests the higher counts.
+    /// Asks the committer to flush at least up to a position. Of two pending requests, the higher one counts.
     pub(crate) fn request_flush(&self, upto: Position) {
         let mut inner = self.lock();
         inner.flush = inner.flush.max(Some(upto));
@@ -289,13 +304,13 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// While it is held, commands wait.
+    /// Pauses or resumes the queue, for tests. While it is paused, the committer takes no commands.
     pub(crate) fn hold(&self, is_paused: bool) {
         self.lock().is_paused = is_paused;
         self.wake.notify_all();
     }
 
-    /// Waits until the committer has done everything that it was asked for, or the end was asked for.
+    /// Blocks until the committer has handled all commands and events, or the queue is ending.
     pub(crate) fn wait_until_idle(&self) {
         let busy = |inner: &mut QueueInner| {
             inner.end.is_none() && (!inner.waiting.is_empty() || inner.idle != Some(inner.events))
@@ -309,7 +324,7 @@ impl Queue {
         if inner.end != Some(QueueEnd::Abrupt) {
             inner.end = Some(end);
         }
-        // Release held commands, so that the queue can drain.
+        // Resume a paused queue, so that it can drain.
         inner.is_paused = false;
         inner.events.0 += 1;
         self.idle.notify_all();
@@ -318,12 +333,12 @@ impl Queue {
         self.advanced.notify_waiters();
     }
 
-    /// True once the end was asked for.
+    /// True once `end` has been called.
     pub(crate) fn is_ending(&self) -> bool {
         self.lock().end.is_some()
     }
 
-    /// The end that was asked for, and whether commands wait.
+    /// The requested end, if any, and whether commands are still queued.
     pub(crate) fn end_and_backlog(&self) -> (Option<QueueEnd>, bool) {
         let inner = self.lock();
         (inner.end, !inner.waiting.is_empty())
@@ -334,7 +349,7 @@ impl Queue {
         self.lock().end == Some(QueueEnd::Abrupt)
     }
 
-    /// Takes about `bytes` of renewals out of turn, if more than `backlog` bytes of commands wait.
+    /// Takes about `bytes` of lease renewals ahead of the other commands, if more than `backlog` bytes are queued.
     pub(crate) fn take_renewals(&self, backlog: usize, bytes: usize) -> Vec<Queued> {
         let mut inner = self.lock();
         if inner.is_paused
@@ -358,7 +373,7 @@ impl Queue {
         renewals
     }
 
-    /// Drops commands whose callers are gone.
+    /// Drops the commands that `is_dropped` selects, without a reply.
     pub(crate) fn drop_commands(&self, is_dropped: impl Fn(&Queued) -> bool) {
         let mut inner = self.lock();
         inner.waiting.retain(|queued| !is_dropped(queued));
@@ -383,7 +398,7 @@ fn gathers(before: Option<usize>, queued: usize) -> bool {
 }
 
 impl QueueInner {
-    /// The number of queued commands, or 0 if the queue is held, is ending, or already fills a frame.
+    /// The number of queued commands, or 0 if the queue is paused, is ending, or already fills a frame.
     fn gatherable(&self, bytes: usize) -> usize {
         let at_once = self.is_paused || self.end.is_some() || self.bytes >= bytes;
         if at_once { 0 } else { self.waiting.len() }

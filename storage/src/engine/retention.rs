@@ -1,7 +1,14 @@
-//! Decides which versions may go: compacted ones, unless a hold or the kept history needs them.
+//! Decides which old versions may be deleted.
 //!
-//! Kept history is dropped when it is too old, or by `compaction`'s `KeptHistoryRule`. Anything else that must keep
-//! versions stored takes a hold.
+//! A compaction makes a version unreadable if a newer version of its key lies at or below the compacted revision. The
+//! *sweep* deletes such versions from the database file later. Three things limit how far it goes:
+//!
+//! - The flushed revision: the sweep sees only what is in the database file.
+//! - A *pin*, which a snapshot, a backup or a scan takes on the revision that it reads.
+//! - The *kept history*: compacted versions that stay stored, from the oldest retained revision on. They are dropped
+//!   when they are too old, or when `compaction`'s `KeptHistoryRule` demands their space.
+//!
+//! This file only decides. `maintain/` does the work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,25 +23,27 @@ use crate::engine::history_losses::KeptHistoryLosses;
 use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
 
-/// The state of the sweep, and all reasons to hold it back.
+/// The progress of the sweep, and all limits on it.
 #[derive(Debug)]
 pub(crate) struct Retention {
     compacted: Revision,
     stored: StoredVersions,
     pins: RevisionPins,
     policy_change: PolicyChange,
-    /// The compacted revision and the monotonic time at which the floor last followed the clock.
+    /// The compacted revision and the monotonic time when the kept history was last checked for versions that are too
+    /// old.
     aged: Option<(Revision, Duration)>,
     count: KeptHistoryCount,
-    /// The stored policy may be that of an earlier start, so nothing is dropped by it. Setting a policy ends that, and so
-    /// does the first write.
+    /// True until this process sets a policy or takes its first write. The stored policy may stem from an earlier start
+    /// with other settings, so it drops nothing meanwhile.
     awaits_settings: bool,
-    /// The most bytes that an early compaction may free: 0 if nothing compacts, all until the compactor has counted.
+    /// An upper bound for the bytes that an early compaction would free. It is 0 without automatic compaction, and
+    /// unlimited until the compactor has counted.
     pub(crate) compactable: u64,
     pub(crate) losses: KeptHistoryLosses,
 }
 
-/// The figures of the last commit of base.
+/// What base contains as of its last commit.
 #[derive(Debug)]
 struct StoredVersions {
     /// The revision that base has reached.
@@ -45,7 +54,8 @@ struct StoredVersions {
     encodings: Encodings,
 }
 
-/// How far the stored values are compressed. The size of a kept version changes only with this.
+/// How far the stored values are compressed. If this changes, so do the sizes of kept versions, and they are counted
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Encodings {
     compresses: bool,
@@ -66,7 +76,7 @@ impl Encodings {
     }
 }
 
-/// A policy that is not in base yet.
+/// A change to the policy of the kept history that is not stored in base yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PolicyChange {
     Unchanged,
@@ -109,22 +119,22 @@ impl Retention {
         }
     }
 
-    /// The revision up to which compacted versions may be dropped.
+    /// The revision up to which old versions may be dropped: the compacted revision, or the lowest pin below it.
     pub(super) fn droppable(&self) -> Revision {
         self.pins.lowest().map_or(self.compacted, |pinned| pinned.min(self.compacted))
     }
 
-    /// The revision up to which the sweep goes, and kept history is counted.
+    /// The limit for the sweep and for the count of kept history: `droppable`, but at most the flushed revision.
     pub(super) fn countable(&self) -> Revision {
         self.droppable().min(self.stored.flushed)
     }
 
-    /// The lowest revision from `from` on that a hold keeps.
+    /// The lowest pinned revision at or above `from`.
     pub(crate) fn oldest_pinned(&self, from: Revision) -> Option<Revision> {
         self.pins.lowest_from(from)
     }
 
-    /// True if a hold keeps compacted versions stored.
+    /// True if a pin keeps compacted versions stored.
     pub(super) fn is_pinned(&self) -> bool {
         self.droppable() < self.compacted
     }
@@ -135,22 +145,24 @@ impl Retention {
         self.visited() < upto || self.kept().is_some_and(|kept| self.swept() < kept.oldest_retained.min(upto))
     }
 
-    /// Holds a revision that is not compacted. A flush or sweep that is under way drops nothing of it.
+    /// Pins a revision that is not compacted. Even a flush or sweep that is already running drops no version that it
+    /// needs.
     pub(super) fn pin(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
         self.pins.add(revision, now)
     }
 
-    /// Notes a step of the holder. False if the hold has ended.
+    /// Records that the pin's owner has made progress. Returns false if the pin has been ended.
     pub(super) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
         self.pins.renew(pin, now)
     }
 
-    /// Ends the holds below the compacted revision that have stalled, and all of them if space is scarce.
+    /// Ends the pins below the compacted revision whose owners have stalled. If space is scarce, ends all pins below
+    /// it.
     pub(super) fn end_pins(&mut self, space_is_scarce: bool, now: Duration) {
         self.pins.end_below(self.compacted, space_is_scarce, now);
     }
 
-    /// Takes the figures of a commit of base.
+    /// Updates `stored` after a commit of base. Invalidates the count if the gaps or the encodings have changed.
     pub(super) fn set_base_reader(&mut self, base: &BaseReader) {
         let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
         let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
@@ -163,7 +175,7 @@ impl Retention {
         self.compacted = compacted;
     }
 
-    /// The history that base keeps, if it keeps any.
+    /// The policy and the extent of the kept history; `None` if the store keeps none.
     pub(crate) fn kept(&self) -> Option<&KeptHistory> {
         self.stored.kept.as_ref()
     }
@@ -178,12 +190,13 @@ impl Retention {
         self.awaits_settings = false;
     }
 
-    /// The sweep has visited all changes up to this revision, and kept none of them as history.
+    /// The sweep has deleted every unreadable version up to this revision, and spared none as kept history.
     pub(crate) fn swept(&self) -> Revision {
         self.stored.swept
     }
 
-    /// The sweep has visited all changes up to this revision, with one of its cursors.
+    /// How far the sweep has got with either of its cursors. The second cursor deletes only versions of keys without
+    /// kept history.
     pub(crate) fn visited(&self) -> Revision {
         self.kept().map_or(self.swept(), |kept| kept.gaps_swept.max(self.swept()))
     }
@@ -205,7 +218,7 @@ impl Retention {
         self.policy_change != PolicyChange::Unchanged
     }
 
-    /// Notes that base has this change now.
+    /// Records that this change of the policy is stored in base.
     pub(super) fn record_stored(&mut self, change: &PolicyChange) {
         self.aged = None;
         self.count.upto = None;
@@ -215,7 +228,7 @@ impl Retention {
         }
     }
 
-    /// Notes that the floor has followed the clock.
+    /// Records that the kept history was checked for versions that are too old.
     pub(super) fn record_aged(&mut self, compacted: Revision, now: Duration) {
         self.aged = Some((compacted, now));
     }
@@ -224,7 +237,7 @@ impl Retention {
         self.count = count;
     }
 
-    /// The kept history, unless its floor has reached the compacted revision.
+    /// The kept history, if it contains anything: its oldest retained revision is below the compacted revision.
     fn compacted_history(&self) -> Option<&KeptHistory> {
         self.kept().filter(|kept| kept.oldest_retained < self.compacted)
     }
@@ -254,17 +267,18 @@ impl Retention {
         self.compacted_history().is_some() && self.count.upto != Some(self.countable())
     }
 
-    /// True if the stored policy is that of this start.
+    /// True if the stored policy is the one that this process wants.
     fn is_in_force(&self) -> bool {
         !self.awaits_settings && !self.policy_waits()
     }
 
-    /// The sweep, if it may still free space or find history to drop.
+    /// `Remedy::Sweep` if the sweep may still free space, or if the count may find kept history to drop.
     pub(super) fn pending_sweep(&self) -> Option<Remedy> {
         if self.sweep_is_due() || self.count_is_due() || self.is_pinned() { Some(Remedy::Sweep) } else { None }
     }
 
-    /// The history that must go next. None must while the count includes versions that are about to go.
+    /// The kept history to drop next, if any. Returns `None` while a sweep or count is due, because the counted bytes
+    /// are out of date then.
     pub(super) fn demand(&self, shortfall: Shortfall, disk: &DiskUse) -> Option<Demand> {
         if self.sweep_is_due() || self.count_is_due() || !self.is_in_force() {
             return None;
@@ -272,7 +286,8 @@ impl Retention {
         self.rule(disk).demand(shortfall)
     }
 
-    /// The history's limit ignores other programs' files, which may go again. Its reserves follow the space that is left.
+    /// The rule for dropping kept history. Its size limit ignores other programs' files, which may be deleted again.
+    /// Its reserves depend on the space that is actually left.
     pub(super) fn rule(&self, disk: &DiskUse) -> KeptHistoryRule {
         KeptHistoryRule::new(self.kept_bytes(), self.bytes_max(disk.steady_limit()), disk.limit().bytes)
     }

@@ -1,4 +1,11 @@
-//! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
+//! The state that a keyspace's threads share, above all the published revision and the data to read it from.
+//!
+//! A write becomes visible when the committer *publishes* its revision here. A reader takes a `View`: the revision,
+//! both memtables and a reader of the database file. One lock covers all of them, so a view is always consistent. The
+//! reader then works without that lock. By MVCC it ignores the versions above its revision, which writers go on adding.
+//!
+//! A flush publishes the new reader of the database file and removes the frozen memtable under the same lock. So no
+//! view lacks a change.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -43,18 +50,18 @@ pub(crate) struct Published {
     pub(crate) revision: Revision,
     /// The compacted revision.
     pub(crate) compacted: Revision,
-    /// The last frame applied.
+    /// The log position of the last applied frame.
     pub(crate) position: Position,
-    /// The chain of digests up to there.
+    /// The chained digest of all frames up to `position`.
     pub(crate) digest: Digest,
-    /// The last term that began; 0 unless the log is shared.
+    /// The last Raft term that began; 0 on a single node.
     pub(crate) term: u64,
     pub(crate) time: StoreTime,
-    /// The last correction of that time, until a server logs it.
+    /// The last correction of `time`. It stays here until a server has logged it.
     pub(crate) clock_correction: Option<ClockCorrection>,
-    /// The parts and the snapshot of base to read from.
+    /// The memtables, and the reader of the database file.
     pub(crate) sources: Sources,
-    /// Counts at the current revision.
+    /// Cached key counts of ranges at the current revision.
     pub(crate) tallies: Tallies,
     /// The alarms raised.
     pub(crate) alarms: Vec<Alarm>,
@@ -62,13 +69,13 @@ pub(crate) struct Published {
     pub(crate) alarms_asked_for: Vec<Alarm>,
     /// The limits and the use of the disk.
     pub(crate) disk: DiskUse,
-    /// Decides which versions may go.
+    /// Decides which old versions may be deleted.
     pub(crate) retention: Retention,
     /// The past revisions that clients read.
     pub(crate) lists: RunningLists,
     /// A setting for compression that is not in base yet.
     pub(crate) compression_asked: Option<bool>,
-    /// The earlier snapshots of base that may still have readers.
+    /// The earlier readers of base, which views may still be using.
     earlier_readers: Vec<Weak<BaseReader>>,
 }
 
@@ -79,7 +86,7 @@ pub(crate) struct View {
     pub(crate) current: Revision,
     /// The compacted revision then.
     pub(crate) compacted: Revision,
-    /// The parts and the snapshot of base to read from.
+    /// The memtables, and the reader of the database file.
     pub(crate) sources: Sources,
 }
 
@@ -87,17 +94,18 @@ pub(crate) struct View {
 #[derive(Debug)]
 pub(crate) struct Shared {
     head: Mutex<Published>,
-    /// Signalled with every frame while a stream of watches is open: the hub waits here.
+    /// The hub's thread waits here. It is signalled after each frame that leaves it events to deliver.
     published: CountedCondvar,
-    /// Signalled when there is work for base, when base has changed, and when the end has come.
+    /// Signalled when the maintenance thread has work, when base has changed, and when the keyspace ends.
     base_changed: CountedCondvar,
-    /// Users and roles. They change under the lock of `head`: no view is newer than a later look here.
+    /// The users and roles. They change under the lock of `head`. So a caller that takes a view and then reads them
+    /// gets permissions that are at least as new as the view.
     pub(crate) access: watch::Sender<Arc<Access>>,
     pub(crate) sequencer: Sequencer,
     /// Wakes reads that wait for a position.
     applied: Notify,
     pub(crate) queue: Queue,
-    /// `Options::recent_bytes` is only the most that the changes in memory may grow to.
+    /// True if the memtables' limit follows the size of the data. `Options::recent_bytes` is then only its upper bound.
     pub(crate) recent_follows_data: AtomicBool,
     pub(crate) lease_clock: LeaseClock,
     pub(crate) pauses: Arc<Pauses>,
@@ -106,16 +114,16 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) meters: Meters,
     pub(crate) slow_writes: SlowWriteTally,
-    /// Requests to rewrite base. Each names the position that base must have reached first.
+    /// Requests to defragment base. Each names the position that base must have reached first.
     pub(crate) defragmentations: Requests<Position, Shrunk>,
-    /// The last rewrite that nobody asked for and its duration, until the upkeep has reported it.
+    /// The last defragmentation that the store began by itself, and its duration. It stays here until it is reported.
     pub(crate) unasked_rewrite: Mutex<Option<(Shrunk, Duration)>>,
-    /// The commands that were refused for lack of space.
+    /// The number of commands that were refused for lack of space.
     pub(crate) refusals: AtomicUsize,
-    /// Callers that wait for the sweep.
+    /// The number of callers that wait for the sweep.
     pub(crate) sweep_waiters: AtomicUsize,
     pub(crate) volume: DataVolume,
-    /// When the maintenance thread works.
+    /// Lets a test decide when the maintenance thread runs its next task.
     pub(crate) test_turns: TestTurns,
     /// Requests for a step of a scrub, each with the bytes to read at most.
     pub(crate) scrubs: Requests<usize, ScrubStep>,
@@ -183,7 +191,8 @@ impl Shared {
         lock(&self.head)
     }
 
-    /// Publishes the effects of a frame.
+    /// Publishes the effects of a frame: runs `change` under the lock, and wakes the reads that wait for its position.
+    /// After a compaction it also wakes the maintenance thread, which sweeps.
     pub(crate) fn publish_frame(&self, change: impl FnOnce(&mut Published)) {
         let mut head = self.published();
         let compacted = head.compacted;
@@ -207,7 +216,8 @@ impl Shared {
         self.published_for(at).map(|head| head.view())
     }
 
-    /// Locks the published state for a read, and notes the revision that it names. Errors: `Compacted`, `Future`.
+    /// Locks the published state for a read, and checks the read's revision. An explicit revision is recorded in
+    /// `lists`, because a paginated list may ask for it again. Errors: `Compacted`, `Future`.
     fn published_for(&self, at: At) -> Result<MutexGuard<'_, Published>, Error> {
         let mut head = self.published();
         check_at(at, head.compacted, head.revision)?;
@@ -217,21 +227,21 @@ impl Shared {
         Ok(head)
     }
 
-    /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
-    /// `Compacted`, `Future`.
+    /// A view for a range request. If the request needs a key count at the current revision, also returns the lookup in
+    /// the cache of counts, which the caller must pass to `settle`. Errors: `Compacted`, `Future`.
     pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
         let mut head = self.published_for(request.at)?;
         Ok((head.view(), head.ask_count(request)))
     }
 
-    /// Caches the count that a reader found, if the reader holds a ticket.
+    /// Caches the key count that a reader found, if the cache had asked this reader to count.
     pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
         if let Answer::Count(ticket) = question.answer {
             self.published().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
         }
     }
 
-    /// The current base. A rewrite replaces it.
+    /// The current database file. A defragmentation replaces it.
     pub(crate) fn base(&self) -> Arc<Base> {
         lock(&self.base).clone()
     }
@@ -256,7 +266,7 @@ impl Shared {
         self.published.notify_all();
     }
 
-    /// Lets the maintenance thread look for work and measure free space.
+    /// Wakes the maintenance thread, which checks for work and measures the free space.
     pub(crate) fn wake_maintenance(&self) {
         self.base_changed.notify_all();
     }
@@ -308,7 +318,7 @@ impl Shared {
         }
     }
 
-    /// Waits until `timeout` is over or a part has to be flushed or the end has come.
+    /// Sleeps for `timeout`. Wakes early if a memtable must be flushed, or if the keyspace ends.
     pub(crate) fn rest(&self, timeout: Duration) {
         let head = self.published();
         let busy = |head: &mut Published| head.sources.frozen.is_none() && self.over().is_none();
@@ -324,7 +334,8 @@ impl Shared {
 
     /// Wakes all waiting threads to recheck their conditions.
     pub(crate) fn nudge(&self) {
-        // Taking the lock orders this after a waiter's look at its condition.
+        // A waiter checks its condition under this lock. So it either sees the new state, or is asleep in time for the
+        // signal.
         drop(self.published());
         self.published.notify_all();
         self.applied.notify_waiters();
@@ -333,7 +344,7 @@ impl Shared {
 
     /// Ends the keyspace and keeps the first error. Further writes are refused; published data stays readable.
     pub(crate) fn fail(&self, error: Error) {
-        // Any step may be the first to stumble over a lost directory.
+        // If the data directory is gone, report that cause instead of the operation that happened to fail first.
         let error = self.base().value_files().open_files().check_directory().err().unwrap_or(error);
         if self.failure.set(error).is_ok() {
             self.base().refuse_changes();
@@ -385,8 +396,8 @@ impl Shared {
         None
     }
 
-    /// Refuses the scrubs and rewrites that wait, if the keyspace has ended. A request that was served keeps its answer,
-    /// which may be the cause of that end.
+    /// Refuses the pending scrubs and defragmentations, if the keyspace has ended. A request that was already answered
+    /// keeps its answer, which may be the error that ended the keyspace.
     pub(crate) fn refuse_maintenance_if_over(&self) {
         if let Some(error) = self.over() {
             self.scrubs.answer_all(&Err(error.clone()));
@@ -413,7 +424,7 @@ impl Shared {
         }
     }
 
-    /// True if this member is alone, or leads the term that was applied last.
+    /// True if this node renews and expires leases: it is a single node, or the leader of the last applied term.
     pub(crate) fn keeps_time(&self) -> bool {
         self.sequencer.keeps_time(self.volume.member, || self.published().term)
     }
@@ -436,7 +447,8 @@ impl Published {
         View { current: self.revision, compacted: self.compacted, sources: self.sources.clone() }
     }
 
-    /// Asks for the count that a request needs at the current revision, if it needs one. The caller must settle it.
+    /// Looks up the cached key count, if the request needs one at the current revision. The caller must pass the result
+    /// to `Shared::settle`.
     pub(crate) fn ask_count(&mut self, request: &RangeRequest) -> Option<Question> {
         let newest = place(request.at, RevisionPair::MAX).main >= self.revision;
         if !newest || !request.counts_unread_keys() {
@@ -486,7 +498,7 @@ impl Published {
         self.retention.set_compacted(self.compacted);
     }
 
-    /// Publishes a commit of base.
+    /// Publishes a commit of base: new views use `reader`.
     pub(crate) fn set_base_reader(&mut self, reader: Arc<BaseReader>, base: &Base) {
         self.disk.record_base(base);
         self.retention.set_base_reader(&reader);
@@ -495,22 +507,22 @@ impl Published {
         self.sources.base = reader;
     }
 
-    /// True if a reader keeps redb from reusing the pages that commits replace.
+    /// True if an earlier reader of base is still in use. redb cannot reuse the pages that this reader sees.
     pub(crate) fn pins_old_pages(&self) -> bool {
         self.earlier_readers.iter().any(|earlier| earlier.strong_count() > 0)
     }
 
-    /// True if the kept history is to be counted, or some of it may have to go.
+    /// True if the kept history must be counted, or some of it may have to be dropped.
     pub(crate) fn retention_is_due(&self, now: Duration) -> bool {
         self.retention.age_is_due(now) || self.retention.count_is_due() || self.kept_history_demand().is_some()
     }
 
-    /// Holds the current revision. A flush or sweep that is under way drops nothing of it.
+    /// Pins the current revision. Even a flush or sweep that is already running drops no version that it needs.
     pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionPin> {
         self.retention.pin(self.revision, now)
     }
 
-    /// Notes a step of the holder. False if the hold has ended.
+    /// Records that the pin's owner has made progress. Returns false if the pin has been ended.
     pub(crate) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
         self.retention.renew(pin, now)
     }

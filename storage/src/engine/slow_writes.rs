@@ -1,4 +1,4 @@
-//! Holds the waits of slow writes until a server logs them: the store itself never logs.
+//! Keeps the waits of slow writes until a server logs them: the store itself never logs.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub struct SlowWrites {
     pub count: u64,
     /// From the call to the outcome.
     pub total: Duration,
-    /// Behind earlier writes, or until kept history had made room.
+    /// Behind earlier writes, or until kept history had made space.
     pub queue: Duration,
     /// For a flush, because the memory for recent changes was full or nearly so.
     pub flush: Duration,
@@ -46,7 +46,7 @@ pub(crate) struct FrameTimes {
 pub(crate) struct SlowWriteTally(Mutex<Option<SlowWrites>>);
 
 impl SlowWriteTally {
-    /// Notes the slow ones among the writes of a frame, given the time of each call.
+    /// Records the slow ones among the writes of a frame, given the time of each call.
     pub(crate) fn record(&self, frame: FrameTimes, calls: impl Iterator<Item = Duration>) {
         for called in calls.filter(|called| frame.applied.saturating_sub(*called) > SlowWrites::THRESHOLD) {
             let mut tally = lock(&self.0);

@@ -3,7 +3,7 @@
 //! The one rule: the disk is stalled while a read, write or fsync has been running for [`DiskWait::STALL`]. A single
 //! node, a member and the library all ask `oldest_disk_wait`.
 //!
-//! A write has no timer of its own. Each look wakes the callers that wait, and they compare their age with
+//! A write has no timer of its own. Each check wakes the callers that wait, and they compare their age with
 //! `WRITE_TIMEOUT`. A caller that gives up withdraws its write, and the committer drops it unless it has begun. The
 //! writes of a member wait for a quorum, so its server times them out, and the planner drops them.
 

@@ -53,7 +53,7 @@ pub trait Colleagues: Debug + Send + Sync {
     fn lease_grace(&self) -> Duration {
         Duration::ZERO
     }
-    /// The position that a read which begins now must have seen. Without a majority there is no answer.
+    /// The position that a read which begins now must have seen. Without a quorum there is no answer.
     fn read_index(&self) -> ReadIndex;
 }
 

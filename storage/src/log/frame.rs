@@ -1,4 +1,4 @@
-//! The bytes of a frame: a header, records, two checksums.
+//! The format of a frame, the unit of the WAL: a header, one record for each command, and two checksums.
 //!
 //! ```text
 //! offset  size  header
@@ -23,6 +23,9 @@
 //!
 //! The header has a checksum of its own, so that its length can be trusted before the rest is read. A format that moves
 //! the first 6 bytes or the header's checksum needs another magic.
+//!
+//! A frame is atomic. The last checksum covers all its records, so a replay applies all of them or none. The writer
+//! fills in the records, and the log then *stamps* the frame with its id, the position and the checksums.
 
 use bytes::Bytes;
 
@@ -34,7 +37,7 @@ use crate::api::types::{Digest, LogId, MemberId, Position, WriterId};
 pub const HEADER_LEN: usize = 100;
 /// The largest frame in bytes, header and checksums included.
 pub const MAX_FRAME_LEN: usize = 4 << 20;
-/// The same for `Log::append_large`.
+/// The largest frame that `Log::append_large` takes, in bytes.
 pub const LARGE_FRAME_LEN_MAX: usize = 192 << 20;
 
 pub(super) const MAGIC: [u8; 4] = *b"SPF1";
@@ -56,9 +59,9 @@ pub(super) const HEADER_CRC_AT: usize = HEADER_LEN - CRC_LEN;
 pub struct FrameHeader {
     /// The member that writes the frame.
     pub member: MemberId,
-    /// Which process of the member: one more per start.
+    /// The member's generation. It rises with each start, and a frame of an older generation has no effect.
     pub generation: u64,
-    /// The process's random name.
+    /// A random id of the writing process.
     pub writer: WriterId,
     /// The writer's number for this frame, from 1.
     pub number: u64,
@@ -152,7 +155,7 @@ impl FrameBuffer {
         self.bytes.extend_from_slice(&[0; 4]);
         let payload_at = self.bytes.len();
         write(&mut self.bytes);
-        let length = self.bytes.len().checked_sub(payload_at).expect("a payload is appended, nothing is taken away");
+        let length = self.bytes.len().checked_sub(payload_at).expect("`write` only appends");
         self.fill(payload_at - 4, &to_u32(length).to_le_bytes());
         self.end = self.bytes.len();
         self.records += 1;
@@ -171,7 +174,7 @@ impl FrameBuffer {
         self.records = mark.records;
     }
 
-    /// The bytes the frame will have.
+    /// The size of the stamped frame, in bytes.
     pub fn len(&self) -> usize {
         self.end + CRC_LEN
     }
@@ -186,7 +189,8 @@ impl FrameBuffer {
         self.records == 0
     }
 
-    /// Fills in log id, position, length and checksums; may be done again with other numbers.
+    /// Fills in the log id, the position, the length and the checksums. A frame may be stamped again, for another
+    /// position.
     pub fn stamp(&mut self, log: LogId, position: Position) -> &[u8] {
         self.bytes.truncate(self.end);
         self.fill(LENGTH_AT, &to_u32(self.len()).to_le_bytes());
@@ -208,7 +212,7 @@ impl FrameBuffer {
     }
 
     fn fill(&mut self, at: usize, value: &[u8]) {
-        self.bytes.get_mut(at..at + value.len()).expect("only what was laid down is filled in").copy_from_slice(value);
+        self.bytes.get_mut(at..at + value.len()).expect("the field lies within the buffer").copy_from_slice(value);
     }
 }
 
@@ -229,7 +233,7 @@ pub(super) struct FrameHead {
     pub(super) header: FrameHeader,
     pub(super) log: LogId,
     pub(super) position: Position,
-    /// The length of the whole frame, at most `MAX_FRAME_LEN`.
+    /// The length of the whole frame, at most `LARGE_FRAME_LEN_MAX`.
     pub(super) len: usize,
     records: u32,
 }
@@ -237,7 +241,7 @@ pub(super) struct FrameHead {
 /// Decodes the header at the start of `bytes` and ignores the rest.
 pub(super) fn decode_head(bytes: &[u8]) -> Result<FrameHead, String> {
     let Some(header) = bytes.first_chunk::<HEADER_LEN>() else {
-        return Err(format!("{} bytes, a header has {HEADER_LEN}", bytes.len()));
+        return Err(format!("only {} bytes are left, but a header has {HEADER_LEN}", bytes.len()));
     };
     let (covered, crc) = header.split_last_chunk::<CRC_LEN>().ok_or("no header")?;
     if !covered.starts_with(&MAGIC) {
@@ -253,7 +257,7 @@ pub(super) fn decode_head(bytes: &[u8]) -> Result<FrameHead, String> {
     head_fields(covered).map_err(|error| error.to_string())?
 }
 
-/// The outer error is for a header that is cut short.
+/// Decodes and validates the header's fields. The outer error means a truncated header, the inner one an invalid field.
 fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
     let mut rest = Fields::new("a frame's header", covered);
     let _magic: [u8; 4] = rest.array()?;
@@ -277,7 +281,7 @@ fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
         return Ok(Err(format!("frame format {format}, this version reads {FORMAT}")));
     }
     if reserved != 0 {
-        return Ok(Err(format!("reserved bytes hold {reserved}")));
+        return Ok(Err(format!("the reserved bytes contain {reserved} instead of 0")));
     }
     let len = usize::try_from(len).unwrap_or(usize::MAX);
     if !(HEADER_LEN + CRC_LEN..=LARGE_FRAME_LEN_MAX).contains(&len) {
@@ -317,6 +321,7 @@ fn body<'a>(bytes: &'a [u8], head: &FrameHead) -> Result<&'a [u8], String> {
     Ok(covered.get(HEADER_LEN..).ok_or("no header")?)
 }
 
+/// Calls `each` with the kind and the payload of every record, and checks their number against the header.
 fn walk<'a>(body: &'a [u8], head: &FrameHead, mut each: impl FnMut(u8, &'a [u8])) -> Result<(), String> {
     let mut rest = body;
     let mut found: u32 = 0;

@@ -1,4 +1,30 @@
-//! The log makes frames durable and reads them back.
+//! The write-ahead log (WAL): makes frames durable, and reads them back.
+//!
+//! A *frame* (`frame.rs`) is a batch of commands with one position in the log. `Log::append` returns after the frame's
+//! fsync, so from then on the frame survives a crash. The log never interprets a command.
+//!
+//! `local/` is a single node's WAL: a folder of *segment* files. `local/append.rs` writes a frame, and
+//! `local/growth.rs` sizes segments by the load. Once a flush has covered a segment, the log reuses or deletes it, or
+//! keeps it as a *value file* if the database file points to large values in it. A cluster implements `Log` with Raft's
+//! log, and `memory/` is a log for tests.
+//!
+//! # After a crash
+//!
+//! Opening a directory replays the frames after the position of the database file.
+//!
+//! | the start finds | and |
+//! |---|---|
+//! | a torn last frame | cuts it off: no caller had a reply for it |
+//! | corruption only in frames that are flushed already | reports it, and goes on (`local/skip_corruption.rs`) |
+//! | other corruption | refuses to start |
+//! | a log that ends before its recorded end (`local/end_file.rs`) | refuses to start |
+//!
+//! Repairs wait in memory until the replay has succeeded (`fs/deferred.rs`), so a refused start repairs nothing.
+//! `docs/design/durability.md` lists every case.
+//!
+//! While the keyspace is open, its *monitor* thread (`keyspace/lifecycle/monitor.rs`) records the log's end, and checks
+//! for deleted files. The log repairs itself (`local/repair.rs`). Without its directory the keyspace fails, but stays
+//! readable.
 
 use std::sync::Arc;
 
@@ -74,7 +100,7 @@ pub enum AppendError {
     Final(Error),
 }
 
-/// A frame as the log holds it: all of its bytes, header to checksum.
+/// A frame as the log stores it: all of its bytes, header to checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredFrame {
     /// Its position in the log.
@@ -83,19 +109,19 @@ pub struct StoredFrame {
     pub bytes: Bytes,
 }
 
-/// Where a frame lies in a segment that can become a value file.
+/// The location of a frame in a segment that can become a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FramePlace {
-    /// The place of its first byte.
+    /// The location of its first byte.
     pub(crate) start: ValueLocation,
     /// The length of the segment's file.
     pub(crate) segment_len: u64,
-    /// The bytes that were synced together. On a member, those are several frames.
+    /// The size of the write that contained the frame. On a member, one write may contain several frames.
     pub(crate) write_len: usize,
 }
 
 impl FramePlace {
-    /// The place of a frame that this one holds from its byte `offset` on.
+    /// The location of an inner frame that begins `offset` bytes into this one.
     #[must_use]
     pub fn inner(self, offset: usize) -> FramePlace {
         FramePlace { start: ValueLocation { offset: self.start.offset + offset as u64, ..self.start }, ..self }
@@ -108,47 +134,53 @@ pub trait Log: Send {
     fn id(&self) -> LogId;
     /// The lowest position that can be read; equals `end` for an empty log.
     fn first(&self) -> Position;
-    /// The nearest position at or below `position` for which the log knows the preceding digest without reading frames,
-    /// and that digest. Falls back to `first`.
+    /// A starting point for recomputing the digest chain: a position, and the digest of all frames before it.
+    ///
+    /// It is the nearest position at or below `position` whose digest the log knows without reading frames, or else
+    /// `first`.
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)>;
     /// The position that the next frame gets, as far as known.
     fn end(&self) -> Position;
     /// Stamps the frame with the log's id and its position, appends it and makes it durable. The buffer keeps the
     /// stamp. `digest` is the chain's value before the frame, for the header of a new segment.
     fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError>;
-    /// Appends a frame above [`frame::MAX_FRAME_LEN`]. A log that takes none answers `TooLarge`.
+    /// Appends a frame that is larger than [`frame::MAX_FRAME_LEN`]. A log without support for that returns `TooLarge`.
     fn append_large(&mut self, frame: &mut FrameBuffer, _digest: Digest) -> Result<Position, AppendError> {
         Err(AppendError::TooLarge { size: frame.len(), limit: frame::MAX_FRAME_LEN })
     }
-    /// Where the frame lies that was appended last, if its large values may stay there after a flush. With `None` the
+    /// The location of the last appended frame, if its large values may stay there after a flush. With `None`, the
     /// flush copies them. Only the log that a keyspace opens in its own directory keeps value files.
     fn last_appended(&self) -> Option<FramePlace> {
         None
     }
-    /// The same for a frame that `read` has given, in a shared log whose records `MemberDirectory::open_records` opened.
+    /// Like `last_appended`, for a frame that `read` has returned. Only a shared log whose records were opened by
+    /// `MemberDirectory::open_records` knows that location.
     fn place_of(&self, _position: Position) -> Option<FramePlace> {
         None
     }
-    /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at
-    /// the end and beyond it. Errors: `LogMismatch` below `first`.
+    /// Reads the frames from `from` on, in order, up to about `max_bytes` in total. Returns at least one frame unless
+    /// `from` is at or beyond the end. Errors: `LogMismatch` below `first`.
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error>;
     /// Discards the oldest segment if all its frames are below `below`. Returns true if the next one can be discarded
     /// too. Each call handles one segment, because that blocks appends for some milliseconds.
     fn trim(&mut self, below: Position) -> Result<bool, Error>;
-    /// Frees some of the disk space that the log holds only for speed; frames below `below` are no longer needed.
+    /// Frees some of the disk space that the log keeps only for speed; frames below `below` are no longer needed.
     /// Returns true if more may be freed. `digest` is the chain's final value, for the header of a new segment.
     fn release(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
         Ok(false)
     }
-    /// Begins to remove every file that has ever had a frame below `below`: none is reused, and `trim` deletes them
-    /// once their frames are not needed. Returns true when none is left; call it until then. `digest` is the chain's
-    /// final value. Errors: `NoSpace`; `Io`, also from a log that cannot do this.
+    /// Begins to remove every file that has ever contained a frame below `below`. No such file is reused, and `trim`
+    /// deletes each once its frames are no longer needed.
+    ///
+    /// Call this repeatedly, until it returns true: then no such file is left. `digest` is the chain's final value.
+    /// Errors: `NoSpace`; `Io`, also from a log that cannot be erased.
     fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
         Err(Error::Io { doing: "erasing the log".into(), reason: "this kind of log cannot be erased".into() })
     }
-    /// Tries to get the file that the system has refused, if that is due. `digest` is as for `append`.
+    /// After the system has refused a write or a new segment, tries to create a segment, if a retry is due. `digest` is
+    /// as for `append`.
     #[doc(hidden)]
     fn retry_refused(&mut self, digest: Digest) -> Result<(), Error> {
         let _ = digest;

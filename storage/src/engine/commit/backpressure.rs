@@ -30,7 +30,7 @@ const DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
-/// A part that compression may shrink should count for at most `1 / DATA_SPACE_SHARE` of the room for data.
+/// A part that compression may shrink should count for at most `1 / DATA_SPACE_SHARE` of the space for data.
 const DATA_SPACE_SHARE: u64 = 4;
 
 impl Committer {
@@ -170,7 +170,7 @@ fn is_tight(head: &Published) -> bool {
     !part.changes.is_empty() && worst > head.disk.sizes().free / FREE_SHARE
 }
 
-/// True if changes that are not yet compressed count for a large share of the room that is left. Flushing them now
+/// True if changes that are not yet compressed count for a large share of the space that is left. Flushing them now
 /// spares a later put the wait.
 fn overstates_data(head: &Published) -> bool {
     let remaining = head.disk.limit().bytes.saturating_sub(head.disk.sizes().in_use);

@@ -29,7 +29,7 @@ const STAGE_BYTES: usize = 1 << 20;
 /// have taken the reserves.
 pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let space = disk.copy_space();
-    // A rewrite gives its copy up for a flush.
+    // A defragmentation gives its copy up for a flush.
     let free = space.free.saturating_add(disk.sizes().beside_bytes);
     let has_reserves = free.saturating_add(space.file) >= 2 * (space.copy + disk.sizes().deletions);
     // A copy that only just fits may fail: each of its commits asks for its worst case.

@@ -1,4 +1,4 @@
-//! Gives each frame its time, and keeps steps of the clock and pauses of the process from ageing a lease.
+//! Gives each frame its time, and keeps jumps of the clock and pauses of the process from ageing a lease.
 //!
 //! A single node's start ages a lease by the time between the frames of one generation. So a generation lasts only while
 //! the wall clock keeps pace with the running time. Members need none of this: a new leader restarts all leases.
@@ -12,7 +12,7 @@ use crate::engine::queue::Queued;
 
 /// Shorter pauses of the process are not worth a new row for each lease.
 const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The two clocks are not read at once, so a smaller difference between them is no step.
+/// The two clocks are not read at once, so a smaller difference between them is no jump.
 const STEP_MS_MIN: u64 = 100;
 
 /// The clocks at one moment.
@@ -40,7 +40,8 @@ impl Committer {
         Ok(wall_ms)
     }
 
-    /// After a step or a pause, writes as a new process would: `apply` counts no time between the last frame and the next.
+    /// After a jump or a pause, writes as a new process would: `apply` counts no time between the last frame and the
+    /// next.
     fn spare_leases(&mut self, now: ClockReadings) -> Result<(), Error> {
         let begun = *self.generation_begun.get_or_insert(now);
         let passed_ms = u64::try_from(now.monotonic.saturating_sub(begun.monotonic).as_millis()).unwrap_or(u64::MAX);

@@ -1,10 +1,22 @@
-//! The path of a frame: append, apply, publish, reply.
+//! The path of every write: persist, apply, publish, reply.
+//!
+//! A *frame* is a batch of commands that share one write to the WAL and one fsync (group commit).
+//!
+//! 1. **Persist**: append the frame to the WAL, and fsync it.
+//! 2. **Apply**: add its new versions to the active memtable.
+//! 3. **Publish**: make the new revision visible to reads and watches.
+//! 4. **Reply**: send each caller its outcome.
 //!
 //! | a crash | leaves |
 //! |---|---|
-//! | during the append | the whole frame or nothing of it; no caller has a reply |
-//! | before the publication | a frame that the next start applies; no reader has seen it |
-//! | before the replies | a frame that the next start applies; its callers do not know the outcome |
+//! | during 1 | the whole frame or none of it; no caller has a reply |
+//! | between 1 and 2 | a frame that the next start replays |
+//! | between 2 and 3 | the same: the memtable is lost, but no reader has seen the frame |
+//! | between 3 and 4 | the same: the replay restores what readers have seen; callers do not know the outcome |
+//! | after 4, before a flush | the same: the replay restores the acknowledged write, with the same revision |
+//!
+//! The database file takes no part in this. It receives the changes with a later flush, and until then the WAL is their
+//! only durable copy.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,11 +36,17 @@ use crate::log::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
 use crate::log::{FramePlace, StoredFrame};
 use crate::read::tally::Turnover;
 
-/// Stands in a single node's frame for a command that was moved out for `apply`. It is never logged or applied.
+/// The placeholder for a command that a single node has moved out of its frame for `apply`. It is never logged or
+/// applied.
 const TAKEN: Command = Command::Compact(0);
 
 impl Committer {
-    /// Encodes a frame for the log. A single node appends and applies it; a member does that when it comes back.
+    /// Commits a frame that the planner has filled. A single node runs all four steps before this returns. A member
+    /// only prepares the proposal to Raft.
+    ///
+    /// A logged frame cannot be refused or changed, so three things are settled first. Commands that would read a
+    /// corrupt row are refused. A full store lifts NOSPACE for the put of Kubernetes' compactor. And the frame gets its
+    /// time.
     pub(super) fn commit(&mut self, mut frame: OwnFrame) -> Result<(), Error> {
         self.refuse_corrupt(&mut frame)?;
         if frame.is_empty() {
@@ -65,7 +83,9 @@ impl Committer {
         self.append(&header, &mut buffer, &commands, values)
     }
 
-    /// Applies and publishes a frame of the log, and replies to the callers if it is one of this process.
+    /// Steps 2 to 4 for a persisted frame. Only a frame of this process has callers to reply to.
+    ///
+    /// `values` and `location` say where its large values lie in the WAL, so that a flush need not copy them.
     pub(super) fn take_effect(
         &mut self,
         incoming: &Incoming<'_>,
@@ -93,6 +113,7 @@ impl Committer {
         Ok(())
     }
 
+    /// Step 2: runs the state machine on the frame's commands.
     fn apply(&mut self, incoming: &Incoming<'_>, begun: Duration) -> Result<(Effects, Turnover), Error> {
         failpoint!(Apply, Err);
         let mut sources = self.shared.published().sources.clone();
@@ -111,6 +132,7 @@ impl Committer {
         Ok((effects, Turnover::of(changes)))
     }
 
+    /// Step 3: publishes the new state under one lock, and then delivers its watch events.
     fn publish(&mut self, effects: &Effects, turnover: &Turnover) {
         failpoint!(Publish);
         let log_bytes = self.log.size_bytes();
@@ -130,7 +152,7 @@ impl Committer {
             head.tallies.learn(turnover);
             head.disk.record_log_size(log_bytes);
             self.shared.publish_access(&self.state);
-            // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
+            // Under the same lock, so that nobody sees a lease without its keys, or the keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
         });
 
@@ -142,6 +164,7 @@ impl Committer {
         }
     }
 
+    /// Step 4: sends each caller its outcome, with the reads that the caller still has to perform.
     fn reply(&self, mut frame: OwnFrame, effects: Effects) {
         failpoint!(Answer);
         space::cover_large_frame(&self.shared);
@@ -187,7 +210,7 @@ impl Committer {
     }
 }
 
-/// Answers a command that `apply` has not seen.
+/// Refuses a command before it is logged.
 pub(super) fn refuse(shared: &Shared, queued: Queued, error: Error) {
     shared.meters.failed.add(1);
     if error == Error::NoSpace && queued.command.needs_space() {
@@ -196,7 +219,7 @@ pub(super) fn refuse(shared: &Shared, queued: Queued, error: Error) {
     queued.answer(Err(error));
 }
 
-/// A frame from the log with its commands.
+/// Decodes a stored frame and its commands.
 pub(crate) fn decode(stored: &StoredFrame) -> Result<(Frame, Vec<Command>), Error> {
     let frame = Frame::decode(&stored.bytes)?;
     let commands =

@@ -1,4 +1,8 @@
-//! The committer on a log of its own: appends frames, and logs the time for the sake of leases.
+//! The committer of a single node: appends each frame to its own WAL, and lets it take effect.
+//!
+//! Usually the first attempt succeeds. If the WAL has no space and nothing was written, the frame's commands are
+//! refused and the keyspace goes on. If the outcome is unknown, the committer reads the log back, and appends again
+//! unless the frame is there. That is safe, because `apply` skips a second copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +20,12 @@ use crate::log::{AppendError, Log, READ_BYTES};
 
 /// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
 const APPEND_ATTEMPTS_MAX: usize = 20;
-/// How long to wait for room in the log for a frame that may be in it already.
+/// The delay before another attempt, if the log is full and the frame may already be in it.
 const APPEND_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl Committer {
-    /// Appends the window's frame and applies it, after any earlier unapplied frames in the log.
+    /// Appends the frame in flight, and then applies, publishes and answers it. Earlier frames of the log are applied
+    /// first.
     pub(super) fn append(
         &mut self,
         header: &FrameHeader,
@@ -59,7 +64,7 @@ impl Committer {
                     return self.refuse_frame(commands, &Error::RequestTooLarge { size, limit });
                 }
                 Err(AppendError::TooLarge { size, limit }) => {
-                    let reason = format!("a frame of {size} bytes, {limit} allowed");
+                    let reason = format!("the frame has {size} bytes, but the limit is {limit}");
                     return Err(Error::Io { doing: "append to the log".into(), reason });
                 }
                 Err(AppendError::Final(error)) => return Err(error),
@@ -89,7 +94,8 @@ impl Committer {
         self.take_effect(&incoming, values, location)
     }
 
-    /// Checks that the logged and applied frame took effect. If not, a later process writes as the same member.
+    /// Checks that the applied frame has left the window, which means that it took effect. Otherwise `apply` has
+    /// skipped it, because a later process writes as the same member.
     fn check_effect(&self, position: Position) -> Result<(), Error> {
         if self.planner.window.is_empty() {
             return Ok(());
@@ -97,13 +103,13 @@ impl Committer {
         Err(Error::LogMismatch { position, reason: "another process writes as this member".to_owned() })
     }
 
-    /// Fails the frame of which nothing is in the log. The keyspace goes on.
+    /// Refuses all commands of the frame in flight. No part of the frame may be in the log. The keyspace goes on.
     #[expect(clippy::unnecessary_wraps, reason = "it ends `append`")]
     fn refuse_frame(&mut self, commands: &[Command], error: &Error) -> Result<(), Error> {
         let frame = self.planner.on_refused();
         self.shared.lease_clock.put_back(&frame.expiries, error);
 
-        // The frame has only placeholders, and a refusal counts by the kind of its command.
+        // Restore the commands that were moved out of the frame: `refuse` counts refusals by the kind of command.
         for (mut queued, command) in frame.commands.into_iter().zip(commands) {
             queued.command = command.clone();
             refuse(&self.shared, queued, error.clone());
@@ -111,7 +117,8 @@ impl Committer {
         Ok(())
     }
 
-    /// Flushes all changes if the log has lost frames, so that it can begin anew. True if it has done so.
+    /// Recovers a log that is *cut*: it has lost frames, for example because a segment was truncated. Flushes all
+    /// changes from memory, so that the log can begin anew. Returns true if the log was cut and works again.
     fn replace_cut_log(&mut self) -> Result<bool, Error> {
         let files = Arc::clone(self.shared.base().value_files().open_files());
         if !files.is_cut() {
@@ -143,9 +150,10 @@ impl Committer {
         }
     }
 
-    /// Logs the time of an orderly stop, if there are leases.
+    /// Logs one more frame at an orderly stop. Its time tells the next start how far the leases have aged. Appending it
+    /// also repairs a log whose files are missing.
     pub(super) fn log_last_time(&mut self) -> Result<(), Error> {
-        // The next start needs the files, even if they hold nothing that the database file lacks.
+        // The next start needs the WAL's files, even if the database file contains all their changes.
         let files = Arc::clone(self.shared.base().value_files().open_files());
         let needs_repair = !files.are_in_place() || files.is_cut();
         if needs_repair {

@@ -1,10 +1,33 @@
-//! The committer thread. It carries out the steps that `planner/` chooses.
+//! The committer: the one thread that writes the WAL and changes the state.
+//!
+//! It takes the queued commands, and writes them to the WAL as one *frame* with one fsync (group commit). Then it
+//! applies the frame, publishes its revision and replies. `frames.rs` has that path, and says what a crash leaves.
+//!
+//! `planner/` chooses each action, and `Committer::serve` executes it. `store_view.rs` answers the planner's questions,
+//! and reads the database file for them.
+//!
+//! # Flushes
+//!
+//! Each of the two memtables may take half of the memory for changes. When the active one is full, the committer
+//! freezes it, and the maintenance thread flushes it. A member freezes up to 25 % earlier, depending on its id, so that
+//! members flush at different moments. The committer trims the WAL behind each flush.
+//!
+//! During a flush, writes slow down once the new active memtable is 75 % full, and wait when it is full
+//! (`backpressure.rs`). On a member, each committed frame cuts that slowdown short.
+//!
+//! # A single node and a member
+//!
+//! A single node appends to its own WAL (`local_log.rs`). On a member, Raft's log replaces the WAL, so a value is
+//! logged once. Each member proposes its own frames, and applies the frames of all members in Raft's order
+//! (`shared_log.rs`).
+//!
+//! # Where it blocks
 //!
 //! It waits for work in one place, `Committer::wait`. Apart from its disk I/O, it also blocks:
 //!
 //! - for the hub, before it applies a compaction that it has read from the log (`frames.rs`);
 //! - for a flush, at an orderly stop and before it replaces a log that has lost frames (`backpressure.rs`);
-//! - before it retries an append to a full log, and before it repairs the log at a stop (`local_log.rs`).
+//! - before it retries an append to a full log, and before the log is repaired (`local_log.rs`).
 //!
 //! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
 //! apply would cost a lone client one more wake-up per put.
@@ -41,7 +64,8 @@ use crate::recent::Bounds;
 
 pub(crate) use frames::decode;
 
-/// Delivers the events up to a published revision, if they are few. False if the hub's thread has work.
+/// Delivers the watch events up to a published revision, if they are few. Returns false if the hub's thread must
+/// deliver them instead.
 type SmallDelivery = Box<dyn Fn(&Shared, Revision) -> bool + Send>;
 
 /// The one thread that appends, applies and publishes.
@@ -69,8 +93,10 @@ pub(crate) struct Committer {
     pub(crate) generation_begun: Option<frame_time::ClockReadings>,
 }
 
-/// The queue's count of events at two moments. An event that ends a wait for a flush may also concern a parked put or a
-/// lease, so it ends the next wait for commands too.
+/// The queue's count of events when the committer last woke, and when it last took commands.
+///
+/// An event that ends a wait for a flush may also concern a parked put or a lease. A wait for commands therefore
+/// compares with `at_take`, so that the same event ends it too.
 #[derive(Debug, Default)]
 pub(crate) struct SeenEvents {
     at_wake: Events,
@@ -78,7 +104,7 @@ pub(crate) struct SeenEvents {
 }
 
 impl Committer {
-    /// Runs until the end; an error that ends the keyspace is published.
+    /// Runs until the keyspace stops or fails. A failure is recorded in `Shared`, for all callers to see.
     pub(crate) fn run(mut self) {
         if let Err(error) = self.serve() {
             corruption::end_after(&self.shared, error);
@@ -115,7 +141,7 @@ impl Committer {
         })
     }
 
-    /// Tends the log, sleeps until something happens, and gives the planner what has arrived.
+    /// Trims and repairs the log, sleeps until something happens, and passes new commands and requests to the planner.
     fn wait(&mut self, wait: Wait) -> Result<(), Error> {
         self.report_space();
         self.drop_late();
@@ -129,7 +155,7 @@ impl Committer {
             _ => (self.seen.at_wake, WakeFor::Events),
         };
         if matches!(wait.awaited, Awaited::DeletionSpace(_)) {
-            // That thread frees a flushed part after its last reader.
+            // The maintenance thread frees a flushed memtable once its last reader is gone.
             self.shared.wake_maintenance();
         }
         let begun = self.shared.clock.monotonic();
@@ -140,7 +166,7 @@ impl Committer {
         self.planner.ask_for_flush(wake.flush);
         match wait.awaited {
             Awaited::Commands => self.take_commands(),
-            // A flush may take longer than a lease lives.
+            // Let renewals pass the waiting deletions: the flush may take longer than a lease lives.
             Awaited::DeletionSpace(FrameOrigin::Own) => {
                 self.planner.take_renewals(self.shared.queue.take_renewals(0, self.bounds.batch_bytes));
             }
@@ -154,7 +180,8 @@ impl Committer {
         let bytes = self.bounds.batch_bytes;
         self.seen.at_take = self.seen.at_wake;
 
-        // With checkpoints every renewal is logged. Behind a long queue its lease could end first.
+        // While leases have checkpoints, every renewal is logged. Take renewals first, or a lease could expire while
+        // its renewal waits in a long queue.
         let mut commands = Vec::new();
         if shared.lease_clock.wants_checkpoint() {
             commands = shared.queue.take_renewals(bytes, bytes);
@@ -168,7 +195,8 @@ impl Committer {
         self.planner.take(commands, shared.clock.monotonic());
     }
 
-    /// Each wait is counted as it ends, so that a flush that hangs shows meanwhile.
+    /// Adds a wait for a flush to the meters. A long wait consists of many short ones, so the meters show a hanging
+    /// flush while it hangs.
     fn count_wait(&self, awaited: Awaited, begun: Duration) {
         if !matches!(awaited, Awaited::Flush { .. } | Awaited::DeletionSpace(_)) {
             return;

@@ -50,7 +50,7 @@ impl Committer {
             && self.log.end() > self.state.applied.position.next()
     }
 
-    /// Reads a bounded number of committed frames, so that a member that lags still looks at its own commands.
+    /// Reads a bounded number of committed frames, so that a member that lags still attends to its own commands.
     pub(super) fn read_committed(&mut self) -> Result<(), Error> {
         if self.has_unread_frames() {
             self.committed = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?.into();
@@ -58,7 +58,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Tells the server whether committed frames wait for room. It answers no renewal meanwhile, so no lease may age.
+    /// Tells the server whether committed frames wait for space. It answers no renewal meanwhile, so no lease may age.
     pub(super) fn report_space(&self) {
         let Some(agreement) = self.shared.sequencer.agreement() else { return };
         let lacked_space = agreement.lacks_space.swap(self.planner.lacks_space(), Ordering::Relaxed);

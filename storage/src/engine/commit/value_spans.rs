@@ -1,4 +1,4 @@
-//! Notes where large values lie in the log, so that a flush can leave them there, in a value file.
+//! Records where large values lie in the log, so that a flush can leave them there, in a value file.
 
 use crate::api::change::ChangeKind;
 use crate::api::types::Revision;
@@ -41,7 +41,7 @@ impl ValueLimits {
         ValueLimits { value_min, write_min: segment / WRITE_SHARE }
     }
 
-    /// The place of a frame, if its values may stay there.
+    /// The location of a frame, if its values may stay there.
     pub(super) fn lasting(self, location: Option<FramePlace>) -> Option<FramePlace> {
         location.filter(|location| location.write_len >= self.write_min)
     }
@@ -74,7 +74,7 @@ impl ValueLimits {
 }
 
 impl FrameValues {
-    /// The values of the puts that were carried out, in the order of their changes.
+    /// The values of the puts that were executed, in the order of their changes.
     pub(super) fn stored(self, outcomes: &[Outcome]) -> Vec<StoredValue> {
         let stored = |(number, span): (usize, ValueSpan)| {
             let revision = span.stored_at(outcomes.get(number)?.as_ref().ok()?)?;
@@ -95,7 +95,8 @@ impl StoredValue {
 }
 
 impl Committer {
-    /// Tells the active part the places of values in the frame that was applied last, if the log knows its place.
+    /// Records in the active part where the large values of the last applied frame lie, if the frame's location is
+    /// known.
     pub(super) fn record_locations(&self, frame: Option<FramePlace>, values: &[StoredValue]) {
         let Some(frame) = frame.filter(|_| !values.is_empty()) else { return };
         let active = self.shared.published().sources.active.clone();

@@ -1,4 +1,4 @@
-//! Stores the setting for compression, and brings older values in line with it before a requested rewrite.
+//! Stores the setting for compression, and brings older values in line with it before a requested defragmentation.
 
 use crate::api::error::Error;
 use crate::engine::shared::{Published, Shared};
@@ -23,7 +23,7 @@ pub(super) fn store_setting(shared: &Shared) -> Result<(), Error> {
 /// The work on the values that were written under the other setting.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Why the last step could not begin. No step follows until the rewrite has been tried.
+    /// Why the last step could not begin. No step follows until the defragmentation has been tried.
     failure: Option<Error>,
 }
 
@@ -44,8 +44,8 @@ impl Backlog {
         }
     }
 
-    /// Why compressed values are left although compression is off. A rewrite must fail then: its caller relies on a
-    /// file that an earlier release opens. Values that could not be compressed are no obstacle.
+    /// Why compressed values are left although compression is off. A defragmentation must fail then: its caller relies
+    /// on a file that an earlier release opens. Values that could not be compressed are no obstacle.
     pub(super) fn take_obstacle(&mut self, head: &Published) -> Option<Error> {
         self.failure.take().filter(|_| !head.sources.base.compression().is_on)
     }

@@ -1,4 +1,4 @@
-//! Starts, steps and ends a rewrite (`defrag`) of base on the maintenance thread; `base/copy/defragmentation.rs` copies.
+//! Starts, advances and ends a defragmentation of base. `base/copy/defragmentation.rs` does the copying.
 //!
 //! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
 //! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under
@@ -27,19 +27,20 @@ use crate::locks::lock;
 /// The rows to copy per flushed change. More than one, so that the copy catches up.
 const ROWS_PER_CHANGE: u64 = 2;
 
-/// How often to look whether the last reader of the old base has gone.
+/// How often to check whether the last reader of the old base has gone.
 const OLD_READERS_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The maintenance thread's rewrite state.
+/// The maintenance thread's defragmentation state.
 #[derive(Debug, Default)]
 pub(crate) struct DefragmentationRun {
     running: Option<Running>,
     /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
     /// delays no request.
     old: Option<Arc<Base>>,
-    /// The least spare space since the last rewrite failed. Until there is more, rewrites start only on request.
+    /// The least spare space since the last defragmentation failed. Until there is more, defragmentations start only on
+    /// request.
     failed_with: Option<u64>,
-    /// The size of base before values were carried or recoded for a requested rewrite.
+    /// The size of base before values were relocated or recoded for a requested defragmentation.
     bytes_asked: Option<u64>,
 }
 
@@ -52,7 +53,7 @@ struct Running {
 }
 
 impl DefragmentationRun {
-    /// True if a requested rewrite may begin: the changes published before the request are flushed and swept.
+    /// True if a requested defragmentation may begin: the changes published before the request are flushed and swept.
     pub(crate) fn is_due(&self, shared: &Shared, head: &Published) -> bool {
         let flushed = head.sources.base.applied().position;
         self.running.is_none()
@@ -61,7 +62,8 @@ impl DefragmentationRun {
             && shared.defragmentations.any(|target| *target <= flushed)
     }
 
-    /// True if base should be rewritten without a request: a later rewrite might lack the space, or a flush lacks it now.
+    /// True if base should be defragmented without a request: a later defragmentation might lack the space, or a flush
+    /// lacks it now.
     pub(crate) fn saves_space(&self, head: &Published, flush_is_stuck: bool) -> bool {
         let space = head.disk.copy_space();
         let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
@@ -85,17 +87,17 @@ impl DefragmentationRun {
         self.running.is_some()
     }
 
-    /// True if a rewrite step must run before the next flush.
+    /// True if a defragmentation step must run before the next flush.
     pub(crate) fn comes_first(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.rows_behind > 0)
     }
 
-    /// Whether a flush drops unreadable versions. They are kept during a rewrite.
+    /// Whether a flush drops unreadable versions. They are kept during a defragmentation.
     pub(crate) fn garbage(&self) -> Garbage {
         if self.is_running() { Garbage::Keep } else { Garbage::Drop }
     }
 
-    /// Adds the rows that the copy owes for a flush of `changes` changes.
+    /// Records a flush of `changes` changes: the copy falls behind by `ROWS_PER_CHANGE` rows for each.
     pub(crate) fn flushed(&mut self, changes: usize) {
         if let Some(running) = &mut self.running {
             running.rows_behind += ROWS_PER_CHANGE * changes as u64;
@@ -108,7 +110,7 @@ impl DefragmentationRun {
         self.bytes_asked = (!shared.defragmentations.is_empty()).then_some(bytes);
     }
 
-    /// Begins a copy, unless `obstacle` kept values compressed. On failure, all rewrite requests get the error.
+    /// Begins a copy, unless `obstacle` kept values compressed. On failure, all defragmentation requests get the error.
     pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
@@ -191,7 +193,8 @@ impl DefragmentationRun {
         true
     }
 
-    /// Abandons the running copy and refuses all rewrite requests, because a flush or sweep needs the disk space.
+    /// Abandons the running copy and refuses all defragmentation requests, because a flush or sweep needs the disk
+    /// space.
     pub(crate) fn abandon_for_space(&mut self, shared: &Shared) {
         let base = shared.base();
         let needed = base.space_to_defragment();

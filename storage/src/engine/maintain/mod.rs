@@ -1,4 +1,32 @@
-//! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
+//! The maintenance thread: the only writer of the database file (`base`) while the keyspace runs.
+//!
+//! It runs one bounded task at a time, so a flush never waits long. `next_task.rs` has the priorities.
+//!
+//! # A flush
+//!
+//! A flush writes the frozen memtable to the database file in one durable commit, together with the log position that
+//! it reaches. After a crash before that commit, the WAL replays the changes. After the commit, the WAL reuses or
+//! deletes the earlier segments.
+//!
+//! If the volume lacks the space for the whole memtable, `partial_flush.rs` flushes its oldest frames, measures the
+//! volume, and repeats. `space/ballast_size.rs` reserves the space that this needs.
+//!
+//! With compression on, a flush compresses the values that shrink. Other large values may stay in their WAL segment,
+//! which becomes a *value file*. `value_files.rs` decides when they stay, and when they are *relocated* into the
+//! database file.
+//!
+//! # A compaction
+//!
+//! `apply` only raises the compacted revision. This thread then *sweeps*: it deletes the versions that can no longer be
+//! read, in small commits. `base/write/sweep.rs` deletes the rows, and `engine/retention.rs` decides how far the sweep
+//! may go. With kept history, `oldest_retained.rs` first stores a higher oldest retained revision, and the sweep
+//! follows it.
+//!
+//! # The other tasks
+//!
+//! A sweep frees pages within the file. Only a defragmentation (`defragmentation.rs`) returns them to the volume.
+//! Before a requested one, `compression.rs` *recodes* older values to match the setting for compression. A scrub
+//! (`scrub.rs`) rereads the files to find corruption.
 
 mod commit_space;
 mod compression;
@@ -34,7 +62,7 @@ use crate::recent::Part;
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
-/// The shorter interval while puts wait for room, or are refused until there is some.
+/// The shorter interval while puts wait for space, or are refused for lack of it.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 
 /// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
@@ -102,6 +130,7 @@ impl Maintenance<'_> {
         }
     }
 
+    /// Runs one task, and then measures the free space.
     fn work(&mut self, next: Next) -> Result<(), Error> {
         self.remove_value_files()?;
         match next {
@@ -149,7 +178,8 @@ impl Maintenance<'_> {
         Ok(())
     }
 
-    /// Only tests make the thread wait here. Returns false for a scrub or the end, which need no turn.
+    /// Waits until a test gives the thread its turn; outside tests it always has one. Returns false if it goes on
+    /// without a turn, for a scrub or the end.
     fn await_turn(&self, ended: &dyn Fn() -> bool) -> bool {
         self.shared.wait_for_base(|head| {
             let has_turn = self.shared.test_turns.has_turn();
@@ -158,7 +188,8 @@ impl Maintenance<'_> {
         })
     }
 
-    /// Removes the files that have no readers left, and waits a while for the next task.
+    /// Ends stalled pins and removes the files that have no readers left. Then waits a while for a task, and returns
+    /// it.
     fn choose(&mut self, ended: &dyn Fn() -> bool) -> Result<Option<Next>, Error> {
         self.scrub.check_file(self.shared)?;
         if self.shared.queue.is_ending() {
@@ -182,6 +213,7 @@ impl Maintenance<'_> {
         Ok(next)
     }
 
+    /// The task that is due now, if any.
     fn next(&self, head: &Published, old_base_is_gone: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
         let due = DueWork {
             has_ended: ended() || self.shared.failure().is_some(),
@@ -225,7 +257,8 @@ impl Maintenance<'_> {
         }
     }
 
-    /// True if the part may not fit at once. A rewrite that frees space comes first: the pieces could take its room.
+    /// True if the part may not fit into the free space at once. Returns false if a defragmentation is running or would
+    /// free space: a partial flush could use up the space that its copy needs.
     fn needs_partial_flush(&self, part: &Part) -> Result<bool, Error> {
         if self.defragmentation.is_running() || !partial_flush::is_needed(self.shared, part)? {
             return Ok(false);
@@ -235,7 +268,7 @@ impl Maintenance<'_> {
         Ok(!self.defragmentation.saves_space(&self.shared.published(), true))
     }
 
-    /// Carries or recodes one step, then rests. `step` tells whether base has changed.
+    /// Runs one step that relocates or recodes values, and then rests. `step` returns true if it has changed base.
     fn step_in_place(&mut self, step: impl FnOnce(&mut Self) -> Result<bool, Error>) -> Result<(), Error> {
         let begun = self.shared.clock.monotonic();
         self.defragmentation.record_size(self.shared);
@@ -254,7 +287,7 @@ impl Maintenance<'_> {
         head.retention.end_pins(space_is_scarce, now);
     }
 
-    /// How long to wait for a task before the next look at the free space.
+    /// How long to wait for a task before the free space is measured again.
     fn idle_timeout(&self) -> Duration {
         let head = self.shared.published();
         if head.disk.awaits_useful_space() || head.disk.waits().parked_bytes > 0 { RETRY_SOON } else { RETRY }
@@ -264,8 +297,8 @@ impl Maintenance<'_> {
         if self.shared.base().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
     }
 
-    /// Frees the flushed parts that have no readers left. Each takes tens of milliseconds, too long for the committer,
-    /// which would often drop the last reference.
+    /// Frees the flushed parts that have no readers left. Freeing one takes tens of milliseconds. That is too long for
+    /// the committer, which would otherwise often drop the last reference.
     fn free_parts(&mut self) {
         self.flushed_parts.retain(|part| Arc::strong_count(part) > 1);
     }
@@ -280,13 +313,13 @@ impl Maintenance<'_> {
         space::update(self.shared, self.defragmentation.bytes())
     }
 
-    /// Handles a full disk. Abandons a running rewrite, since its copy may hold the missing space. A sweep, a later
-    /// rewrite or another program may then free more.
+    /// Handles a commit that failed for lack of space. Abandons a running defragmentation, because its copy may occupy
+    /// the missing space. A sweep, a later defragmentation or another program may then free more.
     fn wait_for_space(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.update_space()?;
         if self.stuck && self.defragmentation.saves_space(&shared.published(), true) {
-            // Writes wait for that rewrite as for a slow flush.
+            // A defragmentation is about to free space. Writes wait for it as for a slow flush.
             return Ok(());
         }
 
@@ -301,9 +334,10 @@ impl Maintenance<'_> {
     }
 }
 
-/// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under the views' lock.
-/// After a crash before the commit, the part is replayed from the log. After the commit, its frames are no longer
-/// needed.
+/// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under one lock, so that
+/// no view lacks a change.
+///
+/// After a crash before the commit, the WAL replays the part. After the commit, its frames are no longer needed.
 pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values: LargeValues) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
     let base = shared.base();
@@ -323,14 +357,16 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values:
     Ok(())
 }
 
-/// Sweeps one bounded step, then rests. A crash leaves the cursor of this step or the
-/// previous one. Either is safe, even while a replay is at a lower compacted revision: the state never depends on swept
-/// versions.
+/// Deletes one batch of compacted versions in one commit, and then rests.
+///
+/// The sweep's cursor is part of that commit, so a crash leaves all of the step or none of it. The database file may
+/// then be swept beyond the compacted revision that it records, until the replay reaches the compaction in the WAL.
+/// That is safe, because the state never depends on a swept version.
 fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
     let base = shared.base();
     let begun = shared.clock.monotonic();
     failpoint!(Sweep, Err);
-    // Where room is scarce a smaller step may fit.
+    // If space is scarce, a smaller step may fit.
     *rows = commit_space::reserve_sweep(shared, *rows)?;
     let report = base.sweep(compacted, *rows)?;
     shared.meters.swept(compacted, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
@@ -341,17 +377,19 @@ fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, r
     Ok(())
 }
 
-/// Leaves disk and processor to the clients after a step that began at `begun`, unless a part or a put waits.
+/// Pauses after a step that began at `begun`, to leave disk and processor to the clients. There is no pause while a
+/// flush is due or a put waits for space.
 fn rest_after_step(shared: &Shared, begun: Duration) {
     shared.rest(Pacer::rest_after(shared.clock.monotonic().saturating_sub(begun)));
 }
 
-/// The size of the next sweep step: half if a part had to wait for this step, otherwise double.
+/// The rows for the next sweep step: half as many if a flush had to wait for this step, otherwise twice as many.
 fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) -> usize {
     let next = if a_part_waits { rows / 2 } else { rows * 2 };
     next.clamp(*within.start(), *within.end())
 }
 
+/// Publishes the last commit of base, and runs `and` under the same lock.
 fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Error> {
     let base = shared.base();
     let reader = base.reader()?;

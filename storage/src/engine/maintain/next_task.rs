@@ -1,4 +1,8 @@
-//! Chooses the next task of the maintenance thread from plain facts.
+//! Chooses the next task of the maintenance thread, without I/O.
+//!
+//! A flush comes first, because writes stop when the memtables are full. Only a defragmentation that has fallen behind
+//! the flushes precedes it. The sweep, which deletes compacted versions, runs when nobody waits for another task.
+//! `choose` lists the whole order.
 
 use crate::api::types::{Position, Revision};
 
@@ -6,21 +10,21 @@ use crate::api::types::{Position, Revision};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Flush,
-    /// Up to this compacted revision.
+    /// Delete a batch of old versions, up to this compacted revision.
     Sweep(Revision),
-    /// Store the policy of the history, count the history, or drop some of it.
+    /// Store the policy of the kept history, count the kept history, or drop some of it.
     Retention,
     /// Store the setting for compression.
     Compression,
-    /// Bring the next values in line with that setting.
+    /// Compress or decompress a batch of stored values, to match the setting for compression.
     Recode,
     /// Measure the volume, for a parked put.
     Measure,
-    /// Carry values out of this segment.
+    /// Copy a batch of values from this value file into base.
     Relocate(Position),
-    /// Begin to rewrite base.
+    /// Begin to defragment base.
     BeginDefragmentation,
-    /// A step of the running rewrite.
+    /// A step of the running defragmentation.
     Defragmentation,
     /// A step of a scrub.
     Scrub,
@@ -33,9 +37,9 @@ pub(super) enum Next {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DueWork {
     pub(super) has_ended: bool,
-    /// A part is frozen, and may fit.
+    /// A memtable is frozen, and the disk may have the space to flush it.
     pub(super) flush: bool,
-    /// The running rewrite has fallen behind the flushes.
+    /// The running defragmentation has fallen behind the flushes.
     pub(super) urgent_defragmentation: bool,
     pub(super) defragmentation: bool,
     pub(super) scrub: bool,
@@ -44,7 +48,7 @@ pub(super) struct DueWork {
     pub(super) measurement: bool,
     pub(super) sweep: Option<Revision>,
     pub(super) oldest_retained: bool,
-    /// Settings then wait for the tasks that free space.
+    /// The last commit lacked space. Storing a setting then waits for the tasks that free space.
     pub(super) is_commit_blocked: bool,
 }
 
@@ -57,7 +61,8 @@ pub(super) struct IdleWork {
     pub(super) has_replaced_base: bool,
 }
 
-/// The rules are in the order of their priority. `idle` visits every value file, so it is called only if needed.
+/// Returns the first task that is due: the arms are in the order of their priority. `idle` visits every value file, so
+/// it is called only if nothing is due.
 pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Next> {
     Some(match due {
         DueWork { has_ended: true, .. } => Next::End,

@@ -1,6 +1,10 @@
-//! Stores the policy of the kept history, counts the history, and drops as much of it as `Retention` demands.
+//! Maintains the kept history: the compacted versions that stay stored, from the oldest retained revision on.
 //!
-//! Age raises the floor of all keys. A demand takes the oldest versions of the range with the most bytes.
+//! Kept history is dropped for two reasons. When versions become too old, the oldest retained revision rises for all
+//! keys. When `Retention` demands space, the key range with the most kept bytes loses its oldest versions.
+//!
+//! The new oldest retained revision is committed before the sweep deletes any version below it. So after a crash, the
+//! database file never claims a version that it lacks.
 
 use std::time::Duration;
 
@@ -19,8 +23,11 @@ use crate::engine::space::DiskEvent;
 /// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;
 
-/// Stores a new policy, or else counts and drops history. A crash leaves the old row or the new one, and all versions
-/// of that row. Errors: `NoSpace`, with nothing written; `Io`, `Corrupt`.
+/// Stores a new policy if one is pending. Otherwise drops the versions that are too old, counts the rest, and drops
+/// more if space demands it.
+///
+/// A crash leaves the old `KeptHistory` row or the new one, with all versions that this row promises. Errors:
+/// `NoSpace`, with nothing written; `Io`, `Corrupt`.
 pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     let change = shared.published().retention.policy_change().clone();
     if change != PolicyChange::Unchanged {
@@ -38,7 +45,7 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     }
     shared.publish_base(|head| head.retention.record_count(counted));
     if shared.published().retention.count_is_due() {
-        // Without a stored count, the whole history is counted.
+        // The count needs more steps. It takes many if no count was stored, so leave time to the clients.
         rest_after_step(shared, now);
     }
 
@@ -61,7 +68,7 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
     Ok(())
 }
 
-/// Raises the floor past the versions that are too old.
+/// Raises the oldest retained revision past the versions that are too old.
 fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     let wall_ms = shared.clock.wall_ms();
     let is_dated = !shared.published().time.awaits_correction(wall_ms);
@@ -78,7 +85,7 @@ fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes a step of the count.
+/// Counts the bytes of the next batch of kept versions.
 fn count(shared: &Shared) -> Result<KeptHistoryCount, Error> {
     let upto = shared.published().retention.countable();
     let base = shared.base();
@@ -86,7 +93,8 @@ fn count(shared: &Shared) -> Result<KeptHistoryCount, Error> {
     Ok(KeptHistoryCount { upto: is_complete.then_some(upto), bytes: base.tally().bytes() })
 }
 
-/// Spares the next start a long count. Space that is scarce is left to the flushes.
+/// Stores the count, so that the next start need not repeat it. Does nothing while space is scarce, because flushes
+/// need it.
 fn store_count(shared: &Shared) -> Result<(), Error> {
     let base = shared.base();
     let lacks_space = shared.published().disk.puts_lack_space();
@@ -112,7 +120,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
         store(shared, Some(kept), Some(&raised))?;
         target
     } else {
-        // It would keep each commit from reusing the pages of the one before.
+        // An open reader would keep each of the following commits from reusing the pages of the one before.
         drop(reader);
         widen_gap(shared, &range, demand.versions, target)?
     };
@@ -125,15 +133,16 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
         shared.published().retention.losses.add(loss);
     }
 
-    // The count ends the wait for the sweep, so the loss is on record first.
+    // Publishing the count wakes the callers that wait for the sweep. They must find the loss, so it is recorded first.
     shared.publish_base(|head| head.retention.record_count(counted));
     Ok(())
 }
 
-/// Moves the beginning of a range's history towards `target`. Returns the new beginning.
+/// Drops a range's oldest kept versions, up to `target` at most. Returns the revision at which its kept history now
+/// begins.
 ///
-/// Where space is short, a step takes several commits. Choosing the target anew for each would cost more than the commit.
-/// A flush or a stop waits for one commit only.
+/// If space is short, this takes several small commits. They share one target, because choosing a target costs more
+/// than a commit. A flush or a stop ends the loop, so either waits for one commit only.
 fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
     let base = shared.base();
     let mut rows_left = small!(STEP_ROWS, 2);
@@ -150,14 +159,14 @@ fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: R
             return Ok(begins);
         }
         rows = match commit_space::reserve_sweep(shared, rows_left) {
-            // The caller records what is gone already. The next step meets the error again.
+            // Let the caller record what was dropped so far. The next step gets the error again.
             Err(Error::NoSpace) => return Ok(begins),
             reserved => reserved?,
         };
     }
 }
 
-/// Commits and publishes the row, unless base has it already.
+/// Commits and publishes the `KeptHistory` row, unless it is unchanged.
 fn store(shared: &Shared, old: Option<&KeptHistory>, kept: Option<&KeptHistory>) -> Result<(), Error> {
     if kept == old {
         return Ok(());

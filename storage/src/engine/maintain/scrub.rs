@@ -1,9 +1,9 @@
-//! The scrub rereads base and the log from disk to find damage, one step per request.
+//! The scrub rereads base and the log from disk to find corruption, one step per request.
 //!
 //! The maintenance thread scrubs between flushes, so no commit runs meanwhile. The caller sets the pace.
 //!
-//! A damaged page ends the writes. Damage that a reader of base would not notice ends the keyspace. Other damage is
-//! only reported:
+//! A corrupt page ends the writes. Corruption that a reader of base would not notice ends the keyspace. Other
+//! corruption is only reported:
 //!
 //! - A row that is altered but in its place: every read of the row fails.
 //! - A flushed frame of the log: only values that base points to are read again, and base's scrub checks those.
@@ -73,7 +73,7 @@ impl ScrubRun {
         })
     }
 
-    /// Scrubs one step of the log. Damage is not fatal, because this process has already applied those frames.
+    /// Scrubs one step of the log. Corruption is not fatal, because this process has already applied those frames.
     fn log_step(&mut self, shared: &Shared, bytes_max: usize) -> ScrubStep {
         let (published, flushed) = {
             let head = shared.published();
@@ -92,7 +92,7 @@ impl ScrubRun {
     }
 }
 
-/// Adds the damaged positions to the error, and whether base already holds them.
+/// Adds the corrupt positions to the error, and whether base already contains them.
 fn explained(damage: LogCorruption, flushed: Position, has_value_files: bool) -> Error {
     let LogCorruption { from, upto, error } = damage;
     let in_base =

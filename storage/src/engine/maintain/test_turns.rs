@@ -20,7 +20,7 @@ enum Turn {
     #[default]
     None,
     Given,
-    /// The turn is over; holds the name of the task, if one ran.
+    /// The turn is over; contains the name of the task, if one ran.
     Done(Option<&'static str>),
     Ended,
 }

@@ -1,12 +1,12 @@
-//! Decides whether a flush leaves large values in the log, and when they are carried into base.
+//! Decides whether a flush leaves large values in the log, and when they are relocated into base.
 //!
-//! | the values of | are carried when |
+//! | the values of | are relocated when |
 //! |---|---|
 //! | one segment | more than half of it is unused |
 //! | the last segment of a load | more than 8 MiB of it are unused: it may have been grown for more |
 //! | all segments | the volume is getting full: base reuses its free pages, a segment cannot |
 //!
-//! A rewrite copies the values itself, so with room to spare none is carried before it.
+//! A defragmentation copies the values itself, so with space to spare none is relocated before it.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::engine::shared::{Published, Shared};
 /// The pause before a segment is tried again.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// The segments that could not be carried, with the time of the attempt. Their values stay where they are.
+/// The segments whose values could not be relocated and stay where they are, with the time of the attempt.
 #[derive(Debug, Default)]
 pub(super) struct RelocationFailures {
     attempts: BTreeMap<Position, Duration>,
@@ -28,13 +28,13 @@ pub(super) struct RelocationFailures {
 }
 
 impl RelocationFailures {
-    /// The segment to carry next.
+    /// The segment whose values are relocated next.
     pub(super) fn next(&self, shared: &Shared, head: &Published, defragmentation_begins: bool) -> Option<Position> {
         let all = match spare_copies(head) {
             Some(0) => true,
             Some(_) if defragmentation_begins => return None,
             Some(_) => false,
-            // With so little room, only steps that free space are taken, or that a rewrite may depend on.
+            // With so little space, only steps that free space are taken, or that a defragmentation may depend on.
             None => defragmentation_begins,
         };
         let may_try = |segment| self.attempts.get(&segment).is_none_or(|at| *at + RETRY <= shared.clock.monotonic());
@@ -48,13 +48,13 @@ impl RelocationFailures {
         segments.find(|(segment, sparse)| (all || *sparse) && may_try(*segment)).map(|(segment, _)| segment)
     }
 
-    /// Carries one step; false if it could not begin. Errors, final: `Io`, `Corrupt`.
+    /// Relocates one batch of values; false if it could not begin. Errors, final: `Io`, `Corrupt`.
     pub(super) fn step(&mut self, shared: &Shared, segment: Position) -> Result<bool, Error> {
         let base = shared.base();
         self.attempts.remove(&segment);
         match base.plan_relocation(segment) {
             Ok(step) => base.relocate(&step).map(|()| true),
-            // The scrub reports a damaged value, and so does a rewrite.
+            // The scrub reports a corrupt value, and so does a defragmentation.
             Err(_) => {
                 self.attempts.insert(segment, shared.clock.monotonic());
                 Ok(false)
@@ -63,8 +63,8 @@ impl RelocationFailures {
     }
 }
 
-/// True if the volume has ample room, and carrying keeps up. A member also needs compression to be on: turning that off
-/// must lead back to a format that 0.2.0 opens.
+/// True if the volume has ample space, and relocation keeps up. A member also needs compression to be on: turning that
+/// off must lead back to a format that 0.2.0 opens.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     let files = head.sources.base.used_files();
     let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits().log);
@@ -72,7 +72,7 @@ pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     format_allows && keeps_up && spare_copies(head) >= Some(2)
 }
 
-/// How often data and log fit into the space that a rewrite leaves free.
+/// How often data and log fit into the space that a defragmentation leaves free.
 fn spare_copies(head: &Published) -> Option<u64> {
     let disk = &head.disk;
     let space = disk.copy_space();

@@ -20,7 +20,7 @@ pub(crate) enum Admission {
     Full(Option<Shortage>),
 }
 
-/// The limit that leaves no useful room.
+/// The limit that leaves no useful space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
     /// The quota, and perhaps the volume too.
@@ -94,7 +94,7 @@ impl Published {
         self.alarms_asked_for.is_empty() && self.alarms.len() == usize::from(is_own)
     }
 
-    /// The limit that the flushed data has reached, if nothing can free useful room.
+    /// The limit that the flushed data has reached, if nothing can free useful space.
     fn shortage(&self) -> Option<Shortage> {
         let wanted = self.disk.sizes().in_use + self.disk.resume_margin();
         if self.deficit(self.disk.resume_margin(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
@@ -110,7 +110,7 @@ impl Published {
     pub(crate) fn awaited_space(&self) -> Option<Deficit> {
         let disk = &self.disk;
         if disk.is_commit_blocked() {
-            // No flush is possible, and only a rewrite gives the space of dropped versions back to the volume.
+            // No flush is possible, and only a defragmentation gives the space of dropped versions back to the volume.
             let space = disk.copy_space();
             let deficit = self.deficit_of(space.copy.saturating_sub(space.free), 0)?;
             return Some(Deficit { pending: self.retention.pending_sweep(), ..deficit });

@@ -1,12 +1,12 @@
-//! Raises the alarm NOSPACE when no useful room is left, and clears it when there is some again.
+//! Raises the alarm NOSPACE when no useful space is left, and clears it when there is some again.
 //!
 //! | shortage | single node | member of a shared log |
 //! |---|---|---|
 //! | quota | NOSPACE alarm | NOSPACE alarm, which stops all members |
 //! | volume | NOSPACE alarm | no alarm: the member refuses its own clients' puts |
-//! | volumes, so that no quorum has room | | NOSPACE alarm |
+//! | volumes, so that no quorum has space | | NOSPACE alarm |
 //!
-//! Raising and clearing the alarm are logged, like every state change. A short volume is noted in memory only.
+//! Raising and clearing the alarm are logged, like every state change. A short volume is recorded in memory only.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ use crate::locks::lock;
 #[derive(Debug, Default)]
 pub(super) struct QueuedAlarm(Mutex<Option<oneshot::Receiver<Settled>>>);
 
-/// Refuses further puts until there is useful room.
+/// Refuses further puts until there is useful space.
 pub(crate) fn stop_puts(shared: &Shared, shortage: Shortage) -> Result<(), Error> {
     if shortage == Shortage::Quota || !shared.sequencer.is_shared() {
         return raise(shared);
@@ -72,7 +72,7 @@ fn quorum_lacks_space(shared: &Shared) -> bool {
     is_needed && shared.published().disk.has(DiskCondition::VolumeShort)
 }
 
-/// Notes whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.
+/// Records whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.
 fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
     let used_bytes = head.used_bytes();
@@ -87,7 +87,7 @@ fn review_own_volume(shared: &Shared) {
     head.disk.note(if is_short { DiskEvent::VolumeFilled } else { DiskEvent::VolumeFreed });
 }
 
-/// Clears this member's alarm if there is useful room.
+/// Clears this member's alarm if there is useful space.
 fn review_alarm(shared: &Shared) -> Result<(), Error> {
     let head = shared.published();
     let disk = &head.disk;

@@ -1,4 +1,4 @@
-//! Enlarges the ballast while it could not hold the flush of the changes in memory.
+//! Enlarges the ballast while it is too small for the flush of the changes in memory.
 //!
 //! Flushes take whole frames, in order. If other programs filled the volume and one frame did not fit, no later deletion
 //! would ever be flushed.
@@ -50,7 +50,8 @@ pub(super) fn restore(shared: &Shared, volume: Volume) {
     shared.published().disk.note(event);
 }
 
-/// A flush in pieces frees no log before it has passed a whole segment. The usual ballast bridges one of the usual length.
+/// A partial flush frees no log before it has passed a whole segment. The usual ballast bridges one of the usual
+/// length.
 fn grown_segment_bytes(shared: &Shared) -> u64 {
     shared.base().value_files().open_files().grown_len().saturating_sub(LONG * SEGMENT_BYTES)
 }

@@ -25,10 +25,10 @@ pub(crate) struct DiskSizes {
     /// The free space plus the store's own files. Only other programs change it, so no flush outdates it.
     pub(crate) available: u64,
     pub(crate) base_bytes: u64,
-    /// The estimated size of base after a rewrite.
+    /// The estimated size of base after a defragmentation.
     pub(crate) base_bytes_if_rewritten: u64,
     pub(crate) log_bytes: u64,
-    /// Temporary files: a rewrite's copy and the replaced base.
+    /// Temporary files: a defragmentation's copy and the replaced base.
     pub(crate) beside_bytes: u64,
     /// The count of the flushed data.
     pub(crate) in_use: u64,
@@ -64,7 +64,7 @@ pub(crate) struct DiskUse {
     is_fully_compacted: bool,
     /// The bytes of the last put that was refused, until a server logs it.
     refused_bytes: Option<u64>,
-    /// The revision at the last look for an overrun.
+    /// The revision at the last check for an overrun.
     reviewed: Revision,
 }
 
@@ -161,7 +161,7 @@ impl DiskUse {
         is_withdrawn
     }
 
-    /// A member is overrun if writes have arrived since the last call although no room is left.
+    /// A member is overrun if writes have arrived since the last call although no space is left.
     pub(super) fn record_use(&mut self, used_bytes: u64, revision: Revision) {
         if used_bytes < self.limit().bytes {
             self.note(DiskEvent::BelowLimit);
@@ -178,7 +178,7 @@ impl DiskUse {
         self.state.has(condition)
     }
 
-    /// True if there is no room for the part that waits to be flushed.
+    /// True if there is no space for the part that waits to be flushed.
     pub(crate) fn is_commit_blocked(&self) -> bool {
         self.has(DiskCondition::CommitBlocked)
     }
@@ -248,7 +248,7 @@ impl DiskUse {
         self.limits.resume_margin(self.sizes.available)
     }
 
-    /// True if the store has stopped taking puts, and takes them again by itself once there is useful room.
+    /// True if the store has stopped taking puts, and takes them again by itself once there is useful space.
     pub(crate) fn awaits_useful_space(&self) -> bool {
         self.has(DiskCondition::Alarm) || self.has(DiskCondition::VolumeShort)
     }
@@ -266,7 +266,7 @@ impl DiskUse {
         self.free_without_copies() < self.limits.for_sweep.min(self.sizes.deleted)
     }
 
-    /// The free space once a rewrite has given its temporary files up.
+    /// The free space once a defragmentation has given its temporary files up.
     pub(super) fn free_without_copies(&self) -> u64 {
         self.sizes.free.saturating_add(self.sizes.beside_bytes)
     }
@@ -278,7 +278,7 @@ impl DiskUse {
             || self.sizes.log_bytes > self.limits.log_share(self.sizes.available)
     }
 
-    /// The space for a rewrite.
+    /// The space for a defragmentation.
     pub(crate) fn copy_space(&self) -> CopySpace {
         let flush = self.limits.flush_reserve(self.sizes.available);
         CopySpace { file: self.sizes.base_bytes, copy: copy_bytes(self.sizes.in_use), free: self.sizes.free, flush }

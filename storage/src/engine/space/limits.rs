@@ -1,8 +1,8 @@
 //! The limits for data: the quota, and the share of the available space that leaves enough for getting out again.
 //!
-//! The *available space* is that of the store's own files plus the volume's free space. It must hold base twice, for the
-//! current file and for the copy that a rewrite makes, each with a margin of 12.5 %. It must also hold the log and one
-//! flush. So deleting and compacting always frees space, wherever redb allocates its pages.
+//! The *available space* is that of the store's own files plus the volume's free space. It must hold base twice, for
+//! the current file and for the copy that a defragmentation makes, each with a margin of 12.5 %. It must also hold the
+//! log and one flush. So deleting and compacting always frees space, wherever redb allocates its pages.
 //!
 //! The reserves for log and flush are shares of the available space, up to their configured sizes. The committer keeps
 //! its parts small enough for them, by `Bounds::within`.

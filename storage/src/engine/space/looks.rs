@@ -1,18 +1,18 @@
-//! Decides after which frames the maintenance thread measures the volume, beside its own looks twice a second.
+//! Decides after which frames the maintenance thread measures the volume, beside its own checks twice a second.
 
 use std::time::Duration;
 
 use crate::engine::shared::Shared;
 
-/// The shortest time between two looks. One after each frame would cost a lone put 4 % of its CPU time.
+/// The shortest time between two checks. One after each frame would cost a lone put 4 % of its CPU time.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Space is ample while so many bytes are left below the quota and the volume's limit.
 const AMPLE_BYTES: u64 = 256 << 20;
-/// With ample space, a look waits for so many new bytes. That bounds the puts that pass after another program has
+/// With ample space, a check waits for so many new bytes. That bounds the puts that pass after another program has
 /// filled the volume.
 const UNSEEN_BYTES_MAX: u64 = 512 << 10;
 
-/// The last look that the committer has asked for.
+/// The last check that the committer has asked for.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceLooks {
     not_before: Duration,

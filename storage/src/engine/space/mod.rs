@@ -1,8 +1,20 @@
-//! Measures disk space, and decides by the quota and the free space whether puts are taken.
+//! Measures disk space, and decides by the quota and the free space whether puts are accepted.
 //!
-//! Puts are refused long before the disk is full. This leaves space for the operations that free space:
-//! deletions, expiries, compaction, and the copy that a rewrite makes. The ballast protects that space from other
-//! programs on the volume.
+//! Puts are refused long before the disk is full. That leaves space for the operations that free space: deletions,
+//! expiries, compaction, and the copy that a defragmentation makes. The *ballast*, a file that only reserves blocks,
+//! protects this space from other programs on the volume.
+//!
+//! Every commit of the database file keeps its use counted (`base/schema/row_count.rs`). Only the changes in memory are
+//! estimated.
+//!
+//! | file | does |
+//! |---|---|
+//! | `limits.rs` | derives the limit for data from the quota and the volume |
+//! | `disk_use.rs` | owns the state of the disk; `disk_state.rs` has the table of its conditions |
+//! | `admission.rs` | compares a put with the limits and the current use: it fits, is parked or is refused |
+//! | `alarm.rs` | raises and clears NOSPACE |
+//! | `ballast_size.rs` | keeps the ballast large enough for a flush of the changes in memory |
+//! | `compactor.rs` | admits the put of the Kubernetes apiserver's compaction key to a full store |
 
 mod admission;
 mod alarm;
@@ -67,8 +79,8 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
 }
 
 /// Measures the volume, refills the ballast, and lets refused and parked puts go on if there is space. Runs after
-/// maintenance tasks and periodically. `beside` is the size of temporary files: a rewrite's copy or the replaced base.
-/// Errors: `Io`, `Corrupt`.
+/// maintenance tasks and periodically. `beside` is the size of temporary files: a defragmentation's copy or the
+/// replaced base. Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     shared.published().disk.record_temporary_files(beside);
     if let Ok(volume) = measure(shared) {

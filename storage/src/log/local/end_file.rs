@@ -131,7 +131,7 @@ impl EndFile {
         has_name && slots.is_none_or(|[first, second]| first.max(second) >= Some(self.newest))
     }
 
-    /// What a file in place of a lost one must hold.
+    /// What a file in place of a lost one must contain.
     pub(crate) fn file_bytes(&self) -> Vec<u8> {
         self.newest.file_bytes(self.log)
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// The frames that a segment should hold.
+/// The frames that a segment should contain.
 const FRAMES: u64 = 1000;
 /// The longest segment, in short ones.
 const LONGEST: u64 = 16;

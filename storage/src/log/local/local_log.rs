@@ -1,4 +1,4 @@
-//! The log on this machine: appending, reading back and trimming.
+//! A single node's WAL: opens it, starts new segments, reads frames back and trims. `append.rs` writes the frames.
 
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
@@ -34,9 +34,9 @@ const KEPT_FOR_RECENT_BYTES: usize = 64 << 20;
 /// How often the making of a segment is tried again after a repair.
 const REPAIRS_MAX: usize = 3;
 
-/// Write-ahead files. One frame is in flight at a time: `append` returns after its sync.
+/// A WAL in segment files. One frame is in flight at a time: `append` returns after its fsync.
 ///
-/// An error in an operation that has started is fatal: the state of the disk is unknown, and a second sync would prove
+/// An error in an operation that has started is fatal: the state of the disk is unknown, and a second fsync would prove
 /// nothing. Every later call returns that error. The next start recovers from the files.
 #[derive(Debug)]
 pub struct LocalLog {
@@ -63,7 +63,7 @@ pub struct LocalLog {
     /// The disk's physical sector size.
     sector_bytes: u64,
     pub(super) end: Position,
-    /// The start of the usable log, if earlier frames are damaged.
+    /// The start of the usable log, if earlier frames are corrupt.
     begin: Option<Begin>,
     /// The position and offset after the last frame read, so that sequential reads need no search.
     cursor: Option<(Position, u64)>,
@@ -90,8 +90,8 @@ impl LocalLog {
         Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, spares))
     }
 
-    /// Opens a log that `open` found damaged, provided that all frames after `held` are intact. Earlier frames are
-    /// abandoned, and `recovery` reports the damage. Errors: `Corrupt` if a needed frame is damaged, with nothing
+    /// Opens a log that `open` found corrupt, provided that all frames after `held` are intact. Earlier frames are
+    /// abandoned, and `recovery` reports the corruption. Errors: `Corrupt` if a needed frame is corrupt, with nothing
     /// changed; `Io`.
     pub fn open_behind(
         fs: Arc<dyn FileSystem>,
@@ -115,8 +115,8 @@ impl LocalLog {
         Ok(LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()))
     }
 
-    /// Like `look`, for the frames after `held` up to the next damage, which is also returned. Errors: `Corrupt` if the
-    /// log starts too late to continue `held`; `Io`.
+    /// Like `look`, for the frames after `held` up to the next corruption, which is also returned. Errors: `Corrupt` if
+    /// the log starts too late to continue `held`; `Io`.
     pub(crate) fn look_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -241,7 +241,7 @@ impl Log for LocalLog {
 
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)> {
         let segments = self.segments.iter().map(|segment| (segment.header.first, segment.header.digest));
-        // The frames before `begin` are damaged.
+        // The frames before `begin` are corrupt.
         let begin = self.begin.map(|begin| (begin.first, begin.digest));
         let known: Vec<_> = begin.into_iter().chain(segments.filter(|known| known.0 >= self.first())).collect();
         let near = known.iter().filter(|known| known.0 <= position).max_by_key(|known| known.0);
@@ -383,7 +383,7 @@ fn spare_bytes(fs: &dyn FileSystem, dir: &Path, segment_bytes: u64) -> u64 {
     if fs.writes_in_place(dir) { rounded(segment_bytes) } else { u64::MAX }
 }
 
-/// A whole number of pages with room for one sector of a frame at least.
+/// A whole number of pages with space for one sector of a frame at least.
 pub(super) fn rounded(bytes: u64) -> u64 {
     bytes.max(2 * FRAMES_AT).next_multiple_of(FRAMES_AT)
 }
@@ -427,7 +427,8 @@ impl LocalLog {
 
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     pub(super) fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
-        // A refusal must end also while only small frames come.
+        // Retry a refused segment even if this frame would fit. Otherwise the refusal would last as long as frames are
+        // small.
         let retries = self.files.is_suspect() && self.files.refusal().is_some_and(|it| it.is_of_new_segment());
         self.repair_if_suspect()?;
         self.remove_outgrown_spares().or_else(|error| self.fail(error)).map_err(AppendError::Final)?;
@@ -435,10 +436,11 @@ impl LocalLog {
         let active = self.active().header;
         let layout = self.layout();
         let fits = self.offset + active.layout.stretch(len) as u64 <= active.len;
-        // A large frame begins its segment: only there does a start expect so long a torn tail.
+        // A large frame must be the first of its segment: only there does recovery accept such a long torn tail.
         let fits = fits && (len <= MAX_FRAME_LEN || (self.offset == FRAMES_AT && active.layout.serves_as(layout)));
         let need = layout.stretch(len) as u64;
-        // A large frame may have had its room made, with a reserve that a short segment would lack.
+        // Switch to a short segment only for a small frame. `make_room` may have reserved the long one for a large
+        // frame.
         let shortens = need <= self.segment_bytes / 2 && self.is_outgrown(active.len);
         if fits && active.layout.serves_as(layout) && !shortens && !retries {
             return Ok(());
@@ -556,7 +558,8 @@ impl LocalLog {
         Ok(frames)
     }
 
-    /// A reader of the segment that holds `position`; `None` if the log lacks that frame. Reads nothing. Errors: `Io`.
+    /// A reader of the segment that contains `position`; `None` if the log lacks that frame. Reads nothing. Errors:
+    /// `Io`.
     pub fn reader_at(&self, position: Position) -> Result<Option<FrameReader>, Error> {
         let later = self.segments.partition_point(|segment| segment.header.first <= position);
         let end = self.segments.get(later).map_or(self.end, |next| next.header.first);
@@ -564,7 +567,7 @@ impl LocalLog {
         segment.map(|segment| FrameReader::of(segment, self.id, end)).transpose()
     }
 
-    /// The segment that holds `position`, and where in it the frame lies.
+    /// The segment that contains `position`, and where in it the frame lies.
     fn locate(&mut self, position: Position) -> Result<(usize, u64), Error> {
         let number = self.segments.partition_point(|segment| segment.header.first <= position).saturating_sub(1);
         if let Some((next, offset)) = self.cursor

@@ -101,7 +101,7 @@ pub(crate) struct FrameMark {
 struct DatabaseFile {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    /// `None` if it could not be opened again after a rewrite.
+    /// `None` if it could not be opened again after a defragmentation.
     file: Mutex<Option<Arc<dyn File>>>,
 }
 
@@ -126,7 +126,7 @@ impl OpenFiles {
         *self.end_file() = None;
     }
 
-    /// The loss of the data directory, if a look has found it.
+    /// The loss of the data directory, if a check has found it.
     pub(crate) fn loss(&self) -> Option<Error> {
         let (loss, path) = lock(&self.loss).clone()?;
         Some(Error::Io { doing: format!("writing to {}", path.display()), reason: loss.reason().to_owned() })
@@ -227,7 +227,7 @@ impl OpenFiles {
         self.grown_len.store(len, SeqCst);
     }
 
-    /// Notes a durable frame.
+    /// Records a durable frame.
     pub(super) fn appended(&self, position: Position, offset: u64) {
         let mut log = lock(&self.log);
         log.end = position.next();

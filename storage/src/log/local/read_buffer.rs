@@ -114,7 +114,7 @@ impl ReadBuffer {
         Ok(())
     }
 
-    /// True if a physical sector starts at `offset` and is damaged throughout, as after a power cut during its write.
+    /// True if a physical sector starts at `offset` and is corrupt throughout, as after a power cut during its write.
     pub(super) fn is_lost(&mut self, offset: u64) -> Result<bool, Error> {
         let layout = self.layout;
         if layout.unit() != BLOCK || !offset.is_multiple_of(BLOCK_BYTES) {

@@ -1,6 +1,6 @@
 //! Recovery: `inspect` checks a log without changing it, and `RecoveryPlan::carry_out` repairs its end.
 //!
-//! A crash can leave these files, none of which holds an acknowledged frame:
+//! A crash can leave these files, none of which contains an acknowledged frame:
 //!
 //! - A new segment with zeros or a partial header. It is removed.
 //! - An empty segment, and the longer `.new` file that was to replace it. That file is reused or removed.
@@ -93,7 +93,7 @@ pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(Position, Pat
     Ok(files)
 }
 
-/// True if a segment file holds at most a header: a valid one, or part of `intended`.
+/// True if a segment file contains at most a header: a valid one, or part of `intended`.
 pub(super) fn is_without_frames(fs: &dyn FileSystem, path: &Path, intended: Header) -> Result<bool, Error> {
     let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
     let mut buffer = ReadBuffer::new(file, path, intended.layout)?;
@@ -224,7 +224,7 @@ impl LogWalk {
         }
     }
 
-    /// Checks an unfinished segment: it must hold only zeros and part of its header, and be named after the next
+    /// Checks an unfinished segment: it must contain only zeros and part of its header, and be named after the next
     /// position.
     pub(super) fn unfinished(&mut self, fs: &dyn FileSystem, path: &Path, torn: bool) -> Result<(), Error> {
         let corrupt = |offset, reason: &str| Err(Error::corrupt(file_location(path, offset), reason));
@@ -274,7 +274,7 @@ pub struct Recovery {
     pub cut: Option<(Position, u64)>,
     /// The name of an unfinished segment that was removed.
     pub removed: Option<String>,
-    /// Damage in front of the first frame that is needed.
+    /// Corruption in front of the first frame that is needed.
     pub damage: Vec<Error>,
 }
 
@@ -290,7 +290,7 @@ pub(super) struct RecoveryPlan {
     pub(super) cut: Option<Range<u64>>,
     /// An unfinished segment, and older copies of value files.
     pub(super) remove: Vec<PathBuf>,
-    /// The last frame's place and bytes, unless the last segment has none.
+    /// The last frame's location and bytes, unless the last segment has none.
     pub(super) last: Option<(u64, Vec<u8>)>,
 }
 

@@ -31,7 +31,7 @@ impl LocalLog {
         self.files.is_cut()
     }
 
-    /// Continues a cut log in a new segment, with room for a frame of `len` bytes. False if that is not possible now.
+    /// Continues a cut log in a new segment, with space for a frame of `len` bytes. False if that is not possible now.
     /// The caller gives up all earlier frames, and trims them once it has appended what replaces them.
     #[doc(hidden)]
     pub fn begin_anew(&mut self, len: usize, digest: Digest) -> Result<bool, Error> {

@@ -1,4 +1,4 @@
-//! Checks the stored log for damage in steps, while frames are appended and segments removed.
+//! Checks the stored log for corruption in steps, while frames are appended and segments removed.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ struct ScrubCursor {
     offset: u64,
     /// The position expected at `offset`.
     next: Position,
-    /// The chain's value before that frame; `None` after damage, until the next segment header supplies it.
+    /// The chain's value before that frame; `None` after corruption, until the next segment header supplies it.
     digest: Option<Digest>,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct LogScrubbed {
     pub(crate) done: bool,
 }
 
-/// A damaged range of the log.
+/// A corrupt range of the log.
 #[derive(Debug)]
 pub(crate) struct LogCorruption {
     /// The first affected frame.
@@ -60,7 +60,7 @@ impl LogScrub {
     }
 
     /// Checks about `bytes_max` of frames. The walk ends at the `durable` of its first step. The result lists both
-    /// damage and read errors.
+    /// corruption and read errors.
     pub(crate) fn step(&mut self, durable: Position, bytes_max: usize) -> LogScrubbed {
         let mut did = LogScrubbed::default();
         let at = self.at.take();
@@ -85,7 +85,7 @@ impl LogScrub {
         did: &mut LogScrubbed,
     ) -> Result<Option<ScrubCursor>, Error> {
         let names = recover::list(&*self.fs, &self.dir)?;
-        // Skip segments removed since the last step: base holds their changes.
+        // Skip segments removed since the last step: base contains their changes.
         let from = at.as_ref().map_or(Position(0), |at| at.segment);
         let mut rest = names.iter().skip_while(|(name, _)| *name < from).peekable();
         let mut at = at.filter(|at| rest.peek().is_some_and(|(name, _)| *name == at.segment));
@@ -138,7 +138,7 @@ impl LogScrub {
             Some(layout) => self.frames(&mut ReadBuffer::new(file, &path, layout)?, &path, at, end, bytes_max, did)?,
             None => Walked::Over(None),
         };
-        // If the name is gone, the file was reused as another segment during the read. That is not damage.
+        // If the name is gone, the file was reused as another segment during the read. That is not corruption.
         if did.damage.len() > known && self.fs.metadata(&path).is_ok_and(|found| found.is_none()) {
             did.damage.truncate(known);
             return Ok(Walked::Over(None));
@@ -202,7 +202,7 @@ impl LogScrub {
 }
 
 enum Walked {
-    /// The segment is finished; holds the chain's final value, if known.
+    /// The segment is finished; contains the chain's final value, if known.
     Over(Option<Digest>),
     Pause(ScrubCursor),
 }

@@ -12,7 +12,7 @@
 //! the current use, like a sector of zeros. A frame's first sector has a distinct tag at an offset that client data
 //! never occupies, so a value cannot be mistaken for a frame.
 //!
-//! Segments of format 1 are never reused. Their sectors hold a tag and 511 bytes of the frame, and only a sector of
+//! Segments of format 1 are never reused. Their sectors contain a tag and 511 bytes of the frame, and only a sector of
 //! zeros counts as unwritten.
 //!
 //! # Physical sectors
@@ -21,7 +21,7 @@
 //! After a power cut that sector may be old, new, or unreadable until it is written again, because the disk's own
 //! checksum is wrong. So a write endangers all data in the same physical sector, even if it writes the same bytes. In
 //! format 3 each frame therefore starts in a new physical sector, and **no write ever touches a physical sector that
-//! holds an acknowledged frame**. The rest of a frame's last sector is padding.
+//! contains an acknowledged frame**. The rest of a frame's last sector is padding.
 //!
 //! Padding costs file space but no disk work: the disk would read and write 4096 bytes anyway. On disks with 512-byte
 //! physical sectors, frames follow each other without padding, as in format 2.
@@ -140,7 +140,7 @@ impl Layout {
         }
     }
 
-    /// The bytes of the sectors that hold a frame of `len` bytes.
+    /// The bytes of the sectors that contain a frame of `len` bytes.
     pub(super) fn filled(self, len: usize) -> usize {
         len.div_ceil(self.capacity()) * SECTOR
     }
@@ -223,12 +223,12 @@ impl Layout {
 /// The bytes of a frame in each sector, from format 2 on.
 const CAPACITY: usize = SECTOR - LEAD;
 
-/// The number of data bytes that the sectors before a file offset could hold.
+/// The number of data bytes that the sectors before a file offset could contain.
 pub(super) fn data_offset(file_offset: u64) -> u64 {
     file_offset / SECTOR_BYTES * CAPACITY as u64
 }
 
-/// The file offset and the length of the sectors that hold `len` bytes at a data offset.
+/// The file offset and the length of the sectors that contain `len` bytes at a data offset.
 pub(super) fn stretch_of_data(offset: u64, len: usize) -> (u64, usize) {
     ((offset / CAPACITY as u64).saturating_mul(SECTOR_BYTES), (within_sector(offset) + len).div_ceil(CAPACITY) * SECTOR)
 }

@@ -5,7 +5,7 @@
 //!      0     1  tag, never zero
 //!      1     7  magic "SPSEGMT"
 //!      8     2  format, little-endian as every number here
-//!     10     2  how many sectors the place of a frame is a multiple of, 1 or 8; zero before format 3
+//!     10     2  how many sectors the offset of a frame is a multiple of, 1 or 8; zero before format 3
 //!     12     4  which use of the file this is, from 1; zero in format 1
 //!     16     8  log id
 //!     24     8  position of the first frame
@@ -242,7 +242,7 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
         _ => None,
     };
     let Some(layout) = layout.filter(|_| is_zero(padding)) else {
-        return corrupt("it has what no header has");
+        return corrupt("the header has an invalid field or padding");
     };
     let log = LogId(rest.le_u64()?);
     let first = Position(rest.le_u64()?);

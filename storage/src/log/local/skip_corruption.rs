@@ -1,4 +1,4 @@
-//! Opens a log past damage in frames that base already holds.
+//! Opens a log past corruption in frames that base already contains.
 //!
 //! Frames up to the position of base are no longer needed, but all later frames are. The offset of the first needed
 //! frame must be certain, or acknowledged data could be mistaken for the end of the log. The offset comes from the
@@ -17,7 +17,7 @@ use crate::log::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment,
 use crate::log::local::tail::Tail;
 use crate::log::local::twins;
 
-/// The position up to which base holds the log.
+/// The position up to which base contains the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The last frame that is in base.
@@ -26,7 +26,7 @@ pub struct Held {
     pub digest: Digest,
 }
 
-/// The start of the usable part of a log with damaged older frames.
+/// The start of the usable part of a log with corrupt older frames.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Begin {
     pub(super) first: Position,
@@ -41,7 +41,7 @@ pub(super) struct Behind {
     /// The recovery plan for the intact frames.
     pub(super) plan: RecoveryPlan,
     pub(super) begin: Begin,
-    /// The damage after those frames, if any.
+    /// The corruption after those frames, if any.
     pub(super) stop: Option<Error>,
 }
 
@@ -145,7 +145,7 @@ fn from_footing(
     walk.rest(segment, after, buffer)
 }
 
-/// Opens a segment that holds no needed frame, so that a later trim removes it.
+/// Opens a segment that contains no needed frame, so that a later trim removes it.
 fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Segment, Error> {
     let file = fs.open(path, OpenMode::ReadWrite).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
@@ -180,7 +180,7 @@ fn footing(buffer: &mut ReadBuffer, segment: &Segment, log: LogId, wanted: Posit
                 // If this is a later frame, the walk from here reports the gap.
                 return Ok(at);
             }
-            // The header gives the length even if the content is damaged.
+            // The header gives the length even if the content is corrupt.
             next = (head.position.next(), at + layout.stretch(head.len) as u64);
         }
         at += SECTOR_BYTES;

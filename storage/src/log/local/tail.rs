@@ -1,4 +1,4 @@
-//! Classifies the bytes after the last good frame as clean, a torn frame, or damage.
+//! Classifies the bytes after the last good frame as clean, a torn frame, or corruption.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ pub(super) enum Tail {
     Torn(Range<u64>),
     /// A power cut cannot have left this.
     Corrupt {
-        /// The offset of the damage.
+        /// The offset of the corruption.
         offset: u64,
         /// Why a power cut cannot explain it.
         reason: String,
@@ -51,8 +51,8 @@ pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, log: LogId, positio
     scan(buffer, offset, reach)
 }
 
-/// The offset at which the frame would end. Its first sector was written and holds the whole header, so the header must
-/// be valid.
+/// The offset at which the frame would end. Its first sector was written and contains the whole header, so the header
+/// must be valid.
 fn reach(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Result<u64, String>, Error> {
     let head = match buffer.head(offset)? {
         Ok(head) => head,

@@ -65,7 +65,8 @@ impl LocalLog {
     }
 }
 
-/// The offset behind the last frame, if the segment looks like one that is still being written. `None` for a damaged one.
+/// The offset behind the last frame, if the segment looks like one that is still being written. `None` for a corrupt
+/// one.
 fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
     let mut buffer = ReadBuffer::of(segment)?;
     let mut position = segment.header.first;
@@ -87,7 +88,7 @@ fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error
     Ok(found.is_some().then_some(twin))
 }
 
-/// The digest of each frame before the first damage.
+/// The digest of each frame before the first corruption.
 fn intact_frames(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Vec<Digest>, Error> {
     let FoundFile::Segment(segment) = open_segment(fs, path, first, log)? else { return Ok(Vec::new()) };
     let mut buffer = ReadBuffer::of(&segment)?;

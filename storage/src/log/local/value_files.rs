@@ -141,7 +141,7 @@ impl ValueFiles {
     /// The value file stays, and the segment goes.
     fn retire_beside_twin(&self, segment: &Segment, pin: &SegmentPin) -> io::Result<()> {
         let first = segment.header.first;
-        // The start has checked that too, so a segment that was damaged since loses nothing.
+        // The start has checked that too, so a segment that became corrupt since loses nothing.
         if segment.is_in_place()
             && !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.log).map_err(io::Error::other)?
         {

@@ -56,7 +56,7 @@ impl MemoryLog {
         true
     }
 
-    /// Replaces the frame at `position` by this one, stamped for that place. False if there is none.
+    /// Replaces the frame at `position` by this one, stamped for that position. False if there is none.
     pub fn rewrite_with(&self, position: Position, frame: &mut FrameBuffer) -> bool {
         let mut shared = self.lock();
         let id = shared.id;

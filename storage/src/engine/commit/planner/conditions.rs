@@ -1,5 +1,14 @@
-//! Evaluates conditions before a frame is written. The log records the chosen branches, so a replay need not read the
-//! compared keys. A transaction with too costly conditions is refused before it is logged.
+//! Evaluates the conditions of transactions before their frame is logged.
+//!
+//! A transaction whose conditions cost too much is refused here, while that is still possible. Usually the frame
+//! records the chosen branches, so neither `apply` nor a replay reads the compared keys. Both do evaluate the
+//! conditions again in three cases:
+//!
+//! - An earlier command of the same frame may change a compared key. The planner sees only the state before the frame.
+//! - The transaction has more than `BRANCHES_MAX` branches to record.
+//! - On a member, another frame was applied between the planning and this frame. `apply` detects that by itself.
+//!
+//! The result is deterministic in each case, because it depends only on the log.
 
 use std::collections::HashSet;
 
@@ -13,13 +22,12 @@ use crate::apply::txn::Effort;
 use crate::engine::commit::planner::Store;
 use crate::engine::queue::Queued;
 
-/// The most branches logged for a command. This many fit in a frame beside the largest command.
+/// The most branches that are logged for one command. So many still fit into a frame beside the largest command.
 const BRANCHES_MAX: usize = 512;
 
 /// The evaluation of one command's conditions.
 pub(super) struct Decision {
-    /// `None` if `apply` evaluates them: an earlier command in the frame may change the compared keys, or there are too
-    /// many branches to log. An error refuses the command.
+    /// The branches to log; `None` if `apply` must evaluate the conditions again. An error refuses the command.
     pub(super) branches: Result<Option<Branches>, Error>,
     pub(super) effort: usize,
     /// The effort that `apply` and each replay spend again.
@@ -29,7 +37,7 @@ pub(super) struct Decision {
 /// The keys that the commands of a frame may change.
 #[derive(Default)]
 pub(super) struct WrittenKeys {
-    /// The commands that were added. A frame without conditions adds none.
+    /// How many of the frame's commands are included. They are added only when a condition needs them.
     commands: usize,
     keys: HashSet<Bytes>,
     ranges: Vec<KeyRange>,
@@ -107,6 +115,7 @@ impl WrittenKeys {
         self.ends_lease || (!nothing && conditions(txn).any(|compare| self.overlaps(&compare.range)))
     }
 
+    /// True if a written key may lie in `range`. Two ranges of several keys always count as overlapping.
     fn overlaps(&self, range: &KeyRange) -> bool {
         match range.end {
             RangeEnd::SingleKey => {
@@ -118,7 +127,7 @@ impl WrittenKeys {
     }
 }
 
-/// The transaction, if it has conditions.
+/// The command's transaction, if it has conditions.
 fn conditional(command: &Command) -> Option<&Txn> {
     match command.action() {
         Command::Txn(txn, _) if conditions(txn).next().is_some() => Some(txn),
@@ -126,7 +135,7 @@ fn conditional(command: &Command) -> Option<&Txn> {
     }
 }
 
-/// All conditions of a transaction, those of the transactions within included.
+/// All conditions of a transaction and of its nested transactions.
 fn conditions(txn: &Txn) -> impl Iterator<Item = &Compare> {
     txn.with_nested().flat_map(|txn| &txn.compares)
 }

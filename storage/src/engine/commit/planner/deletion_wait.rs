@@ -8,7 +8,7 @@ use crate::recent::Part;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The most pauses for the readers of a flushed part. A reply that nobody awaits holds its part for ever.
+/// The most pauses for the readers of a flushed part. A reply that nobody awaits keeps its part in memory for ever.
 const READER_POLLS_MAX: usize = 200;
 
 /// The wait of one frame.
@@ -26,7 +26,7 @@ impl DeletionWait {
         DeletionWait { bytes, origin, part: Weak::new(), reader_polls: 0 }
     }
 
-    /// The next step; `None` if the deletions fit now, or if the flush finds no space.
+    /// The next action; `None` if the deletions fit now, or if the flush finds no space.
     pub(super) fn next(&mut self, store: &impl Store, state: &StoreState) -> Option<Action> {
         if store.has_space_for_deletions(self.bytes, self.origin) {
             self.reader_polls += 1;

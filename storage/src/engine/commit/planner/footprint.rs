@@ -31,7 +31,8 @@ pub(super) struct Footprint {
 impl Footprint {
     /// The footprint that the command itself names. A revocation also concerns the keys of its lease.
     ///
-    /// Alarms, users and roles have none: they judge each write at its place in the log, however long it has waited.
+    /// Alarms, users and roles have none: they apply to each write at its position in the log, however long it has
+    /// waited.
     pub(super) fn of(command: &Command) -> Footprint {
         let mut footprint = Footprint::default();
         match command.action() {

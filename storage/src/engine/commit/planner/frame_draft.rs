@@ -1,4 +1,8 @@
-//! Fills one frame with expiries and commands. Every limit of a frame is here.
+//! Fills one frame with lease expiries and commands, until it reaches a limit.
+//!
+//! All callers of a frame wait for the whole frame, so its work is bounded. The limits cover its bytes, the memory for
+//! its deletions, the values that its puts keep (`ignore_value`), and the effort of its conditions. A command that does
+//! not fit begins the next frame.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,7 +23,7 @@ use crate::log::frame::RECORD_HEAD_LEN;
 const LARGE_BYTES: usize = 1 << 20;
 /// The `Effort` limit for the conditions of one frame, since every caller waits for the whole frame.
 const EFFORT_MAX: usize = 10_000;
-/// The same for conditions left to apply, which a replay evaluates again.
+/// The `Effort` limit for those conditions of one frame that `apply`, and so each replay, must evaluate again.
 const REPLAY_EFFORT_MAX: usize = 1000;
 
 /// A frame of this process, from its plan to its replies.
@@ -55,15 +59,17 @@ impl OwnFrame {
     }
 }
 
-/// A frame that is being filled, and what it costs so far. The first command fits every limit but that of deletions.
+/// A frame that is being filled, and its costs so far. The first command is exempt from all limits but that for
+/// deletions.
 pub(super) struct FrameDraft {
     pub(super) frame: OwnFrame,
     /// The memory that its deletions take, if they are counted.
     pub(super) deletion_bytes: usize,
     deletion_budget: DeletionBudget,
-    /// The limit for `len`, and that for `kept_bytes`.
+    /// The limit for `len`, and also for `kept_bytes`.
     batch_bytes: usize,
     len: usize,
+    /// The stored values that puts with `ignore_value` load. They take memory, but no space in the frame.
     kept_bytes: usize,
     effort: usize,
     replay_effort: usize,
@@ -85,8 +91,10 @@ impl FrameDraft {
         }
     }
 
-    /// Adds the expiries that fit, and postpones the others. Returns one that needs its next stage. Call this before
-    /// adding commands, so that no load delays an expiry. Errors: `Io`.
+    /// Adds the expiries that fit, and postpones the others. Returns an expiry that is too large for one frame and
+    /// needs its next stage, if any.
+    ///
+    /// Call this before adding commands, so that no load delays an expiry. Errors: `Io`.
     pub(super) fn add_expiries(
         &mut self,
         store: &impl Store,
@@ -123,7 +131,8 @@ impl FrameDraft {
         Ok(next_stage)
     }
 
-    /// Moves up to `count` commands out of `ready`, until one does not fit. Refuses those that fit no frame. Errors: `Io`.
+    /// Moves up to `count` commands from `ready` into the frame, and stops at the first that does not fit. Refuses a
+    /// command that would fit into no frame. Errors: `Io`.
     pub(super) fn add_commands(
         &mut self,
         store: &impl Store,
@@ -149,7 +158,8 @@ impl FrameDraft {
         Ok(())
     }
 
-    /// Adds the costs of a command, and records its branches. False if it must wait for the next frame.
+    /// Adds the costs of a command to the draft, and records the branches of a transaction. Returns false if the
+    /// command must wait for the next frame.
     fn charge(&mut self, store: &impl Store, queued: &mut Queued) -> Result<bool, Error> {
         let is_too_long = self.len > 0 && self.len + queued.bytes > self.batch_bytes;
         let lacks_own_frame = queued.bytes > LARGE_BYTES && !self.frame.expiries.is_empty();
@@ -159,7 +169,7 @@ impl FrameDraft {
 
         let deletion_bytes = match self.count_deletions(store, &queued.command)? {
             DeletionCost::Fits(bytes) => bytes,
-            // It is counted again after the earlier deletions, which may take some of its keys.
+            // The next frame counts it again. The earlier deletions may have removed some of its keys by then.
             DeletionCost::Exceeds { .. } if self.deletion_bytes > 0 => return Ok(false),
             DeletionCost::Exceeds { keys } => return Err(Error::deletion_too_large(keys)),
         };

@@ -1,14 +1,14 @@
-//! The rules that hold whenever the planner has chosen a step.
+//! The rules that hold whenever the planner has chosen an action.
 
 use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
 use crate::engine::commit::planner::{Action, Awaited, Memory, OwnFrame, Planner, StoreState, TopUp, Wait};
 use crate::engine::queue::{QueueEnd, Queued};
 
 impl Planner {
-    /// Panics if a rule is broken. `action` was chosen for `state`, and is not carried out yet.
+    /// Panics if a rule is broken. `action` was chosen for `state`, and is not executed yet.
     pub(super) fn check_invariants(&self, action: &Action, state: &StoreState) {
         if state.peers.is_none() {
-            assert!(self.window.is_empty(), "a single node has no frame in flight between two steps");
+            assert!(self.window.is_empty(), "a single node has no frame in flight between two actions");
         }
 
         match action {
@@ -58,7 +58,7 @@ impl Planner {
         assert!(state.peers.is_some_and(|peers| peers.takes_several_frames), "the cluster allows frames to overlap");
         assert!(self.window.is_all_proposed(), "a frame is proposed before the next is planned");
         assert!(frame.expiries.is_empty(), "expiries are planned on the effects of all earlier frames");
-        assert!(self.window.frames().count() < FRAMES_MAX, "the window has a place for the frame");
+        assert!(self.window.frames().count() < FRAMES_MAX, "the window has a slot for the frame");
         assert!(self.window.commands().count() + frame.commands.len() <= COMMANDS_MAX, "only small frames overlap");
     }
 
@@ -68,7 +68,7 @@ impl Planner {
                 assert!(self.round.arrived.is_none(), "a top-up overwrites no commands");
             }
             Awaited::Commands => self.check_round_is_over(),
-            Awaited::Window => assert!(!self.window.is_empty(), "only a frame in flight can free a place"),
+            Awaited::Window => assert!(!self.window.is_empty(), "only a frame in flight can free a slot"),
             Awaited::Slowdown | Awaited::Flush { .. } | Awaited::DeletionSpace(_) => {}
         }
 

@@ -1,12 +1,15 @@
-//! The planner chooses each step of the committer, and holds every command from the queue to its reply.
+//! The planner groups commands into frames, and chooses each action of the committer.
 //!
-//! It writes to no file and never sleeps. It reads the database file, but only through `Store`.
+//! In the common case it takes all queued commands, puts them into one frame in their order, and returns
+//! `Action::Commit`. It owns each command from the queue to its reply. It writes to no file and never sleeps. It reads
+//! the database file, but only through `Store`.
 //!
-//! A *round* begins whenever the committer takes commands from the queue, even none. It admits them with the parked
-//! ones, and ends when all that were admitted are in frames. Parked commands and frames in flight outlast it.
+//! A *round* begins whenever the committer takes commands from the queue, even if there are none. The round admits the
+//! new and the parked commands, and ends when all admitted commands are in frames. Parked commands and frames in flight
+//! outlast it.
 //!
 //! ```text
-//! stage            the commands are in      the steps that the stage may need
+//! stage            the commands are in      the actions that the stage may need
 //!
 //!                  the queue
 //! 1 take               │
@@ -21,11 +24,26 @@
 //!                  their replies
 //! ```
 //!
-//! Commands return to `ready` if the deletions of their draft lack space, or if their frame is void. Stage 3 also adds
-//! the store's own work: the expiries that are due, one stage of a large expiry, and the time.
+//! Commands return to `ready` if their draft's deletions lack space, or if their frame is *void*: it can no longer take
+//! effect. Stage 3 also adds the store's own work: lease expiries that are due, one stage of a large expiry, and a
+//! frame that only records the time.
 //!
-//! At every step, four things come before the round: an abrupt stop, a flush, a committed frame of a shared log, and a
-//! proposal. `Planner::choose` has that order. `invariants.rs` has the rules that debug builds check after each step.
+//! Four things have priority over the round: an abrupt stop, a flush, a committed frame of a shared log, and a
+//! proposal. `Planner::choose` has that order. `invariants.rs` has the rules that debug builds check after each choice.
+//!
+//! # When space is short
+//!
+//! A put that does not fit is *parked* (`parking.rs`), as long as a remedy of `compaction::space` may still free space.
+//! Other commands pass it, unless they concern the same key or lease.
+//!
+//! A deletion is small in the WAL, but takes memory for each key. So the planner counts the keys of ranges and leases,
+//! and postpones or refuses what exceeds the limits of `commit/deletions.rs`.
+//!
+//! # On a member
+//!
+//! The *window* (`window.rs`) contains the frames in flight: up to eight on a slow disk. A write must not take effect
+//! long after its caller has given up. So the planner drops such a command. If the command is in flight already, the
+//! planner proposes a *fence*, behind which `apply` skips every copy of its frame.
 
 mod conditions;
 mod deletion_wait;
@@ -61,9 +79,10 @@ pub(crate) use store::{
 };
 pub(crate) use window::{Proposal, Writer};
 
-/// The delay before another try at expiries that could not be logged, a flush, or a frame that found no room.
+/// The delay before a retry: of expiries that could not be logged, of a requested flush, or of a frame that lacked
+/// space.
 const RETRY: Duration = Duration::from_millis(100);
-/// How often the planner looks at the callers of the frames in flight.
+/// How often the planner checks whether the callers of the frames in flight have given up.
 const CALLER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a wait for a flush is counted.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,7 +109,7 @@ pub(crate) enum Action {
     Stop(QueueEnd),
 }
 
-/// A sleep, which any event ends.
+/// A sleep of the committer. Any event of the queue ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wait {
     pub(crate) awaited: Awaited,
@@ -102,7 +121,7 @@ pub(crate) struct Wait {
 pub(crate) enum Awaited {
     /// The next round. Only this wait takes commands from the queue.
     Commands,
-    /// A place among the frames in flight.
+    /// A free slot in the window.
     Window,
     /// The delay of one frame while memory is nearly full.
     Slowdown,
@@ -118,21 +137,22 @@ pub(crate) enum Awaited {
 struct Round {
     /// When its commands left the queue, on the monotonic clock.
     dequeued: Duration,
-    /// Those commands, until they are admitted.
+    /// The commands from the queue, until they are admitted.
     arrived: Option<Vec<Queued>>,
     is_log_trimmed: bool,
     /// The next frame takes the expiries that are due.
     takes_expiries: bool,
     /// This expiry gets a frame for its next stage, after the others.
     pending_stage: Option<Due>,
+    /// The round may still add a frame that only records the time.
     may_log_time: bool,
-    /// Since when the next frame has had a place in the window.
+    /// When the window first had a slot for the next frame.
     frame_begun: Option<Duration>,
     top_up: TopUp,
 }
 
-/// If a round's first frame has to wait for all frames in flight, it also takes the commands that arrive meanwhile.
-/// Otherwise those would wait for one more round trip.
+/// The state of a round's *top-up*. If the round's first frame has to wait for all frames in flight, it also takes the
+/// commands that arrive meanwhile. Otherwise those would wait for one more round trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum TopUp {
     #[default]
@@ -142,7 +162,7 @@ enum TopUp {
     Over,
 }
 
-/// The committer's memory between two steps.
+/// The committer's state between two actions.
 #[derive(Debug)]
 pub(crate) struct Planner {
     batch_bytes: usize,
@@ -154,11 +174,11 @@ pub(crate) struct Planner {
     staged: StagedExpiries,
     own_deletions: Option<DeletionWait>,
     peer_deletions: Option<DeletionWait>,
-    /// How the next frame has waited for memory so far.
+    /// The last wait for memory of the next frame, if it has waited.
     memory_wait: Option<Awaited>,
-    /// Base is to reach this position, even if the active part is small.
+    /// A requested flush: the database file must reach this position, even if the active memtable is small.
     flush_asked: Option<Position>,
-    /// The last try at an expiry has failed, so the next round may wait.
+    /// The last attempt to log an expiry has failed, so the next attempt waits for `RETRY`.
     expiry_failed: bool,
     lacks_space: bool,
     time_logged: Duration,
@@ -183,7 +203,7 @@ impl Planner {
         }
     }
 
-    /// Chooses the next step. Errors, final: those of the store.
+    /// Chooses the next action. Errors: those of the store, which end the keyspace.
     pub(crate) fn next(&mut self, store: &impl Store) -> Result<Action, Error> {
         let state = store.status();
         let mut action = self.choose(store, &state)?;
@@ -203,7 +223,7 @@ impl Planner {
         Ok(action)
     }
 
-    /// The rules, in the order of their priority.
+    /// Returns the first action that is due. The order of the checks is their priority.
     fn choose(&mut self, store: &impl Store, state: &StoreState) -> Result<Action, Error> {
         if state.end == Some(QueueEnd::Abrupt) {
             return Ok(Action::Stop(QueueEnd::Abrupt));
@@ -240,17 +260,18 @@ impl Planner {
         self.round = Round { dequeued: now, arrived, takes_expiries: true, may_log_time: true, ..Round::default() };
     }
 
-    /// Takes renewals while deletions wait. They need no admission.
+    /// Accepts lease renewals while deletions wait for space. Renewals need no admission.
     pub(crate) fn take_renewals(&mut self, renewals: Vec<Queued>) {
         self.ready.extend(renewals);
     }
 
-    /// Of two requests the higher counts.
+    /// Requests a flush up to a position. Of two pending requests, the higher one counts.
     pub(crate) fn ask_for_flush(&mut self, upto: Option<Position>) {
         self.flush_asked = self.flush_asked.max(upto);
     }
 
-    /// Notes that `apply` has seen a frame of any writer. Returns it if its callers are to get their replies now.
+    /// Call this after `apply` has handled a frame of any writer. Returns the frame if it is one of this process and
+    /// has taken effect: its callers then get their replies.
     pub(crate) fn on_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
         let frame = self.window.on_applied(header, has_effect, now)?;
         self.expiry_failed = false;
@@ -258,7 +279,7 @@ impl Planner {
         Some(frame)
     }
 
-    /// Returns the frame that a single node's log has refused.
+    /// Call this after a single node's log has refused the frame in flight. Returns that frame.
     pub(crate) fn on_refused(&mut self) -> OwnFrame {
         self.expiry_failed = true;
         self.round.takes_expiries = false;
@@ -300,7 +321,8 @@ impl Planner {
         Ok(self.window.next_proposal(&store.applied().applied, peers.way, state.now).map(Action::Propose))
     }
 
-    /// A running flush comes first, and may fulfil the request.
+    /// Starts a flush if the active memtable is full or a flush was requested. A running flush must end first, and may
+    /// fulfil the request.
     fn plan_flush(&mut self, applied: Position, state: &StoreState) -> Option<Action> {
         if state.frozen.is_some() {
             return None;
@@ -317,14 +339,16 @@ impl Planner {
         None
     }
 
-    /// A committed frame cannot be refused: without room, the member lags.
+    /// Applies the next committed frame once there is memory for it. A committed frame cannot be refused, so a member
+    /// without space lags behind.
     fn plan_following(
         &mut self,
         store: &impl Store,
         state: &StoreState,
         peers: PeerState,
     ) -> Result<Option<Action>, Error> {
-        // The frames of others would fill the memory that the member's own deletions wait for.
+        // While its own deletions wait for memory, the member applies no frames of others, which would fill that
+        // memory.
         if !peers.has_committed_frame || (self.own_deletions.is_some() && self.window.is_empty()) {
             return Ok(None);
         }
@@ -367,7 +391,8 @@ impl Planner {
         Some(Action::Wait(Wait { awaited, timeout: Some(timeout) }))
     }
 
-    /// Gives the callers' commands of void frames new ones, in their order. The store repeats its own commands itself.
+    /// Returns the clients' commands of void frames to `ready`, in their order. The store's own commands are dropped,
+    /// because the store issues them again.
     fn recover_void_frames(&mut self, store: &impl Store) {
         for mut frame in self.window.take_void(store.applied()).into_iter().rev() {
             self.round.dequeued = frame.dequeued;
@@ -377,6 +402,7 @@ impl Planner {
         }
     }
 
+    /// Stage 2: moves the round's commands to `ready`, and parks or refuses those that lack space.
     fn admit(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Action>, Error> {
         let Some(arrived) = self.round.arrived.take() else { return Ok(None) };
         let unapplied = || self.window.commands().chain(&self.ready);
@@ -388,7 +414,7 @@ impl Planner {
             let admitted = self.parking.admit(store, state, arrived, unapplied(), ahead)?;
             self.ready.extend(admitted);
         } else {
-            // A log that is larger than it need be would lower the limit.
+            // Trim first: the WAL's unneeded segments count against the space for data.
             self.round.is_log_trimmed = true;
             self.round.arrived = Some(arrived);
             return Ok(Some(Action::Trim));
@@ -396,7 +422,7 @@ impl Planner {
         Ok(None)
     }
 
-    /// Works towards the round's next frame; `None` if the round has none left.
+    /// Stage 3: returns the round's next frame, or the wait that must precede it. `None` if the round has no work left.
     fn plan_frames(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Action>, Error> {
         loop {
             let mut intake = Intake::All;
@@ -454,7 +480,8 @@ impl Planner {
         None
     }
 
-    /// Expiries are planned on the effects of all earlier frames.
+    /// The wait for a slot in the window, if the next frame needs one. A frame with expiries waits for an empty window,
+    /// because expiries are planned from the effects of all earlier frames.
     fn await_window(&self, state: &StoreState, has_expiries: bool) -> Option<Action> {
         if self.window.is_empty() {
             return None;
@@ -468,6 +495,7 @@ impl Planner {
         Some(Action::Wait(Wait { awaited: Awaited::Window, timeout }))
     }
 
+    /// Adds the command for the next stage of an expiry that is too large for one frame.
     fn add_stage(&mut self, store: &impl Store, state: &StoreState) -> Result<(), Error> {
         let Some(expiry) = self.round.pending_stage.take() else { return Ok(()) };
         match self.staged.next_command(store, state, expiry)? {
@@ -477,7 +505,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Logs the time on a single node if there are leases, and no frame has done so lately. True if it does.
+    /// Adds a command that only records the time, and returns true if it did. A single node needs one if it has leases
+    /// and has logged nothing lately, or if its log must be repaired.
     fn add_time_tick(&mut self, state: &StoreState) -> Result<bool, Error> {
         let is_due = state.is_log_suspect || self.next_time_tick(state).is_some_and(|at| state.now >= at);
         if !is_due || !std::mem::take(&mut self.round.may_log_time) {
@@ -489,8 +518,10 @@ impl Planner {
         Ok(true)
     }
 
-    /// A restart treats the last frame's time as the end of the previous process. So a crash extends a lease by at most
-    /// 12.5 % of the time to the next expiry, or one second.
+    /// When a single node with leases must log the time next.
+    ///
+    /// A restart takes the last frame's time for the end of the previous process. With this interval, a crash extends a
+    /// lease by at most 12.5 % of the time to the next expiry, or by one second.
     fn next_time_tick(&self, state: &StoreState) -> Option<Duration> {
         if state.peers.is_some() {
             return None;
@@ -498,7 +529,8 @@ impl Planner {
         Some(self.time_logged + (state.next_expiry?.saturating_sub(self.time_logged) / 8).max(TIME_TICK_MIN))
     }
 
-    /// Removes the commands that must not begin any more, and all work for which no memory will come.
+    /// Removes the commands whose callers have given up. If memory is full and no flush can free it, also refuses all
+    /// work that needs memory.
     fn drop_unfit(&mut self, store: &impl Store, state: &StoreState, due: &mut Vec<Due>) {
         if state.peers.is_some() && self.is_late(state.now) {
             self.ready.retain(|queued| !queued.is_abandoned());
@@ -549,7 +581,8 @@ impl Planner {
 
         let mut frame = draft.frame;
         if let Err(error) = added {
-            // None of them has begun, and their callers may know that.
+            // No command of the draft was logged. Back in `ready`, they are answered with `Stopped`, not with an
+            // unknown outcome.
             frame.give_back(&mut self.ready);
             return Err(error);
         }
@@ -558,7 +591,7 @@ impl Planner {
             return Ok(None);
         }
 
-        // Expiries that leave no room for the first command must not do so again.
+        // If the expiries left no capacity for a command, the next frame takes none, so that commands cannot starve.
         if intake == Intake::All {
             let has_made_progress = self.ready.len() < ready_before;
             let needs_another_frame = !self.ready.is_empty();
@@ -571,7 +604,8 @@ impl Planner {
         Ok(Some(frame))
     }
 
-    /// Takes a frame apart whose deletions lack space. They wait for a flush, or are refused if that is in vain.
+    /// Dissolves a draft whose deletions lack space. They wait for a flush, or are refused if the flush lacks space
+    /// too.
     fn put_off_deletions(&mut self, store: &impl Store, state: &StoreState, mut frame: OwnFrame, bytes: usize) {
         if state.is_flush_stuck() {
             self.retry_expiries_later(store, &frame.expiries);
@@ -585,13 +619,13 @@ impl Planner {
         frame.give_back(&mut self.ready);
     }
 
-    /// Waits for the next round, or stops.
+    /// Stage 4: waits for the next round, or stops.
     fn end_round(&self, state: &StoreState) -> Action {
         let is_drained = !state.has_queued && self.parking.is_empty();
         if state.end.is_some() && is_drained && self.window.is_empty() {
             return Action::Stop(QueueEnd::Orderly);
         }
-        // Commands stay in the queue until the window has a place, so that the next frame takes them all.
+        // Commands stay in the queue until the window has a slot, so that the next frame takes them all.
         if let Some(wait) = self.await_window(state, false) {
             return wait;
         }
@@ -614,7 +648,7 @@ impl Planner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Intake {
     All,
-    /// They pass the deletions that wait.
+    /// Only lease renewals, which pass the deletions that wait for space.
     Renewals,
 }
 
@@ -624,7 +658,8 @@ impl Wait {
     }
 }
 
-/// The outcome of a frame in flight is unknown. All other commands have not begun.
+/// Answers all commands that are in no frame with `Stopped`. The callers of a frame in flight get no reply, because its
+/// outcome is unknown.
 impl Drop for Planner {
     fn drop(&mut self) {
         let arrived = self.round.arrived.take().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! A put that lacks space is parked while a step may still free some, and other commands pass it.
+//! A put that lacks space is parked while a remedy may still free some, and other commands pass it.
 //!
 //! A command never passes a parked one that concerns the same key or lease. It is parked too, so a caller who queues a
-//! put and then a deletion of its key finds the key deleted. The maintenance thread pokes the committer after each look
-//! at the free space.
+//! put and then a deletion of its key finds the key deleted. The maintenance thread pokes the committer after each
+//! check of the free space.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::engine::sequencer::LATE;
 use crate::engine::space::{self, Admission, CompactorPasses};
 use crate::recent::cost;
 
-/// Smaller puts pass a parked put for this long. Then they wait behind it, so that they cannot use up its room for ever.
+/// Smaller puts pass a parked put for this long. Then they wait behind it, so that they cannot use up its space for
+/// ever.
 const PASSING_MAX: Duration = Duration::from_secs(5);
 
 /// The commands that wait for space.
@@ -92,7 +93,7 @@ impl Parking {
             && (!commands.iter().any(deletes_range) || store.admit_deletion() == Admission::Fits)
     }
 
-    /// Parks or refuses the commands that lack room, and releases parked ones. Returns the admitted commands.
+    /// Parks or refuses the commands that lack space, and releases parked ones. Returns the admitted commands.
     /// `unapplied` were admitted before, and take `ahead` page bytes.
     pub(super) fn admit<'a>(
         &mut self,

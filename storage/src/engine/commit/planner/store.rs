@@ -29,7 +29,7 @@ pub(crate) trait Store {
     /// Decides whether `bytes` of pages may be added, behind admitted commands of `ahead` bytes.
     fn admit_put(&self, bytes: u64, ahead: u64) -> Admission;
     fn admit_deletion(&self) -> Admission;
-    /// Notes that a command is refused for lack of space. With a shortage, all further puts are refused too.
+    /// Records that a command is refused for lack of space. With a shortage, all further puts are refused too.
     fn record_full(&self, refused_bytes: u64, shortage: Option<Shortage>) -> Result<(), Error>;
     fn ask_for_space(&self, request: SpaceRequest);
 

@@ -26,7 +26,7 @@ use crate::recent::rows::Applied;
 
 /// A frame that has not come back is proposed again after this time, and as long again per `SLOW_LINK_BYTES`.
 const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
-/// The bytes that a link of 4 Mbit/s carries to the leader and back in a second. Copies would clog such a link.
+/// The bytes that a link of 4 Mbit/s transfers to the leader and back in a second. Copies would clog such a link.
 const SLOW_LINK_BYTES: usize = 256 << 10;
 const PROPOSE_AGAIN_MAX: Duration = Duration::from_secs(30);
 
@@ -141,7 +141,7 @@ impl Window {
 
     /// Adds a member's frame, which has the `next_header`.
     pub(crate) fn add_proposal(&mut self, frame: OwnFrame, buffer: FrameBuffer) {
-        assert!(self.fence.is_none() && self.slots.len() < FRAMES_MAX, "a frame needs a place in the window");
+        assert!(self.fence.is_none() && self.slots.len() < FRAMES_MAX, "a frame needs a slot in the window");
         let bytes = self.stamp(buffer);
         self.slots.push_back(Slot { frame, bytes, sent: None });
     }
@@ -210,7 +210,7 @@ impl Window {
         Some(Proposal { frames, replaces_earlier: repeats_all || repeats_oldest })
     }
 
-    /// Notes that `apply` has seen a frame of any writer. Returns the oldest frame, if that has taken effect.
+    /// Records that `apply` has seen a frame of any writer. Returns the oldest frame, if that has taken effect.
     pub(super) fn on_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
         let writer = self.writer;
         if (header.member, header.generation, header.writer) != (writer.member, writer.generation, writer.id) {

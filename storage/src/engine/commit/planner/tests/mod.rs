@@ -59,7 +59,7 @@ struct TestStore {
     committed_frame_fits: bool,
     /// The disk fails the reads for the command of this name.
     unreadable: Option<&'static str>,
-    /// The steps and refusals, as text; `None` in the simulation.
+    /// The actions and refusals, as text; `None` in the simulation.
     trace: RefCell<Option<Vec<String>>>,
 }
 
@@ -130,7 +130,7 @@ impl Store for TestStore {
     }
 }
 
-/// Carries out the planner's steps, as the committer does.
+/// Executes the planner's actions, as the committer does.
 struct Bench {
     planner: Planner,
     store: TestStore,
@@ -200,7 +200,7 @@ impl Bench {
         outcome
     }
 
-    /// Ends the last wait, and goes on to the next that would sleep. Returns the steps.
+    /// Ends the last wait, and goes on to the next that would sleep. Returns the actions.
     fn run(&mut self) -> String {
         loop {
             let now = self.store.status.now;

@@ -1,4 +1,4 @@
-//! Each rule of the planner as rows of commands and steps. `[a b]` is a frame.
+//! Each rule of the planner as rows of commands and actions. `[a b]` is a frame.
 
 use super::*;
 use crate::api::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
