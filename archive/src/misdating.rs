@@ -62,7 +62,7 @@ impl Catalog {
             let next = self.line(self.ownership.continuation(timeline.id, timeline.newest()?.revision)?)?;
             let corrected_ms = next.fulls().next()?.name.end.time_ms;
             let misdating =
-                timeline.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::CLOCK_STEP_MS_MIN / 2)?;
+                timeline.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::STEP_MS_MIN / 2)?;
             Some(Misdating { corrected_ms: Some(corrected_ms), ..misdating })
         };
         corrected().or_else(|| timeline.misdating(now_ms))
@@ -71,18 +71,18 @@ impl Catalog {
     /// True if a timeline is ahead of its writer's clock, and that clock is right. The second condition matters: a new
     /// timeline that is dated too early could have its parent pruned.
     #[doc(hidden)]
-    pub fn needs_new_timeline(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
-        let does_bucket_agree = self.written_ms <= now_ms + Misdating::CLOCK_STEP_MS_MIN / 2;
+    pub fn needs_new_line(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
+        let does_bucket_agree = self.written_ms <= now_ms + Misdating::STEP_MS_MIN / 2;
         // A directory has the clock of the writer.
         let has_jump = bucket.is_directory() && timeline.before_jump(now_ms).is_some();
-        timeline.misdating_beyond(now_ms, Misdating::CLOCK_STEP_MS_MIN).is_some() && (does_bucket_agree || has_jump)
+        timeline.misdating_beyond(now_ms, Misdating::STEP_MS_MIN).is_some() && (does_bucket_agree || has_jump)
     }
 }
 
 impl Misdating {
     /// A smaller backward step of the clock begins no new timeline.
     #[doc(hidden)]
-    pub const CLOCK_STEP_MS_MIN: u64 = 60_000;
+    pub const STEP_MS_MIN: u64 = 60_000;
 
     /// True if a later timeline has this moment with its right time.
     #[doc(hidden)]

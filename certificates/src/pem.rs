@@ -9,14 +9,14 @@ use crate::certificate::CertificateSummary;
 pub struct PemBlocks<'a> {
     /// Each label with its decoded content.
     blocks: Vec<(&'a [u8], Vec<u8>)>,
-    is_damaged: bool,
+    is_corrupt: bool,
 }
 
 impl<'a> PemBlocks<'a> {
     /// Leaves out text between blocks, and blocks that are corrupt or encrypted.
     pub fn parse(text: &'a [u8]) -> PemBlocks<'a> {
         let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
-        let mut found = PemBlocks { blocks: Vec::new(), is_damaged: false };
+        let mut found = PemBlocks { blocks: Vec::new(), is_corrupt: false };
 
         for section in lines.chunk_by(|_, next| !next.starts_with(b"-----BEGIN ")) {
             let [first, rest @ ..] = section else { continue };
@@ -28,20 +28,20 @@ impl<'a> PemBlocks<'a> {
 
             match label.strip_suffix(b"-----").and_then(|label| Some((label, content(label, rest)?))) {
                 Some(block) => found.blocks.push(block),
-                None => found.is_damaged = true,
+                None => found.is_corrupt = true,
             }
         }
         found
     }
 
     /// True if a block is cut off, or is not in base64.
-    pub fn is_damaged(&self) -> bool {
-        self.is_damaged
+    pub fn is_corrupt(&self) -> bool {
+        self.is_corrupt
     }
 
     /// True if one of the `former` certificates is missing, and a corrupt block may be the reason.
     pub fn may_have_lost(&self, former: &[CertificateDer<'_>]) -> bool {
-        self.is_damaged && !former.iter().all(|old| self.blocks.iter().any(|(_, bytes)| **bytes == **old))
+        self.is_corrupt && !former.iter().all(|old| self.blocks.iter().any(|(_, bytes)| **bytes == **old))
     }
 
     /// The blocks that are certificates, or claim to be.

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use etcd_client::{Client, GetOptions, WatchOptions};
-use kit::pki::Authority;
+use kit::pki::TestCa;
 use sternpost::fs::sim::{CrashStyle, Fault, FaultKind, Op};
 use sternpost::fs::{FileSystem, OpenMode};
 use sternpost::testing::Server;
@@ -209,7 +209,7 @@ async fn a_wrong_flag_is_named() {
 
 #[tokio::test]
 async fn it_serves_https_with_the_given_certificate() {
-    let ca = Authority::new("test");
+    let ca = TestCa::new("test");
     let pair = ca.server();
     let files = tempfile::tempdir().unwrap();
     let mut builder = Server::builder().https().simulated_disk();

@@ -40,10 +40,10 @@
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
-pub mod adoption_note;
+pub mod adoption_marker;
 pub mod etcd_member_row;
+pub mod marker_file;
 mod member_ids;
-pub mod notes;
 pub mod protocol;
 mod running;
 pub mod settings;
@@ -52,7 +52,7 @@ pub mod start_error;
 pub mod stored_row;
 pub mod transport;
 
-pub use notes::DirectoryNote;
+pub use marker_file::MarkerFile;
 pub use protocol::{KeysHash, Login, MemberCondition};
 pub use running::gate::MemberGate;
 pub use running::growth::{Growth, Inheritance};
@@ -60,7 +60,7 @@ pub use running::node::Node;
 pub use running::roll_call::{Attendee, Presence};
 pub use running::single::SingleNode;
 pub use running::traffic_reports::{NoReport, TrafficReport};
-pub use settings::{MemberSettings, NodeFlags, PeerTrust, Seat};
+pub use settings::{MemberEntry, MemberSettings, NodeFlags, PeerTrust};
 pub use start::opening::Opening;
 pub use start::progress::{StartProgress, StartReport, StartStage};
 pub use start::rejoin::Resize;

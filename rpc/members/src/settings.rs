@@ -48,7 +48,7 @@ pub struct MemberSettings {
     /// `--rejoin`: an empty or unusable directory asks the others for a member entry.
     pub rejoins: bool,
     /// The member entry, once the start has found one.
-    pub seat: Option<Seat>,
+    pub member_entry: Option<MemberEntry>,
     pub force_new_cluster: bool,
     /// Why no empty cluster may be bootstrapped, once the start has found a reason.
     pub bootstrap_refusal: Option<String>,
@@ -145,13 +145,13 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
 
 /// The member entry that a new directory takes: one id in one cluster's table of members.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct MemberEntry {
     pub cluster: u64,
     pub id: MemberId,
     pub table: MemberTable,
 }
 
-impl Seat {
+impl MemberEntry {
     /// A table that has never changed is that of the initial members, whose log begins empty.
     pub(crate) fn is_in_new_cluster(&self) -> bool {
         self.table.edition == 0

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use storage::Error;
 use storage::data_dir::Entry;
 
-use super::notes::DirectoryNote;
+use super::marker_file::MarkerFile;
 
 /// etcd's default, which nobody has chosen.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
@@ -34,14 +34,14 @@ impl StoredRow {
     /// `None` without the file. Errors: `Io`, also if the file is corrupt, which harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
         let corrupt = |error| Error::Io {
-            doing: format!("read {}", DirectoryNote(Entry::OwnMember).path(dir).display()),
+            doing: format!("read {}", MarkerFile(Entry::OwnMember).path(dir).display()),
             reason: format!("{error}; remove that file to take the peer URLs from the flags"),
         };
-        DirectoryNote(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(corrupt)).transpose()
+        MarkerFile(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(corrupt)).transpose()
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {
-        DirectoryNote(Entry::OwnMember).write(dir, &serde_json::to_string(self).expect("it has only strings"))
+        MarkerFile(Entry::OwnMember).write(dir, &serde_json::to_string(self).expect("it has only strings"))
     }
 
     /// Writes nothing for the default URL, so that a later flag replaces it.

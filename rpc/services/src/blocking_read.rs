@@ -120,7 +120,7 @@ impl ReadPermit for BlockingReadPermit {
     /// A read may take no more once its caller is gone, or its memory is refused.
     fn go_on(&self, bytes: usize) -> Result<(), Error> {
         let has_memory = || {
-            if bytes == 0 || self.is_reserved { !self.memory.must_give_back() } else { self.memory.take(bytes).is_ok() }
+            if bytes == 0 || self.is_reserved { !self.memory.must_release() } else { self.memory.take(bytes).is_ok() }
         };
         if self.awaited.strong_count() > 0 && has_memory() {
             return Ok(());

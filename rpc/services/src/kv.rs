@@ -108,7 +108,7 @@ impl KvService {
     /// Waits until the sweep has reached a compacted revision. On a full disk it returns early, and the revision is
     /// compacted all the same.
     async fn wait_swept(&self, revision: Revision) -> Result<(), Status> {
-        self.context.config.state.backup.give_way(revision).await;
+        self.context.config.state.backup.release_below(revision).await;
 
         let permit = Arc::clone(&self.sweep_waits).acquire_owned().await.map_err(|_| status::stopped())?;
         let wait = self.context.read_blocking(move |context, _| {

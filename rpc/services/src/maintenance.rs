@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use futures_util::Stream;
 use rpc_state::metrics::data_limit;
-use rpc_upkeep::rewrite;
+use rpc_upkeep::defragment;
 use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
@@ -84,7 +84,12 @@ impl MaintenanceService {
             return Ok(pb::AlarmResponse { header: self.context.header_now(), alarms: Vec::new() });
         };
         let (revision, touched) = call.write(|keyspace| keyspace.set_alarm(alarm, raised)).await?;
-        self.context.config.state.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
+        self.context
+            .config
+            .state
+            .metrics
+            .state_log
+            .log_changes(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
     }
@@ -152,9 +157,9 @@ impl Maintenance for MaintenanceService {
 
     async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Answered<pb::DefragmentResponse> {
         let (call, _) = self.context.begin(request).await?;
-        self.context.config.state.backup.give_way(self.context.keyspace.status().compacted).await;
+        self.context.config.state.backup.release_below(self.context.keyspace.status().compacted).await;
         let defragmented =
-            rewrite::rewrite(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
+            defragment::defragment(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
         defragmented.map_err(|error| call.write_failure(&error))?;
         // Like etcd's, this answer has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))

@@ -7,7 +7,7 @@ use rpc_net::memory::Memory;
 use rpc_net::meters::CallTiming;
 use storage::Keyspace;
 
-use crate::backup::BackupDesk;
+use crate::backup::SharedBackupState;
 use crate::errors::RequestErrors;
 use crate::metrics::Metrics;
 use crate::traffic::Traffic;
@@ -16,7 +16,7 @@ use crate::traffic::Traffic;
 #[derive(Debug)]
 pub struct ServerState {
     /// The backup in a bucket.
-    pub backup: BackupDesk,
+    pub backup: SharedBackupState,
     /// The memory budgets of requests.
     pub memory: Memory,
     /// Requests and watches by key and client, for `top`.
@@ -30,7 +30,7 @@ impl ServerState {
     pub fn new(memory: Memory, timing: CallTiming) -> ServerState {
         let metrics = Arc::new(Metrics::new(timing));
         ServerState {
-            backup: BackupDesk::default(),
+            backup: SharedBackupState::default(),
             memory,
             traffic: Traffic::default(),
             errors: RequestErrors::default(),

@@ -9,7 +9,7 @@ use storage::{Error, Keyspace};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
-use crate::rewrite;
+use crate::defragment;
 
 /// The thread makes at most a few reports a second. More than these would only wait for a runtime that has stopped.
 const REPORTS_MAX: usize = 1024;
@@ -64,13 +64,13 @@ fn record(event: UpkeepEvent, metrics: &Metrics) -> Option<Progress> {
         }
         UpkeepEvent::EarlyCompactionFailed(error) => warn!(%error, "an early compaction has failed"),
         UpkeepEvent::Defragmenting(Proposal::RewriteAtWork, bytes) => {
-            rewrite::record_begun(metrics, "garbage outweighs data", bytes);
+            defragment::record_begun(metrics, "garbage outweighs data", bytes);
         }
-        UpkeepEvent::Defragmenting(_, bytes) => rewrite::record_begun(metrics, "little else to do", bytes),
-        UpkeepEvent::Defragmented(result, took) => rewrite::record_ended(metrics, &result, took),
+        UpkeepEvent::Defragmenting(_, bytes) => defragment::record_begun(metrics, "little else to do", bytes),
+        UpkeepEvent::Defragmented(result, took) => defragment::record_ended(metrics, &result, took),
         UpkeepEvent::DefragmentedEarly(shrunk, took) => {
-            rewrite::record_begun(metrics, "a later copy might lack disk space", shrunk.bytes_before);
-            rewrite::record_ended(metrics, &Ok(shrunk), took);
+            defragment::record_begun(metrics, "a later copy might lack disk space", shrunk.bytes_before);
+            defragment::record_ended(metrics, &Ok(shrunk), took);
         }
     }
     None

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use rpc_state::state::ServerState;
 use rpc_wire::advice::AFTER_CORRUPTION_WHILE_RUNNING;
 use storage::Keyspace;
@@ -38,6 +38,6 @@ pub async fn run(keyspace: Keyspace, state: Arc<ServerState>, mut stop: watch::R
         if is_stopped {
             return;
         }
-        is_stopped = timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
+        is_stopped = timeout(until_aligned_tick(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rpc_members::Node;
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use rpc_state::metrics::Metrics;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ pub async fn run(node: Node, metrics: Arc<Metrics>, mut stop: watch::Receiver<bo
     let mut was_stalled = false;
     let mut was_refused = false;
     let mut was_out_of_service = false;
-    while timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
+    while timeout(until_aligned_tick(INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
         // A member has more reasons to stall, and sets the gauge itself.
         if matches!(node, Node::Single(_)) && node.stall().is_some() != was_out_of_service {
             was_out_of_service = !was_out_of_service;

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use rpc_state::metrics::{FullCause, FullStore, Metrics};
 use storage::upkeep::{EarlyCompaction, RefusedPuts};
 use storage::{AlarmKind, Error, Key, KeyRange, Keyspace, Revision, SpaceUse};
@@ -43,7 +43,7 @@ async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) 
     let mut answered = 0;
     let mut fullness = Fullness::default();
     loop {
-        drop(timeout(until_beat(INTERVAL), questions.changed()).await);
+        drop(timeout(until_aligned_tick(INTERVAL), questions.changed()).await);
         let question = *questions.borrow_and_update();
         fullness.check(keyspace, early, metrics, question > answered).await;
         answered = question;

@@ -7,7 +7,7 @@
 //! | module | task |
 //! |---|---|
 //! | `compactor` | starts the keyspace's automatic compaction and defragmentation, and logs and counts their events |
-//! | `rewrite` | runs a defragmentation that a client has asked for; logs and counts every defragmentation |
+//! | `defragment` | runs a defragmentation that a client has asked for; logs and counts every defragmentation |
 //! | `scrub` | drives the scrub, which slowly reads all stored data to find corruption |
 //! | `backup` | writes the continuous backup, with the crate `archive` |
 //! | `full_store` | finds the cause of a full store; `largest_prefix` names the keys that fill it |
@@ -22,11 +22,11 @@
 pub mod backup;
 pub mod compactor;
 pub mod corruption;
+pub mod defragment;
 pub mod disk_stall;
 pub mod full_store;
 mod kept_history;
 mod largest_prefix;
 pub mod read_ahead;
 pub mod report;
-pub mod rewrite;
 pub mod scrub;

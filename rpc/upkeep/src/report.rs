@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use rpc_state::metrics::Metrics;
 use storage::upkeep::ClockCorrection;
 use storage::{Distribution, Keyspace, SlowWrites};
@@ -35,8 +35,8 @@ pub async fn run(
     let mut before = Distribution::default();
     let mut waited_before = Duration::ZERO;
     for poll in (0..POLLS_PER_SYNC_CHECK).cycle() {
-        let stopped = timeout(until_beat(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
-        metrics.state_log.look(&keyspace, quota_bytes);
+        let stopped = timeout(until_aligned_tick(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
+        metrics.state_log.log_changes(&keyspace, quota_bytes);
         if metrics.space.take_defragmentation() {
             kept_history.record_defragmentation(Instant::now());
         }

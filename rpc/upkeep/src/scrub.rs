@@ -44,13 +44,13 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
         for error in &step.damage {
             warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_CORRUPTION_WHILE_RUNNING}");
         }
-        metrics.chores.scrub_step(&step);
+        metrics.maintenance.scrub_step(&step);
         rows += step.rows;
         frames += step.frames;
         bytes_read += step.bytes_read;
         corrupt += step.damage.len();
         if step.done {
-            metrics.chores.scrubbed(begun.elapsed());
+            metrics.maintenance.scrubbed(begun.elapsed());
             let seconds = begun.elapsed().as_secs_f64();
             info!(rows, frames, bytes_read, damaged = corrupt, seconds, "scrubbed");
             return Ok(true);

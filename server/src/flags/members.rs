@@ -108,7 +108,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         token: text(matches, "initial-cluster-token").to_owned(),
         joins: text(matches, "initial-cluster-state") == "existing",
         rejoins: is_given(matches, "rejoin") && matches.get_one("replicated") != Some(&false),
-        seat: None,
+        member_entry: None,
         listen: listen.unwrap_or_default(),
         limits: Limits {
             connections_max: CONNECTIONS_MAX,

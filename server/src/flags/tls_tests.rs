@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kit::pki::Authority;
+use kit::pki::TestCa;
 
 use super::Stop;
 use super::tests::{accepted, read};
@@ -106,7 +106,7 @@ const REFUSALS: &[(&str, &str)] = &[
 
 /// Files that are right, and files that are not.
 fn write_files(dir: &Path) {
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     let pair = ca.server();
     let noise = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n\
                  -----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";

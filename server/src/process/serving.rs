@@ -8,7 +8,7 @@ use std::time::Duration;
 use cluster::Departure;
 use compaction::Progress;
 use rpc_members::{Node, RestartOrder};
-use rpc_net::edge::{self, Doors, Grpc, ServingEnds, Tls};
+use rpc_net::edge::{self, Grpc, ServerRoutes, ServingEnds, Tls};
 use rpc_net::threads::on_own_thread;
 use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
@@ -74,7 +74,7 @@ impl WiredNode {
         let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
         let keyspace = node.keyspace();
         let quota_bytes = wiring::quota_bytes(settings);
-        state.metrics.state_log.look(keyspace, quota_bytes);
+        state.metrics.state_log.log_changes(keyspace, quota_bytes);
         let kept_for = settings.history.as_ref().map(|policy| policy.retention).unwrap_or_default();
         tokio::spawn(report::run(
             keyspace.clone(),
@@ -100,7 +100,7 @@ impl WiredNode {
             settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.store_dir(), state));
         let ui =
             tools_web_ui::start(grpc.clone(), node.clone(), Arc::clone(state), settings.ui.clone(), stop.subscribe());
-        let routes = Doors::new(
+        let routes = ServerRoutes::new(
             grpc,
             http_endpoints::routes(Arc::clone(&view)),
             http_endpoints::probes(view),
@@ -173,7 +173,7 @@ impl ServingNode {
             self.connections.abort();
         }
         if let Some(backup) = &self.backup {
-            end += RunningBackup::LAST_PIECE;
+            end += RunningBackup::LAST_UPLOAD_TIMEOUT;
             backup.finish().await;
         }
         match timeout_at(end, self.close_keyspace()).await {

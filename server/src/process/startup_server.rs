@@ -18,8 +18,8 @@ use futures_util::future::BoxFuture;
 use http::Request;
 use rpc_members::{StartProgress, StartStage};
 use rpc_net::edge::{
-    self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, Serves, ServingEnds,
-    SharedListener,
+    self, Admission, ConnectionBudgets, Grpc, Http2Ban, Listener, LoginCheck, Logins, ServerRoutes, Serves,
+    ServingEnds, SharedListener,
 };
 use rpc_services::http_endpoints::{self, ServerView};
 use rpc_state::metrics::Checks;
@@ -160,7 +160,7 @@ impl StartupServer {
 }
 
 impl StartupHandler {
-    fn routes(self: Arc<Self>, settings: &Settings) -> Doors {
+    fn routes(self: Arc<Self>, settings: &Settings) -> ServerRoutes {
         let handler = Arc::clone(&self);
         let grpc = Grpc {
             routes: Router::new().fallback(move |request| Arc::clone(&handler).route(request)),
@@ -172,8 +172,13 @@ impl StartupHandler {
             memory: Arc::clone(&self.state.memory.requests),
         };
         let progress = self.progress.clone();
-        Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
-            .with_http2_ban(Http2Ban::during(move || progress.migrates_with_others()))
+        ServerRoutes::new(
+            grpc,
+            http_endpoints::routes(self.clone()),
+            http_endpoints::probes(self),
+            settings.web.clone(),
+        )
+        .with_http2_ban(Http2Ban::during(move || progress.migrates_with_others()))
     }
 
     /// The services that may answer a call now.
@@ -203,7 +208,7 @@ impl Admission for StartupHandler {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.prepare(request);
         }
-        if self.progress.report().has_colleagues {
+        if self.progress.report().has_peers {
             return None;
         }
         // A server that is alone is up to date when it is ready, so the call needs no further preparation.

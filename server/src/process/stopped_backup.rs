@@ -1,6 +1,6 @@
 //! Notices a store that had a continuous backup, and starts without one.
 
-use rpc_state::backup::note::{self, LineNote};
+use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use rpc_state::state::ServerState;
 use tracing::warn;
 
@@ -11,11 +11,11 @@ pub(super) fn report(settings: &Settings, state: &ServerState) {
     if settings.backup.is_some() || settings.wants_no_backup {
         return;
     }
-    let line = match note::read(&settings.store_dir()) {
-        Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) => line.id,
-        Some(LineNote::Left(line)) => line,
+    let line = match timeline_file::read(&settings.store_dir()) {
+        Some(TimelineRecord::Writes { line, .. } | TimelineRecord::Copied(line)) => line.id,
+        Some(TimelineRecord::Left(line)) => line,
         // A restored store that has written no backup may be a drill.
-        Some(LineNote::Restored(_)) | None => return,
+        Some(TimelineRecord::Restored(_)) | None => return,
     };
 
     warn!(%line, "this store had a continuous backup, and now has none; give --backup-to again, or confirm with --no-backup");

@@ -13,13 +13,13 @@ use crate::api::request::{RangeEnd, RangeRequest};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::{Outcome, Reply};
 use crate::read::range::RangeReader;
-use crate::read::{FoundVersion, Sources, fetched_in_steps};
+use crate::read::{FoundVersion, Sources, fetch_values};
 
 /// A command's outcome and deferred reads, as sent to its caller.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
-    pub(crate) unread: Option<Box<DeferredReads>>,
+    pub(crate) deferred: Option<Box<DeferredReads>>,
 }
 
 /// The reads that a reply still needs, and the data that they read from.
@@ -92,10 +92,10 @@ impl DeferredReads {
                     *reply = reader.range(&request)?;
                 }
                 (ReplySlot::Put(prev_kv), ReadKind::Before(found)) => {
-                    *prev_kv = fetched_in_steps(&self.sources.base, &found, permit)?.pop();
+                    *prev_kv = fetch_values(&self.sources.base, &found, permit)?.pop();
                 }
                 (ReplySlot::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
-                    *prev_kvs = fetched_in_steps(&self.sources.base, &found, permit)?;
+                    *prev_kvs = fetch_values(&self.sources.base, &found, permit)?;
                 }
                 _ => unreachable!("a deferred read matches the kind of its operation"),
             }

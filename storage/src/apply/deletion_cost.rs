@@ -116,7 +116,7 @@ impl DeletionCounter<'_> {
 
         let mut count = Count { keys: 0, bytes: 0, bytes_max };
         for range in union(deletions) {
-            reader.visit_in_steps(&range, small!(DELETION_STEP, 2), &mut |found| {
+            reader.visit_in_chunks(&range, small!(DELETION_STEP, 2), &mut |found| {
                 let lease_row = if found.numbers().lease == 0 { 0 } else { lease_key_weight(found.key()) };
                 let previous = if has_previous { found.weight() } else { 0 };
                 Ok(count.add(Change::OVERHEAD + found.key().len() + lease_row + previous))

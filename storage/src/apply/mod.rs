@@ -119,7 +119,7 @@ pub(crate) struct Effects {
     /// The changes to leases, in order.
     pub(crate) leases: Vec<LeaseEvent>,
     /// The deferred reads of the outcomes, each with the index of its command, in order.
-    pub(crate) unread: Vec<(usize, Box<DeferredReads>)>,
+    pub(crate) deferred: Vec<(usize, Box<DeferredReads>)>,
     pub(crate) clock: Option<ClockCorrection>,
 }
 
@@ -175,7 +175,7 @@ impl State {
             if outcome.is_ok()
                 && let Some(deferred) = DeferredReads::new(sources, reads)
             {
-                effects.unread.push((index, deferred));
+                effects.deferred.push((index, deferred));
             }
             effects.outcomes.push(outcome);
             if self.applied.revision > revision_before {
@@ -251,7 +251,7 @@ impl State {
     /// Tells the active part that a frame begins: a partial flush may end here, and the frame takes space in the WAL.
     fn begin_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
         let mut active = sources.active.write();
-        active.note_cut(self.applied);
+        active.record_cut(self.applied);
         active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
     }
 

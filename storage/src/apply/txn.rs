@@ -91,7 +91,7 @@ pub(crate) fn read_only(
         check_at(request.at, compacted, reader.current)?;
     }
     for request in reads() {
-        read(&RangeReader { at: place(request.at, reader.at), ..*reader }, request)?;
+        read(&RangeReader { at: resolve_at(request.at, reader.at), ..*reader }, request)?;
     }
     Ok(succeeded)
 }
@@ -110,7 +110,7 @@ pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result
 
 /// The revision pair that a read at `at` sees: the last change of that revision. A revision of 0 or below means
 /// `newest`.
-pub(crate) fn place(at: At, newest: RevisionPair) -> RevisionPair {
+pub(crate) fn resolve_at(at: At, newest: RevisionPair) -> RevisionPair {
     match at {
         At::Revision(revision) if revision > 0 => RevisionPair::last_of(Revision(revision)),
         _ => newest,
@@ -187,7 +187,7 @@ fn holds(
     let mut any = false;
     let mut all = true;
     let needs_value = matches!(compare.target, CompareTarget::Value(_));
-    reader.visit_in_steps(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
+    reader.visit_in_chunks(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
         any = true;
         effort.spend(if needs_value { found.numbers().value_len } else { 0 })?;
         if is_undecidable(reader, &found, compare) {

@@ -20,7 +20,7 @@ use crate::api::request::{DeleteRange, Put, PutLease, PutValue, RangeRequest};
 use crate::api::types::{LeaseId, Revision, RevisionPair};
 use crate::apply::deferred_reads::{DeferredRead, ReadKind};
 use crate::apply::key_arena::KeyArena;
-use crate::apply::txn::place;
+use crate::apply::txn::resolve_at;
 use crate::apply::{Outcome, Reply, State};
 use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources};
@@ -95,7 +95,7 @@ impl<'a> RequestWriter<'a> {
     pub(super) fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, Error> {
         let first_sub = self.next_sub;
         let mut previous = Vec::new();
-        self.reader(RevisionPair::MAX).visit_in_steps(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
+        self.reader(RevisionPair::MAX).visit_in_chunks(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
             self.delete(&found);
             if delete.prev_kv {
                 previous.push(found);
@@ -127,7 +127,7 @@ impl<'a> RequestWriter<'a> {
             0 => RevisionPair::last_of(self.start_revision),
             next_sub => RevisionPair { main: self.start_revision.next(), sub: next_sub - 1 },
         };
-        let at = place(request.at, newest);
+        let at = resolve_at(request.at, newest);
 
         self.defer(ReadKind::Range { request: request.clone(), at, current: self.revision() });
         self.next_op += 1;

@@ -32,8 +32,8 @@ impl Base {
     }
 
     /// Adds to the verdict what a read of a large value has found.
-    pub(crate) fn note_value_damage(&self) {
-        if let Some(corruption) = self.files.take_damage() {
+    pub(crate) fn record_value_corruption(&self) {
+        if let Some(corruption) = self.files.take_corruption() {
             self.verdict().record(Severity::Rows, &corruption);
         }
     }
@@ -98,7 +98,7 @@ impl Base {
 
     /// A `BaseReader`, if corruption during a commit has ended the database. Only the thread that removes value
     /// files may call this.
-    pub(crate) fn snapshot_after_damage(&self) -> Option<Arc<BaseReader>> {
+    pub(crate) fn reader_after_corruption(&self) -> Option<Arc<BaseReader>> {
         if !self.guard.has_failed() {
             return None;
         }

@@ -77,7 +77,7 @@ pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
-pub(crate) use salvage::corrupt_file::Damaged;
+pub(crate) use salvage::corrupt_file::CorruptBase;
 pub(crate) use salvage::hollow_versions::Hollow;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
@@ -320,7 +320,7 @@ impl Base {
     }
 
     /// Refuses further writes and leaks the database: after a panic inside redb, dropping it would panic again.
-    pub(crate) fn keep_for_good(&self) {
+    pub(crate) fn leak_database(&self) {
         self.refuse_changes();
         std::mem::forget(Arc::clone(&self.database));
     }

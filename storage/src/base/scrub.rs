@@ -351,7 +351,7 @@ impl Base {
     pub(crate) fn scrub_step(&self, bytes_max: usize) -> Result<Scrubbed, Error> {
         self.check_writable()?;
         // A finding from before this scrub must not outlive it.
-        self.note_value_damage();
+        self.record_value_corruption();
         let verdict = self.verdict();
         let findings = verdict.findings();
         let mut state = lock(&self.scrub);

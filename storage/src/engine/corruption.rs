@@ -33,7 +33,7 @@ pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
         base.verdict().record(Severity::Unwritable, &error);
     }
 
-    if let Some(reader) = base.snapshot_after_damage() {
+    if let Some(reader) = base.reader_after_corruption() {
         shared.publish_base(|head| {
             // A reader may have met the corruption after the last I/O of a flush, which has then succeeded.
             let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == reader.applied()).is_some();

@@ -33,7 +33,7 @@ impl RevisionPins {
 
     /// Records that the pin's owner has made progress. Returns false if the pin has been ended.
     pub(super) fn renew(&self, pin: &Arc<RevisionPin>, now: Duration) -> bool {
-        pin.note_step(now);
+        pin.record_progress(now);
         self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(pin))
     }
 
@@ -60,7 +60,7 @@ impl RevisionPin {
     }
 
     /// Keeps the pin from counting as stalled.
-    pub(crate) fn note_step(&self, now: Duration) {
+    pub(crate) fn record_progress(&self, now: Duration) {
         *lock(&self.last_step) = now;
     }
 }

@@ -66,7 +66,7 @@ impl Queued {
     }
 
     pub(crate) fn answer(self, outcome: Outcome) {
-        self.settle(Settled { outcome, unread: None });
+        self.settle(Settled { outcome, deferred: None });
     }
 
     pub(crate) fn settle(self, settled: Settled) {

@@ -30,7 +30,7 @@ pub(crate) struct Agreement {
     pub(crate) colleagues: Arc<dyn Colleagues>,
     pub(crate) fingerprints: Mutex<Fingerprints>,
     /// Signalled by a frame whose writer had another history than this member.
-    pub(crate) other_history: Notify,
+    pub(crate) divergence: Notify,
     /// Committed frames wait, because memory and disk are full.
     pub(crate) lacks_space: AtomicBool,
     /// The other members with free space are no quorum.
@@ -46,7 +46,7 @@ impl Sequencer {
         Sequencer::Shared(Arc::new(Agreement {
             colleagues,
             fingerprints: Mutex::default(),
-            other_history: Notify::new(),
+            divergence: Notify::new(),
             lacks_space: AtomicBool::new(false),
             is_volume_needed: AtomicBool::new(false),
         }))
@@ -93,7 +93,7 @@ impl Sequencer {
         let Sequencer::Shared(agreement) = self else { return };
         let mut fingerprints = lock(&agreement.fingerprints);
         if fingerprints.contradict(header) {
-            agreement.other_history.notify_one();
+            agreement.divergence.notify_one();
         }
         fingerprints.record(state, changes);
     }

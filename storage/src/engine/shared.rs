@@ -22,7 +22,7 @@ use crate::api::request::{At, RangeRequest};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
 use crate::apply::time::{ClockCorrection, StoreTime};
-use crate::apply::txn::{check_at, place};
+use crate::apply::txn::{check_at, resolve_at};
 use crate::base::{Base, BaseReader};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
@@ -117,7 +117,7 @@ pub(crate) struct Shared {
     /// Requests to defragment base. Each names the position that base must have reached first.
     pub(crate) defragmentations: Requests<Position, Shrunk>,
     /// The last defragmentation that the store began by itself, and its duration. It stays here until it is reported.
-    pub(crate) unasked_rewrite: Mutex<Option<(Shrunk, Duration)>>,
+    pub(crate) unasked_defragmentation: Mutex<Option<(Shrunk, Duration)>>,
     /// The number of commands that were refused for lack of space.
     pub(crate) refusals: AtomicUsize,
     /// The number of callers that wait for the sweep.
@@ -171,7 +171,7 @@ impl Shared {
             meters,
             slow_writes: SlowWriteTally::default(),
             defragmentations: Requests::default(),
-            unasked_rewrite: Mutex::default(),
+            unasked_defragmentation: Mutex::default(),
             refusals: AtomicUsize::new(0),
             sweep_waiters: AtomicUsize::new(0),
             volume,
@@ -371,7 +371,7 @@ impl Shared {
 
     /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
-        self.base().keep_for_good();
+        self.base().leak_database();
         self.fail(Error::panicked(thread));
     }
 
@@ -450,7 +450,7 @@ impl Published {
     /// Looks up the cached key count, if the request needs one at the current revision. The caller must pass the result
     /// to `Shared::settle`.
     pub(crate) fn ask_count(&mut self, request: &RangeRequest) -> Option<Question> {
-        let newest = place(request.at, RevisionPair::MAX).main >= self.revision;
+        let newest = resolve_at(request.at, RevisionPair::MAX).main >= self.revision;
         if !newest || !request.counts_unread_keys() {
             return None;
         }
@@ -480,12 +480,12 @@ impl Published {
             alarms: Vec::new(),
             alarms_asked_for: Vec::new(),
         };
-        head.take_over(state, member);
+        head.set_applied(state, member);
         head
     }
 
     /// Publishes the revisions, position, digest and alarms of `state`.
-    pub(crate) fn take_over(&mut self, state: &State, member: MemberId) {
+    pub(crate) fn set_applied(&mut self, state: &State, member: MemberId) {
         self.revision = state.applied.revision;
         self.compacted = state.applied.compacted;
         self.position = state.applied.position;
@@ -518,7 +518,7 @@ impl Published {
     }
 
     /// Pins the current revision. Even a flush or sweep that is already running drops no version that it needs.
-    pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionPin> {
+    pub(crate) fn pin(&mut self, now: Duration) -> Arc<RevisionPin> {
         self.retention.pin(self.revision, now)
     }
 

@@ -132,7 +132,7 @@ impl Shared {
     }
 
     /// Call this once per `BEAT_INTERVAL`, on one thread that never waits for the disk.
-    pub(crate) fn look_for_stall(&self) {
+    pub(crate) fn check_for_stall(&self) {
         let now = self.clock.monotonic();
         if self.clock.is_real_time() {
             self.pauses.beat(now);

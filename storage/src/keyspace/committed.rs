@@ -24,15 +24,15 @@ use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 #[must_use = "the answer is still to be read"]
 pub struct Committed<T> {
     reply: Reply,
-    unread: Option<Box<DeferredReads>>,
+    deferred: Option<Box<DeferredReads>>,
     pick: fn(Reply) -> Option<T>,
 }
 
 impl<T> Committed<T> {
     /// Wraps the committer's reply. Errors: that of the command.
     pub(super) fn new(settled: Result<Settled, Error>, pick: fn(Reply) -> Option<T>) -> Result<Committed<T>, Error> {
-        let Settled { outcome, unread } = settled?;
-        Ok(Committed { reply: outcome?, unread, pick })
+        let Settled { outcome, deferred } = settled?;
+        Ok(Committed { reply: outcome?, deferred, pick })
     }
 
     /// The revision of the write. If the write changed nothing, the store's revision at that moment.
@@ -48,19 +48,19 @@ impl<T> Committed<T> {
 
     /// True if `read` has nothing to read.
     pub fn is_complete(&self) -> bool {
-        self.unread.is_none()
+        self.deferred.is_none()
     }
 
     /// True if `read` has at most a few keys to read.
     pub fn is_short(&self) -> bool {
-        self.unread.as_ref().is_none_or(|unread| unread.is_short())
+        self.deferred.as_ref().is_none_or(|deferred| deferred.is_short())
     }
 
     /// Returns the whole reply. Blocks on the disk if parts are missing. Errors: those of `permit`, `Io`, `Corrupt`.
     /// The write has taken effect even if this fails.
     pub fn read(mut self, permit: &dyn ReadPermit) -> Result<T, Error> {
-        if let Some(unread) = self.unread {
-            unread.read_into(&mut self.reply, permit)?;
+        if let Some(deferred) = self.deferred {
+            deferred.read_into(&mut self.reply, permit)?;
         }
         Ok((self.pick)(self.reply).expect("a command gets the reply of its kind"))
     }

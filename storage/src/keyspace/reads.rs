@@ -15,7 +15,7 @@ use crate::api::permit::{ReadPermit, ToTheEnd};
 use crate::api::reply::{OpReply, RangeReply, TxnReply};
 use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
 use crate::api::types::{Revision, RevisionPair};
-use crate::apply::txn::{place, read_only};
+use crate::apply::txn::{read_only, resolve_at};
 use crate::engine::shared::{Shared, View};
 use crate::keyspace::Keyspace;
 use crate::keyspace::server::listing::Listing;
@@ -75,7 +75,7 @@ impl Keyspace {
     pub(super) fn reader<'a>(&'a self, view: &'a View, at: At, permit: &'a dyn ReadPermit) -> RangeReader<'a> {
         RangeReader {
             sources: &view.sources,
-            at: place(at, RevisionPair::last_of(view.current)),
+            at: resolve_at(at, RevisionPair::last_of(view.current)),
             current: view.current,
             counts: Some(&self.inner.shared.counts),
             known: None,

@@ -8,7 +8,7 @@ use crate::base;
 use crate::data_dir::Directory;
 use crate::fs::FileSystem;
 use crate::keyspace::lifecycle::open::check_log;
-use crate::offline::verify::look;
+use crate::offline::verify::open_read_only;
 
 /// Returns false if the directory had those names already. After an interruption, this release opens the directory and
 /// earlier ones refuse it.
@@ -23,7 +23,7 @@ pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     }
 
     let flushed = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
-    let mut log = look(fs, &directory, flushed)?;
+    let mut log = open_read_only(fs, &directory, flushed)?;
     if let Some(flushed) = flushed {
         check_log(&mut log, flushed.position, flushed.digest)?;
     }

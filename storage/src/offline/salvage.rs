@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
-use crate::base::{self, Base, Damaged, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
+use crate::base::{self, Base, CorruptBase, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
 use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::engine::sequencer::Sequencer;
@@ -152,12 +152,12 @@ impl SalvageWork<'_> {
             sort_bytes: self.options.recent_bytes / 2,
             now_ms: self.environment.clock.wall_ms(),
         };
-        let error = match base::salvage(&Damaged::new(fs, self.source.base(), cache_bytes), &target) {
+        let error = match base::salvage(&CorruptBase::new(fs, self.source.base(), cache_bytes), &target) {
             Err(error @ Error::Corrupt { .. }) => error,
             done => return done,
         };
         let beginning = Held { position: Position(0), digest: Digest::default() };
-        if self.look(beginning).is_ok_and(|(log, _)| log.first() == Position(1) && log.end() > Position(1)) {
+        if self.open_read_only(beginning).is_ok_and(|(log, _)| log.first() == Position(1) && log.end() > Position(1)) {
             let base = Base::create(fs, &directory.base(), cache_bytes)?;
             let what = format!("no table can be read, the log has everything from the beginning on: {error}");
             let lost = vec![Lost { table: "base", keys: None, revisions: None, what }];
@@ -169,7 +169,7 @@ impl SalvageWork<'_> {
     }
 
     /// Opens the intact part of the log after `flushed`. Also returns the corruption that ends this part, if any.
-    fn look(&self, flushed: Held) -> Result<(LocalLog, Option<Error>), Error> {
+    fn open_read_only(&self, flushed: Held) -> Result<(LocalLog, Option<Error>), Error> {
         let fs = ReadOnlyFs::over(&self.environment.fs);
         let dir = self.source.log();
         let id = self.source.identity.log;
@@ -179,9 +179,11 @@ impl SalvageWork<'_> {
                 reason: "a salvage does not read the log of a member".into(),
             });
         }
-        match LocalLog::look(fs.clone(), &dir, id) {
+        match LocalLog::open_read_only(fs.clone(), &dir, id) {
             Ok(log) => Ok((log, None)),
-            Err(damage @ Error::Corrupt { .. }) => LocalLog::look_behind(fs.clone(), &dir, id, (flushed, damage)),
+            Err(damage @ Error::Corrupt { .. }) => {
+                LocalLog::open_read_only_behind(fs.clone(), &dir, id, (flushed, damage))
+            }
             Err(error) => Err(error),
         }
     }
@@ -191,7 +193,7 @@ impl SalvageWork<'_> {
         let Applied { position, digest, revision, .. } = applied;
         let revisions = Some(behind(revision));
         let mut lose = |what: String| lost.push(Lost { table: "log", keys: None, revisions, what });
-        let (mut log, stop) = match self.look(Held { position, digest }) {
+        let (mut log, stop) = match self.open_read_only(Held { position, digest }) {
             Ok(found) => found,
             Err(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
                 lose(format!("all frames behind position {position}: {error}"));

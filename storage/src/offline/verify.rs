@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
 use crate::base::file::panics::catch_redb_panic;
-use crate::base::{self, BaseReader, Damaged};
+use crate::base::{self, BaseReader, CorruptBase};
 use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
@@ -47,13 +47,13 @@ pub struct VerifyReport {
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
     // The file of a newer release is not corrupt.
-    Damaged::new(fs, directory.base(), cache_bytes).features()?;
+    CorruptBase::new(fs, directory.base(), cache_bytes).features()?;
     let mut report = VerifyReport::default();
     let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
     report.damage.iter_mut().for_each(|error| name_the_file(error, &directory));
     // The records of a member have positions of their own, and no commands.
     let replicated = directory.identity.replicated;
-    match look(fs, &directory, applied.filter(|_| !replicated).map(held_by)) {
+    match open_read_only(fs, &directory, applied.filter(|_| !replicated).map(held_by)) {
         Ok(log) => {
             report.damage.extend(log.recovery().damage.iter().cloned());
             report.frames = log.recovery().frames;
@@ -124,7 +124,11 @@ pub(crate) fn held_by(Applied { position, digest, .. }: Applied) -> Held {
 }
 
 /// The log, unless it ends too early. If its beginning is corrupt, the part that the database file lacks.
-pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, flushed: Option<Held>) -> Result<LocalLog, Error> {
+pub(crate) fn open_read_only(
+    fs: &Arc<dyn FileSystem>,
+    directory: &Directory,
+    flushed: Option<Held>,
+) -> Result<LocalLog, Error> {
     let mut log = look_at_frames(fs, directory, flushed).map_err(|error| log_end::explain(fs, directory, error))?;
     log_end::check(fs, directory, &mut log).map(|()| log)
 }
@@ -137,10 +141,10 @@ pub(crate) fn look_at_frames(
 ) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
-    let log = LocalLog::look(ReadOnlyFs::over(fs), &dir, id);
+    let log = LocalLog::open_read_only(ReadOnlyFs::over(fs), &dir, id);
     match (log, flushed) {
         (Err(damage @ Error::Corrupt { .. }), Some(flushed)) => {
-            let (log, stop) = LocalLog::look_behind(ReadOnlyFs::over(fs), &dir, id, (flushed, damage))?;
+            let (log, stop) = LocalLog::open_read_only_behind(ReadOnlyFs::over(fs), &dir, id, (flushed, damage))?;
             stop.map_or(Ok(log), Err)
         }
         (log, _) => log,

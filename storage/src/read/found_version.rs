@@ -53,7 +53,7 @@ impl FoundVersion {
         match self {
             FoundVersion::Recent(_) => slot,
             FoundVersion::Base(found) => {
-                let value = self.value_at_hand().map_or(0, Bytes::len);
+                let value = self.value_in_memory().map_or(0, Bytes::len);
                 slot + std::mem::size_of::<StoredVersion>() + allocated(found.key.len()) + allocated(value)
             }
         }
@@ -114,7 +114,7 @@ impl FoundVersion {
 
     /// The value, if it is in memory already. `None` for a tombstone, and for a value that must be fetched from
     /// `history`.
-    pub(crate) fn value_at_hand(&self) -> Option<&Bytes> {
+    pub(crate) fn value_in_memory(&self) -> Option<&Bytes> {
         match self {
             FoundVersion::Recent(change) => match &change.kind {
                 ChangeKind::Put { value, .. } => Some(value),

@@ -42,9 +42,9 @@ pub(crate) mod times;
 mod values;
 
 pub(crate) use found_version::FoundVersion;
-pub(crate) use preread::Known;
+pub(crate) use preread::PrereadVersions;
 pub(crate) use snapshot::StoredSizes;
-pub(crate) use values::{KEY_VALUE_BYTES, fetched_in_steps};
+pub(crate) use values::{KEY_VALUE_BYTES, fetch_values};
 
 /// The sources of a read, newest first.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ pub(crate) struct Sources {
     /// A read transaction of the database file. It keeps old pages of the file in use, so do not keep it for long.
     pub(crate) base: Arc<BaseReader>,
     /// Versions of base that were looked up in advance, for `apply`.
-    pub(crate) known: Option<Arc<Known>>,
+    pub(crate) known: Option<Arc<PrereadVersions>>,
     /// Only during a salvage: the versions of which some fields are lost. `apply` consults them; reads do
     /// not.
     pub(crate) hollow: Option<Arc<Hollow>>,

@@ -13,7 +13,7 @@ use crate::base::Version;
 use crate::read::Sources;
 
 /// Keys that were looked up in advance, each with its newest version in base; `None` if base lacks the key.
-pub(crate) type Known = HashMap<Bytes, Option<(RevisionPair, Version)>>;
+pub(crate) type PrereadVersions = HashMap<Bytes, Option<(RevisionPair, Version)>>;
 
 impl Sources {
     /// The newest version of `key` at or below `at` in base. Reads the file unless the answer was read in advance.

@@ -19,7 +19,7 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::base::BaseReader;
 use crate::read::sort::is_in_key_order;
 use crate::read::tally::RangeCounts;
-use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetched_in_steps};
+use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetch_values};
 
 /// The keys in one chunk of a scan: enough to amortise the seek, and few enough to bound the memory and the lock time.
 pub(super) const STEP: usize = 1000;
@@ -91,7 +91,7 @@ impl RangeReader<'_> {
         let step = wanted.saturating_add(1).min(small!(STEP, 2));
         let mut visited = 0;
         let mut bytes = 0;
-        self.visit_in_steps(range, step, &mut |next| {
+        self.visit_in_chunks(range, step, &mut |next| {
             visited += 1;
             if passes(&request.filters, &next) {
                 bytes += next.weight();
@@ -118,11 +118,11 @@ impl RangeReader<'_> {
         range: &KeyRange,
         visit: &mut dyn FnMut(FoundVersion) -> Result<bool, Error>,
     ) -> Result<(), Error> {
-        self.visit_in_steps(range, small!(STEP, 2), visit)
+        self.visit_in_chunks(range, small!(STEP, 2), visit)
     }
 
     /// Like `visit`, in chunks of `step` keys.
-    pub(crate) fn visit_in_steps(
+    pub(crate) fn visit_in_chunks(
         &self,
         range: &KeyRange,
         step: usize,
@@ -214,7 +214,7 @@ impl Selected {
     pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         let Selected { revision, more, count, values, base, found, .. } = self;
         let kvs = match base {
-            Some(base) if values => fetched_in_steps(&base, found.as_slice(), permit)?,
+            Some(base) if values => fetch_values(&base, found.as_slice(), permit)?,
             _ => {
                 permit.go_on(found.len() * KEY_VALUE_BYTES)?;
                 found.as_slice().iter().map(FoundVersion::without_value).collect()

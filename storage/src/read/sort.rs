@@ -8,7 +8,7 @@ use crate::api::reply::KeyValue;
 use crate::api::request::{RangeRequest, SortOrder, SortTarget};
 use crate::api::types::Revision;
 use crate::read::range::RangeReader;
-use crate::read::{FoundVersion, fetched_in_steps};
+use crate::read::{FoundVersion, fetch_values};
 
 impl RangeReader<'_> {
     /// Sorts `found`, which is in key order, as the request asks. Sorting by value fetches all values.
@@ -18,7 +18,7 @@ impl RangeReader<'_> {
         request: &RangeRequest,
     ) -> Result<Vec<FoundVersion>, Error> {
         if request.target == SortTarget::Value {
-            let kvs = fetched_in_steps(&self.sources.base, &found, self.permit)?;
+            let kvs = fetch_values(&self.sources.base, &found, self.permit)?;
             self.permit.go_on(found.len() * std::mem::size_of::<Change>())?;
             found = found.iter().zip(kvs).map(|(found, kv)| loaded(found, kv)).collect();
         }
@@ -39,7 +39,7 @@ fn sort(found: &mut [FoundVersion], request: &RangeRequest) {
     }
     ordered(found, request.order, |found| match request.target {
         SortTarget::Key => found.sort_by(|a, b| a.key().cmp(b.key())),
-        SortTarget::Value => found.sort_by(|a, b| a.value_at_hand().cmp(&b.value_at_hand())),
+        SortTarget::Value => found.sort_by(|a, b| a.value_in_memory().cmp(&b.value_in_memory())),
         SortTarget::Version => found.sort_by_cached_key(|found| found.numbers().version),
         SortTarget::Create => found.sort_by_cached_key(|found| found.numbers().create.0),
         SortTarget::Mod => found.sort_by_key(|found| found.revision_pair().main),

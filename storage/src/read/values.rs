@@ -21,14 +21,14 @@ impl Sources {
         let mut kv = found.without_value();
         kv.value = match found.value_in_history() {
             Some(at) => self.base.value(at)?,
-            None => found.value_at_hand().cloned().unwrap_or_default(),
+            None => found.value_in_memory().cloned().unwrap_or_default(),
         };
         Ok(kv)
     }
 }
 
 /// The keys of `found` with their values, in the same order. Fetches in batches, and checks `permit` after each.
-pub(crate) fn fetched_in_steps(
+pub(crate) fn fetch_values(
     base: &BaseReader,
     found: &[FoundVersion],
     permit: &dyn ReadPermit,
@@ -62,7 +62,7 @@ fn fetched(base: &BaseReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, E
     let filled = found.iter().map(|found| {
         let value = match found.value_in_history() {
             Some(_) => fetched.next(),
-            None => found.value_at_hand().cloned(),
+            None => found.value_in_memory().cloned(),
         };
         KeyValue { value: value.unwrap_or_default(), ..found.without_value() }
     });

@@ -30,7 +30,7 @@ pub(crate) struct Cut {
 
 impl PartData {
     /// Call this before each frame, with the state after the previous one.
-    pub(crate) fn note_cut(&mut self, applied: Applied) {
+    pub(crate) fn record_cut(&mut self, applied: Applied) {
         if self.weight < self.weight_at_cut + small!(CUT_BYTES, 1) {
             return;
         }

@@ -154,7 +154,7 @@ impl Part {
     }
 
     /// The revision pairs of all versions of `key`, oldest first.
-    pub(crate) fn places_of(&self, key: &[u8]) -> Vec<RevisionPair> {
+    pub(crate) fn revision_pairs_of(&self, key: &[u8]) -> Vec<RevisionPair> {
         self.read().keys.get(key).into_iter().flat_map(|changes| changes.iter()).map(|change| change.at).collect()
     }
 

@@ -15,7 +15,7 @@ use crate::data_dir::Directory;
 use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
 use crate::keyspace::lifecycle::replay;
 use crate::log::{LocalLog, Log};
-use crate::offline::verify::{held_by, look, look_at_frames};
+use crate::offline::verify::{held_by, look_at_frames, open_read_only};
 use crate::read::Sources;
 use crate::recent::rows::Lease;
 
@@ -76,7 +76,7 @@ impl SnapshotStream {
             return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
         }
         let mut closed = ClosedKeyspace::read(directory, environment)?;
-        let mut log = look(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;
+        let mut log = open_read_only(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;
         closed.apply(&mut log)?;
         Ok(closed.snapshot())
     }
@@ -119,7 +119,7 @@ impl StoppedMember {
 
     /// The log in `raft/`, for reading only. A torn last frame is left out, and stays on the disk.
     pub fn records(&self) -> Result<LocalLog, Error> {
-        let read = if self.0.is_end_overlooked { look_at_frames } else { look };
+        let read = if self.0.is_end_overlooked { look_at_frames } else { open_read_only };
         read(&self.0.environment.fs, &self.0.directory, None)
     }
 

@@ -33,13 +33,13 @@ impl SnapshotOrigin {
             alarms: head.alarms_asked_for.clone(),
             access: keyspace.access(),
         };
-        (SnapshotOrigin::Open(keyspace.clone(), Some(head.hold(shared.clock.monotonic()))), state, head.sources.clone())
+        (SnapshotOrigin::Open(keyspace.clone(), Some(head.pin(shared.clock.monotonic()))), state, head.sources.clone())
     }
 
     /// Lets compaction go on. No view may follow.
     pub(super) fn release(&mut self) {
-        if let SnapshotOrigin::Open(_, hold) = self {
-            *hold = None;
+        if let SnapshotOrigin::Open(_, pin) = self {
+            *pin = None;
         }
     }
 
@@ -47,10 +47,10 @@ impl SnapshotOrigin {
     pub(super) fn view(&self, state: &SavedState) -> Result<(Sources, Revision), Error> {
         match self {
             SnapshotOrigin::Closed { sources, .. } => Ok((sources.clone(), state.compacted)),
-            SnapshotOrigin::Open(keyspace, hold) => {
+            SnapshotOrigin::Open(keyspace, pin) => {
                 let now = keyspace.inner.shared.clock.monotonic();
                 let head = keyspace.inner.shared.published();
-                if !hold.as_ref().is_some_and(|hold| head.renew(hold, now)) {
+                if !pin.as_ref().is_some_and(|pin| head.renew(pin, now)) {
                     return Err(Error::Compacted { asked: state.revision.0, floor: head.compacted.0 });
                 }
                 Ok((head.sources.clone(), head.compacted.min(state.revision)))

@@ -123,7 +123,7 @@ impl SnapshotStream {
     /// a multiple of 512 bytes. Does blocking disk I/O. Errors: `Compacted` if compaction passed the snapshot's
     /// revision while no chunk was taken for 30 seconds, or while puts lacked space; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
-        failpoint!(SnapshotPiece, Err);
+        failpoint!(SnapshotChunk, Err);
         loop {
             let pages = self.writer.pages.take();
             if !pages.is_empty() {

@@ -15,7 +15,7 @@ use rustls::{ALL_VERSIONS, ClientConfig, RootCertStore, SupportedProtocolVersion
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Who issues certificates.
-pub struct Authority {
+pub struct TestCa {
     /// What signs for it.
     pub issuer: Issuer<'static, KeyPair>,
     /// Its own certificate, in PEM.
@@ -31,16 +31,16 @@ pub struct Pair {
     pub key: String,
 }
 
-impl Authority {
+impl TestCa {
     /// A new one.
-    pub fn new(name: &str) -> Authority {
+    pub fn new(name: &str) -> TestCa {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.extended_key_usages = Vec::new();
         let key = KeyPair::generate().expect("a key");
         let pem = params.self_signed(&key).expect("a certificate").pem();
-        Authority { issuer: Issuer::new(params, key), pem }
+        TestCa { issuer: Issuer::new(params, key), pem }
     }
 
     /// A certificate for a server on this machine.

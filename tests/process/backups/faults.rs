@@ -10,8 +10,8 @@ use kit::support::program::number;
 use kit::support::server::Server;
 use kit::{Rng, Size, seed, size};
 
+use super::destination::{Contents, Destination, check_has, client, noise, put, upload};
 use super::mock_bucket::{Fault, MockBucket};
-use super::place::{Contents, Place, check_has, client, noise, put, upload};
 
 const HOLES: &str = "sternpost_backup_holes_total";
 
@@ -37,8 +37,8 @@ fn stall_nth(bucket: &MockBucket, nth: usize) {
 #[tokio::test]
 async fn a_bucket_that_fails_or_lies_loses_nothing() {
     let bucket = MockBucket::start();
-    let place = Place::s3(bucket.port);
-    let mut server = place.start(&["--history-retention=0", "--backup-keep=1ms"]).await;
+    let destination = Destination::s3(bucket.port);
+    let mut server = destination.start(&["--history-retention=0", "--backup-keep=1ms"]).await;
     for fault in [Fault::Status(403), Fault::Status(500), Fault::Half, Fault::Lie] {
         bucket.fail(move |method, _| if method == "PUT" { fault } else { Fault::None });
         put(&server, "a", "replaced").await;
@@ -60,23 +60,23 @@ async fn a_bucket_that_fails_or_lies_loses_nothing() {
     bucket.fail(|method, _| if method == "DELETE" { Fault::Status(403) } else { Fault::None });
     (0..3).for_each(|_| upload_after_faults(&server, "--full"));
     server.await_line("old backups cannot be listed or deleted").await;
-    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+    check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
     bucket.fail(|_, target| if target.ends_with(".age") { Fault::Status(403) } else { Fault::None });
-    assert!(!place.restore(&["--until-damage"]).err().unwrap().contains("damaged"));
+    assert!(!destination.restore(&["--until-damage"]).err().unwrap().contains("damaged"));
 }
 
 #[tokio::test]
 async fn no_writer_builds_on_an_object_that_was_found_cut() {
     for (kind, deletion) in [("/full/", Fault::None), ("/full/", Fault::Status(403)), ("/piece/", Fault::None)] {
         let bucket = MockBucket::start();
-        let place = Place::s3(bucket.port);
+        let destination = Destination::s3(bucket.port);
         bucket.fail(move |method, target| match method {
             "PUT" if target.contains(kind) => Fault::Half,
             "DELETE" => deletion,
             _ => Fault::None,
         });
-        let mut server = place.prepare(&[]);
+        let mut server = destination.prepare(&[]);
         server.start_again().await;
         server.await_line(if kind == "/full/" { "but has" } else { "wrote a full backup" }).await;
         put(&server, "a", "1").await;
@@ -93,18 +93,18 @@ async fn no_writer_builds_on_an_object_that_was_found_cut() {
         bucket.heal();
         server.start_again().await;
         upload(&server, "");
-        assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+        assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
     }
 }
 
 #[tokio::test]
 async fn an_object_that_is_larger_than_any_other_answer_is_read_whole_from_each_cloud() {
     for url in ["s3://bucket/prod", "gs://bucket/prod"] {
-        let place = Place { url: url.to_owned(), ..Place::s3(MockBucket::start().port) };
-        let server = place.start(&[]).await;
+        let destination = Destination { url: url.to_owned(), ..Destination::s3(MockBucket::start().port) };
+        let server = destination.start(&[]).await;
         put(&server, "a", noise(&mut Rng::new(seed()), 100_000)).await;
         upload(&server, "");
-        check_has(&place.run("check", &[]).unwrap(), "restored and compared 1 keys");
+        check_has(&destination.run("check", &[]).unwrap(), "restored and compared 1 keys");
     }
 }
 
@@ -112,8 +112,8 @@ async fn an_object_that_is_larger_than_any_other_answer_is_read_whole_from_each_
 async fn a_bucket_that_stays_away_costs_no_put_and_leaves_a_reported_hole() {
     for limit in ["--backup-max-lag-bytes=1MiB", "--quota-backend-bytes=24MiB"] {
         let bucket = MockBucket::start();
-        let place = Place::s3(bucket.port);
-        let server = place.start(&["--history-retention=0", "--recent-bytes=1MiB", limit]).await;
+        let destination = Destination::s3(bucket.port);
+        let server = destination.start(&["--history-retention=0", "--recent-bytes=1MiB", limit]).await;
         bucket.fail(|_, _| Fault::Stall);
         let mut rounds = 0;
         while Metrics::of(&server.url()).await.value(HOLES) == 0.0 {
@@ -126,8 +126,8 @@ async fn a_bucket_that_stays_away_costs_no_put_and_leaves_a_reported_hole() {
         }
         bucket.heal();
         upload_after_faults(&server, "");
-        check_has(&place.run("list", &[]).unwrap(), "HOLE");
-        assert!(place.restored(&[]).await == Contents::of(&server).await);
+        check_has(&destination.run("list", &[]).unwrap(), "HOLE");
+        assert!(destination.restored(&[]).await == Contents::of(&server).await);
         if Size::chosen() == Size::Small {
             return;
         }
@@ -140,7 +140,7 @@ async fn a_physical_compaction_waits_for_the_bucket_only_for_a_while() {
         return kit::skip("it waits 30 s");
     }
     let bucket = MockBucket::start();
-    let mut server = Place::s3(bucket.port).start(&["--history-retention=0"]).await;
+    let mut server = Destination::s3(bucket.port).start(&["--history-retention=0"]).await;
     bucket.fail(|method, _| if method == "PUT" { Fault::Status(403) } else { Fault::None });
     for _ in 0..4 {
         put(&server, "a", "fills the queue of uploads").await;
@@ -159,8 +159,8 @@ async fn a_physical_compaction_waits_for_the_bucket_only_for_a_while() {
 async fn a_crash_at_each_request_of_writing_pruning_and_restoring_does_no_harm() {
     let mut rng = Rng::new(seed());
     let bucket = MockBucket::start();
-    let place = Place::s3(bucket.port);
-    let mut server = place.start(&["--backup-keep=1ms"]).await;
+    let destination = Destination::s3(bucket.port);
+    let mut server = destination.start(&["--backup-keep=1ms"]).await;
     // At the long size a full snapshot has several parts.
     for nth in 0..size(1, 20, 20) {
         put(&server, &format!("large{nth}"), noise(&mut rng, size(100, 1 << 20, 1 << 20))).await;
@@ -179,29 +179,29 @@ async fn a_crash_at_each_request_of_writing_pruning_and_restoring_does_no_harm()
         }
         server.kill();
         bucket.heal();
-        assert!(number(&place.restore(&[]).unwrap().1, "backup_revision") >= saved);
+        assert!(number(&destination.restore(&[]).unwrap().1, "backup_revision") >= saved);
         server.start_again().await;
     }
     upload(&server, "");
-    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
+    check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
     let contents = Contents::of(&server).await;
     server.kill();
 
     let mut restored = Server::prepare(&[]);
     let data = restored.data();
-    let words = ["backup", "restore", &place.url, "--data-dir", data.to_str().unwrap()];
+    let words = ["backup", "restore", &destination.url, "--data-dir", data.to_str().unwrap()];
     for nth in 0..3 {
         stall_nth(&bucket, nth);
-        let mut restoring = place.command(&words).stderr(Stdio::null()).spawn().unwrap();
+        let mut restoring = destination.command(&words).stderr(Stdio::null()).spawn().unwrap();
         bucket.await_stall().await;
         restoring.kill().and_then(|()| restoring.wait()).unwrap();
-        assert_eq!(super::place::files(restored.scratch()), [] as [std::path::PathBuf; 0]);
+        assert_eq!(super::destination::files(restored.scratch()), [] as [std::path::PathBuf; 0]);
         while bucket.is_stalled() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
     bucket.heal();
-    place.output(&words).unwrap();
+    destination.output(&words).unwrap();
     restored.start_again().await;
     assert!(Contents::of(&restored).await == contents);
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
 mod corruption;
+pub(crate) mod destination;
 mod faults;
 mod formats;
 pub(crate) mod mock_bucket;
@@ -10,7 +11,6 @@ mod model;
 mod moments;
 mod owners;
 mod past;
-pub(crate) mod place;
 mod real_buckets;
 mod refusals;
 mod short_space;

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use kit::support::server::Server;
 use kit::{Rng, seed, size};
 
+use super::destination::{Contents, Destination, VARIABLES, check_has, clone_volume, copy, put};
 use super::mock_bucket::{Fault, MockBucket};
-use super::place::{Contents, Place, VARIABLES, check_has, clone_volume, copy, put};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Intruder {
@@ -24,7 +24,7 @@ enum Intruder {
 struct Model {
     rng: Rng,
     bucket: MockBucket,
-    place: Place,
+    destination: Destination,
     clock_library: PathBuf,
     production: Server,
     timeline: String,
@@ -41,15 +41,15 @@ fn value_of(contents: &Contents) -> String {
 impl Model {
     async fn new() -> Model {
         let bucket = MockBucket::start();
-        let place = Place::s3(bucket.port);
-        let clock_library = place.clock_library();
+        let destination = Destination::s3(bucket.port);
+        let clock_library = destination.clock_library();
 
-        let production = place.start(&["--backup-keep=0"]).await;
-        let timeline = place.first_timeline();
+        let production = destination.start(&["--backup-keep=0"]).await;
+        let timeline = destination.first_timeline();
         Model {
             rng: Rng::new(seed()),
             bucket,
-            place,
+            destination,
             clock_library,
             production,
             timeline,
@@ -78,7 +78,7 @@ impl Model {
 
     /// A server with the prefix of production, a wrong clock, and the urge to prune.
     fn prepare(&mut self, intruder: Intruder, production_runs: bool) -> Server {
-        let mut server = self.place.prepare(&["--backup-keep=1ms"]);
+        let mut server = self.destination.prepare(&["--backup-keep=1ms"]);
         let shift = *self.rng.pick(&[-86_400, -20, 0, 20, 86_400]);
         let variables = VARIABLES.map(|(name, value)| format!("{name}={value}")).join(" ");
         let library = self.clock_library.display();
@@ -89,7 +89,9 @@ impl Model {
             Intruder::BlindEmpty => {
                 self.bucket.fail(|method, _| if method == "GET" { Fault::Status(403) } else { Fault::None })
             }
-            Intruder::Drill => _ = self.place.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap(),
+            Intruder::Drill => {
+                _ = self.destination.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap()
+            }
             // Without a running production, a clone with the same inode is production for all that anybody can tell.
             Intruder::Clone if production_runs => clone_volume(&self.production.data(), &server.data()),
             Intruder::Clone => copy(&self.production.data(), &server.data()),
@@ -113,7 +115,7 @@ impl Model {
 
     /// Returns false if the restore stops, and names production as one of two.
     async fn check_newest_state(&self) -> bool {
-        let (mut restored, output) = match self.place.restore(&[]) {
+        let (mut restored, output) = match self.destination.restore(&[]) {
             Ok(restored) => restored,
             Err(refusal) => {
                 ["two stores wrote", "--line", &self.timeline].iter().for_each(|part| check_has(&refusal, part));
@@ -131,7 +133,7 @@ impl Model {
 
     async fn check_past_of_production(&mut self) {
         for (revision, value) in [&self.saved[0], self.rng.pick(&self.saved)] {
-            let restored = self.place.restored(&["--line", &self.timeline, "--at", &revision.to_string()]).await;
+            let restored = self.destination.restored(&["--line", &self.timeline, "--at", &revision.to_string()]).await;
             assert_eq!(value_of(&restored), *value);
         }
     }
@@ -152,7 +154,7 @@ impl Model {
         self.work().await;
         if had_successor {
             assert!(!self.check_newest_state().await);
-            assert!((0..20).any(|_| self.place.run("hand-over", &["--line", &self.timeline]).is_ok()));
+            assert!((0..20).any(|_| self.destination.run("hand-over", &["--line", &self.timeline]).is_ok()));
             self.work().await;
             assert!(self.check_newest_state().await);
         }

@@ -8,8 +8,8 @@ use kit::support::program::verify;
 use kit::support::server::Server;
 use kit::{Rng, seed, size};
 
+use super::destination::{Contents, Destination, check_has, client, copy, files, noise, put, upload};
 use super::mock_bucket::{Fault, MockBucket};
-use super::place::{Contents, Place, check_has, client, copy, files, noise, put, upload};
 
 /// Flushes run all the time, and a compaction drops the versions of `/skipped/` at once.
 const FLAGS: [&str; 3] = ["--recent-changes=100", "--recent-bytes=1048576", "--history-skip=/skipped/"];
@@ -57,8 +57,8 @@ async fn work(server: &Server, rng: &mut Rng) {
 #[tokio::test]
 async fn every_moment_of_random_work_is_restored_whole() {
     let mut rng = Rng::new(seed());
-    let place = Place::directory();
-    let mut server = place.start(&FLAGS).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&FLAGS).await;
     let mut moments = Vec::new();
     for round in 0..size(4, 24, 120) {
         work(&server, &mut rng).await;
@@ -77,21 +77,21 @@ async fn every_moment_of_random_work_is_restored_whole() {
         }
     }
     for (time, contents, names) in moments {
-        let (mut restored, output) = place.restore(&["--at", &time]).unwrap();
+        let (mut restored, output) = destination.restore(&["--at", &time]).unwrap();
         verify(&restored.data());
         restored.start_again().await;
         assert!(Contents::of(&restored).await == contents, "{time}: {output}");
         assert_eq!(users(&restored).await, names, "{time}");
         assert_eq!(output.contains("users or roles changed"), names != users(&server).await, "{output}");
     }
-    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
-    assert_eq!(place.lines(), 1);
+    check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
+    assert_eq!(destination.timeline_count(), 1);
 }
 
 #[tokio::test]
 async fn a_second_and_a_revision_within_one_incremental_are_restored() {
-    let place = Place::directory();
-    let server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&[]).await;
     let lease = client(&server).await.lease_grant(3600, None).await.unwrap().id();
     let leased = Some(PutOptions::new().with_lease(lease));
     let revision = client(&server).await.put("a", "1", leased).await.unwrap().header().unwrap().revision();
@@ -102,36 +102,36 @@ async fn a_second_and_a_revision_within_one_incremental_are_restored() {
     tokio::time::sleep(Duration::from_millis(5)).await;
     put(&server, "b", "2").await;
     upload(&server, "");
-    assert_eq!(place.restored(&["--at", &time]).await, early);
-    assert_eq!(place.restored(&["--at", &revision.to_string(), "--no-bump"]).await, early);
+    assert_eq!(destination.restored(&["--at", &time]).await, early);
+    assert_eq!(destination.restored(&["--at", &revision.to_string(), "--no-bump"]).await, early);
     for (at, part) in [("2001-01-01", "it reaches from"), ("99", "it reaches from"), ("2999-01-01", "in the future")] {
-        check_has(&place.restore(&["--at", at]).err().unwrap(), part);
+        check_has(&destination.restore(&["--at", at]).err().unwrap(), part);
     }
 }
 
 #[tokio::test]
 async fn a_key_whose_lease_had_ended_before_its_incremental_gets_the_ttl_of_its_grant() {
-    let place = Place::directory();
-    let server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&[]).await;
     let mut client = client(&server).await;
     let lease = client.lease_grant(3600, None).await.unwrap().id();
     let leased = Some(PutOptions::new().with_lease(lease));
     let revision = client.put("a", "1", leased).await.unwrap().header().unwrap().revision();
     client.lease_revoke(lease).await.unwrap();
     upload(&server, "");
-    let (mut restored, output) = place.restore(&["--at", &revision.to_string()]).unwrap();
+    let (mut restored, output) = destination.restore(&["--at", &revision.to_string()]).unwrap();
     check_has(&output, "keys=1 leases=1");
     restored.start_again().await;
-    let mut client = super::place::client(&restored).await;
+    let mut client = super::destination::client(&restored).await;
     assert_eq!(client.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 3600);
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
 }
 
 #[tokio::test]
 async fn a_change_of_users_ends_an_incremental_even_while_the_bucket_is_away() {
     let bucket = MockBucket::start();
-    let place = Place::s3(bucket.port);
-    let server = place.start(&[]).await;
+    let destination = Destination::s3(bucket.port);
+    let server = destination.start(&[]).await;
     bucket.fail(|method, _| if method == "PUT" { Fault::Status(403) } else { Fault::None });
     let mut moments = Vec::new();
     for name in ["first", "second", "third"] {
@@ -145,7 +145,7 @@ async fn a_change_of_users_ends_an_incremental_even_while_the_bucket_is_away() {
     assert!((0..10).any(|_| server.run("backup now").is_ok()));
 
     for (revision, names) in moments {
-        let (mut restored, _) = place.restore(&["--at", &revision]).unwrap();
+        let (mut restored, _) = destination.restore(&["--at", &revision]).unwrap();
         restored.start_again().await;
         assert_eq!(users(&restored).await, names);
     }
@@ -153,25 +153,27 @@ async fn a_change_of_users_ends_an_incremental_even_while_the_bucket_is_away() {
 
 #[tokio::test]
 async fn the_interval_and_an_orderly_stop_upload_unasked_and_an_idle_server_writes_nothing() {
-    let place = Place::directory();
-    let mut server = place.start(&["--backup-interval=1s"]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&["--backup-interval=1s"]).await;
     put(&server, "a", "1").await;
     let incrementals = r#"sternpost_backup_objects_total{kind="piece",result="done"}"#;
     kit::support::page::Metrics::reach(&server.url(), incrementals, 1.0).await;
     upload(&server, "");
-    assert_eq!(place.objects("piece").len(), 1);
+    assert_eq!(destination.objects("piece").len(), 1);
     put(&server, "b", "2").await;
     let contents = Contents::of(&server).await;
     server.terminate();
     assert!(server.wait().await.success());
     // On a busy machine the last incremental may miss its time, and the server must then say so.
-    assert!(place.restored(&[]).await == contents || server.log().contains("the last changes are not in the backup"));
+    assert!(
+        destination.restored(&[]).await == contents || server.log().contains("the last changes are not in the backup")
+    );
 }
 
 #[tokio::test]
 async fn a_stop_right_after_a_start_uploads_the_last_changes() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     server.kill();
 
     // On a busy machine the last incremental may miss its time, but not at every stop.
@@ -182,7 +184,7 @@ async fn a_stop_right_after_a_start_uploads_the_last_changes() {
         server.terminate();
         assert!(server.wait().await.success());
 
-        if place.restored(&[]).await == contents {
+        if destination.restored(&[]).await == contents {
             return;
         }
     }
@@ -191,29 +193,29 @@ async fn a_stop_right_after_a_start_uploads_the_last_changes() {
 
 #[tokio::test]
 async fn pruning_keeps_two_full_snapshots_and_an_operator_can_remove_a_forgotten_value() {
-    let place = Place::directory();
-    let server = place.start(&["--backup-keep=1ms"]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&["--backup-keep=1ms"]).await;
     let leaked = put(&server, "a", "leaked").await.to_string();
     upload(&server, "--full");
     put(&server, "a", "new").await;
     server.run("forget a").unwrap();
     upload(&server, "--full");
     server.await_line("pruned the backup").await;
-    assert_eq!(place.objects("full").len(), 2);
-    assert_eq!(place.restored(&["--at", &leaked]).await.keys[0].1, b"leaked");
-    check_has(&place.run("prune", &["--before", "now", "--dry-run"]).unwrap(), "would remove");
-    check_has(&place.run("prune", &["--before", "1d"]).unwrap(), "objects=0");
-    place.run("prune", &["--before", "now"]).unwrap();
-    assert_eq!((place.objects("full").len(), place.objects("piece").len()), (1, 0));
-    check_has(&place.restore(&["--at", &leaked]).err().unwrap(), "the backup lacks revision");
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+    assert_eq!(destination.objects("full").len(), 2);
+    assert_eq!(destination.restored(&["--at", &leaked]).await.keys[0].1, b"leaked");
+    check_has(&destination.run("prune", &["--before", "now", "--dry-run"]).unwrap(), "would remove");
+    check_has(&destination.run("prune", &["--before", "1d"]).unwrap(), "objects=0");
+    destination.run("prune", &["--before", "now"]).unwrap();
+    assert_eq!((destination.objects("full").len(), destination.objects("piece").len()), (1, 0));
+    check_has(&destination.restore(&["--at", &leaked]).err().unwrap(), "the backup lacks revision");
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
 }
 
 #[tokio::test]
 async fn a_corrected_clock_begins_a_timeline_and_the_wrong_period_stays_refused() {
-    let place = Place::directory();
-    let library = place.clock_library();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let library = destination.clock_library();
+    let mut server = destination.start(&[]).await;
     put(&server, "/a", "before").await;
     upload(&server, "");
     server.kill();
@@ -235,23 +237,30 @@ async fn a_corrected_clock_begins_a_timeline_and_the_wrong_period_stays_refused(
     put(&server, "/a", "bad").await;
     upload(&server, "");
 
-    assert_eq!(place.lines(), 2);
-    assert_eq!(place.restored(&["--at", &good]).await, contents);
-    place.run("check", &[]).unwrap();
+    assert_eq!(destination.timeline_count(), 2);
+    assert_eq!(destination.restored(&["--at", &good]).await, contents);
+    destination.run("check", &[]).unwrap();
     check_has(&server.run(&format!("show /a --at {wrong}")).unwrap_err(), "between the revisions 2 and 3");
 
     let target = server.scratch().join("restored");
-    let mut next_day =
-        place.command(&["backup", "restore", &place.url, "--at", &wrong, "--data-dir", target.to_str().unwrap()]);
+    let mut next_day = destination.command(&[
+        "backup",
+        "restore",
+        &destination.url,
+        "--at",
+        &wrong,
+        "--data-dir",
+        target.to_str().unwrap(),
+    ]);
     let refusal = next_day.env("LD_PRELOAD", library).env("CLOCK_SHIFT_SECONDS", "86400").output().unwrap();
     check_has(&String::from_utf8_lossy(&refusal.stderr), "between the revisions 2 and 3");
 }
 
 #[tokio::test]
 async fn a_store_whose_users_were_rolled_back_is_restored_with_its_own_after_its_next_write() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
-    let earlier = place.scratch.path().join("earlier");
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
+    let earlier = destination.scratch.path().join("earlier");
     server.kill();
     copy(&server.data(), &earlier);
 
@@ -266,9 +275,9 @@ async fn a_store_whose_users_were_rolled_back_is_restored_with_its_own_after_its
     upload(&server, "");
     put(&server, "a", "1").await;
     upload(&server, "");
-    assert_eq!(place.lines(), 1);
+    assert_eq!(destination.timeline_count(), 1);
 
-    let (mut restored, _) = place.restore(&[]).unwrap();
+    let (mut restored, _) = destination.restore(&[]).unwrap();
     restored.start_again().await;
     assert_eq!(users(&restored).await, [""; 0]);
 }

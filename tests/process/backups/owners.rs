@@ -6,24 +6,24 @@ use kit::support::page::Metrics;
 use kit::support::program::number;
 use kit::support::server::{Server, free_port};
 
-use super::place::{Contents, Place, check_has, put, upload};
+use super::destination::{Contents, Destination, check_has, put, upload};
 
 const CONFLICT: &str = "sternpost_backup_prefix_conflict";
 
 /// Hands the prefix to a server, as its log advises.
-pub(super) async fn follow_advice(place: &Place, server: &Server) {
+pub(super) async fn follow_advice(destination: &Destination, server: &Server) {
     let error = server.await_line("another store owns or contests").await;
     check_has(&error, "ERROR");
-    place.run("hand-over", &["--line", &error.rsplit_once("--line ").unwrap().1[..20]]).unwrap();
+    destination.run("hand-over", &["--line", &error.rsplit_once("--line ").unwrap().1[..20]]).unwrap();
 }
 
 #[tokio::test]
 async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
-    let lost = (place.first_timeline(), Contents::of(&server).await);
+    let lost = (destination.first_timeline(), Contents::of(&server).await);
     server.kill();
     fs::remove_dir_all(server.data()).unwrap();
 
@@ -36,67 +36,67 @@ async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
         format!("--initial-advertise-peer-urls={peer}"),
     ];
     for mut empty in
-        [server, place.prepare(&["--replicated"]), place.prepare(&rejoining.each_ref().map(String::as_str))]
+        [server, destination.prepare(&["--replicated"]), destination.prepare(&rejoining.each_ref().map(String::as_str))]
     {
         empty.spawn();
         assert_eq!(empty.wait().await.code(), Some(1));
         check_has(&empty.log(), "sternpost backup restore");
         // The refusal has left nothing in the way of that command.
-        place.run("restore", &["--data-dir", empty.data().to_str().unwrap()]).unwrap();
+        destination.run("restore", &["--data-dir", empty.data().to_str().unwrap()]).unwrap();
     }
 
-    place.run("hand-over", &["--new-store"]).unwrap();
-    let server = place.start(&["--backup-keep=1ms"]).await;
+    destination.run("hand-over", &["--new-store"]).unwrap();
+    let server = destination.start(&["--backup-keep=1ms"]).await;
     (0..3).for_each(|_| _ = upload(&server, "--full"));
     server.await_line("pruned the backup").await;
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
-    assert_eq!(place.restored(&["--line", &lost.0]).await, lost.1);
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
+    assert_eq!(destination.restored(&["--line", &lost.0]).await, lost.1);
 }
 
 #[tokio::test]
 async fn a_check_fails_after_a_hand_over_to_a_mistyped_timeline() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
     server.kill();
-    let timeline = place.first_timeline();
+    let timeline = destination.first_timeline();
     let mistyped = format!("{}{}", &timeline[..19], if timeline.ends_with('0') { '1' } else { '0' });
 
-    place.run("hand-over", &["--line", &mistyped]).unwrap();
-    check_has(&place.run("check", &[]).unwrap_err(), "has uploaded nothing");
+    destination.run("hand-over", &["--line", &mistyped]).unwrap();
+    check_has(&destination.run("check", &[]).unwrap_err(), "has uploaded nothing");
 
-    place.run("hand-over", &["--line", &timeline]).unwrap();
-    place.run("check", &[]).unwrap();
+    destination.run("hand-over", &["--line", &timeline]).unwrap();
+    destination.run("check", &[]).unwrap();
 }
 
 #[tokio::test]
 async fn a_stranger_uploads_nothing_until_it_is_handed_the_prefix() {
-    let place = Place::directory();
-    let owner = place.start(&[]).await;
+    let destination = Destination::directory();
+    let owner = destination.start(&[]).await;
     owner.await_line("the backup lies on the disk of the data directory").await;
     let mut stranger = Server::start(&["--ballast-bytes=1048576"]).await;
     put(&stranger, "a", "of the stranger").await;
     stranger.kill();
-    place.attach(&mut stranger);
+    destination.attach(&mut stranger);
     stranger.start_again().await;
     check_has(&stranger.run("backup now").unwrap_err(), "uploads nothing");
-    assert_eq!((Metrics::of(&stranger.url()).await.value(CONFLICT), place.lines()), (1.0, 1));
+    assert_eq!((Metrics::of(&stranger.url()).await.value(CONFLICT), destination.timeline_count()), (1.0, 1));
 
-    follow_advice(&place, &stranger).await;
+    follow_advice(&destination, &stranger).await;
     upload(&stranger, "");
     assert_eq!(Metrics::of(&stranger.url()).await.value(CONFLICT), 0.0);
     Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
     check_has(&owner.run("backup now").unwrap_err(), "uploads nothing");
-    assert_eq!(place.restored(&[]).await, Contents::of(&stranger).await);
+    assert_eq!(destination.restored(&[]).await, Contents::of(&stranger).await);
 }
 
 #[tokio::test]
 async fn a_refused_drill_stays_refused_after_production_is_gone() {
-    let place = Place::directory();
-    let server = place.start(&[]).await;
-    let (mut drill, _) = place.restore(&[]).unwrap();
-    place.attach(&mut drill);
+    let destination = Destination::directory();
+    let server = destination.start(&[]).await;
+    let (mut drill, _) = destination.restore(&[]).unwrap();
+    destination.attach(&mut drill);
     drill.start_again().await;
     put(&drill, "a", "of the drill").await;
     check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
@@ -107,17 +107,20 @@ async fn a_refused_drill_stays_refused_after_production_is_gone() {
     drill.kill();
     drill.start_again().await;
     check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
-    assert_eq!((place.restored(&[]).await, place.lines()), (contents, 1));
+    assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));
 }
 
 #[tokio::test]
 async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
-    let place = Place::directory();
-    super::place::copy(super::place::sample("format1").as_ref(), &place.scratch.path().join("bucket"));
-    let (mut server, _) = place.restore(&[]).unwrap();
-    place.attach(&mut server);
+    let destination = Destination::directory();
+    super::destination::copy(
+        super::destination::sample("format1").as_ref(),
+        &destination.scratch.path().join("bucket"),
+    );
+    let (mut server, _) = destination.restore(&[]).unwrap();
+    destination.attach(&mut server);
     server.start_again().await;
     let revision = upload(&server, "--user root:password");
-    assert_eq!(number(&place.restore(&[]).unwrap().1, "backup_revision"), revision);
-    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
+    assert_eq!(number(&destination.restore(&[]).unwrap().1, "backup_revision"), revision);
+    check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
 }

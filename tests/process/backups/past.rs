@@ -2,12 +2,12 @@
 
 use etcd_client::CompactionOptions;
 
-use super::place::{Contents, Place, check_has, client, files, put, upload};
+use super::destination::{Contents, Destination, check_has, client, files, put, upload};
 
 #[tokio::test]
 async fn the_commands_of_the_history_read_what_only_the_backup_has() {
-    let place = Place::directory();
-    let server = place.start(&["--history-retention=0"]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&["--history-retention=0"]).await;
     put(&server, "/app/deleted", "first").await;
     put(&server, "/app/deleted", "second").await;
     put(&server, "/other", "stays deleted").await;
@@ -24,8 +24,9 @@ async fn the_commands_of_the_history_read_what_only_the_backup_has() {
 
     let endpoint = server.url();
     let run = |line: &str| {
-        let words: Vec<&str> = line.split(' ').chain(["--backup", &place.url, "--endpoints", &endpoint]).collect();
-        place.output(&words).unwrap()
+        let words: Vec<&str> =
+            line.split(' ').chain(["--backup", &destination.url, "--endpoints", &endpoint]).collect();
+        destination.output(&words).unwrap()
     };
     check_has(&run(&format!("show /app/deleted --at {then}")), "second");
     let history = run("history --prefix /app/");
@@ -36,13 +37,17 @@ async fn the_commands_of_the_history_read_what_only_the_backup_has() {
     assert_eq!(values, [&b"old"[..], b"second"]);
     // The backup does not know that /app/deleted exists again.
     check_has(&run(&format!("undo --deleted --since {then} --yes")), "restore   /other\nwrote 1 key");
-    assert!(files(place.scratch.path()).iter().all(|file| file.starts_with(place.scratch.path().join("bucket"))));
+    assert!(
+        files(destination.scratch.path())
+            .iter()
+            .all(|file| file.starts_with(destination.scratch.path().join("bucket")))
+    );
 }
 
 #[tokio::test]
 async fn an_undo_takes_the_backup_of_another_store_only_if_its_timeline_is_named() {
-    let place = Place::directory();
-    let staging = place.start(&[]).await;
+    let destination = Destination::directory();
+    let staging = destination.start(&[]).await;
     let then = put(&staging, "/app/staging", "1").await.to_string();
     upload(&staging, "");
     let other = kit::support::server::Server::start(&["--ballast-bytes=1048576"]).await;
@@ -59,35 +64,36 @@ async fn an_undo_takes_the_backup_of_another_store_only_if_its_timeline_is_named
         "--yes",
         "--changed",
         "--backup",
-        &place.url,
+        &destination.url,
         "--endpoints",
         &endpoint,
     ];
-    check_has(&place.output(&undo).unwrap_err(), "the backup is of another store");
-    let timeline = place.run("list", &[]).unwrap()[9..29].to_owned();
+    check_has(&destination.output(&undo).unwrap_err(), "the backup is of another store");
+    let timeline = destination.run("list", &[]).unwrap()[9..29].to_owned();
     check_has(
-        &place.output(&[&undo[..], &["--line", &timeline, "--delete-new"]].concat()).unwrap(),
+        &destination.output(&[&undo[..], &["--line", &timeline, "--delete-new"]].concat()).unwrap(),
         "is of another store",
     );
 }
 
 #[tokio::test]
 async fn an_undo_fails_if_deletions_may_lie_between_its_timeline_and_the_servers_history() {
-    let place = Place::directory();
-    let mut server = place.start(&["--history-retention=0"]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&["--history-retention=0"]).await;
     let then = put(&server, "/a", "1").await.to_string();
     put(&server, "/b", "1").await;
     client(&server).await.delete("/a", None).await.unwrap();
     upload(&server, "");
     server.kill();
 
-    let mut restored = place.prepare(&[]);
-    place.run("restore", &["--data-dir", restored.data().to_str().unwrap()]).unwrap();
+    let mut restored = destination.prepare(&[]);
+    destination.run("restore", &["--data-dir", restored.data().to_str().unwrap()]).unwrap();
     restored.start_again().await;
     let endpoint = restored.url();
-    let undo = ["undo", "--deleted", "--since", &then, "--yes", "--line", &place.first_timeline()].map(str::to_owned);
-    let words = undo.iter().map(String::as_str).chain(["--backup", &place.url, "--endpoints", &endpoint]);
+    let undo =
+        ["undo", "--deleted", "--since", &then, "--yes", "--line", &destination.first_timeline()].map(str::to_owned);
+    let words = undo.iter().map(String::as_str).chain(["--backup", &destination.url, "--endpoints", &endpoint]);
 
-    check_has(&place.output(&words.collect::<Vec<_>>()).unwrap_err(), "the undo may be incomplete");
+    check_has(&destination.output(&words.collect::<Vec<_>>()).unwrap_err(), "the undo may be incomplete");
     assert_eq!(Contents::of(&restored).await.keys.len(), 2);
 }

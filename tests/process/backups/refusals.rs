@@ -3,7 +3,7 @@
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
 
-use super::place::{VARIABLES, check_has, sample};
+use super::destination::{VARIABLES, check_has, sample};
 
 #[test]
 fn a_wrong_setting_is_refused_in_one_line() {
@@ -61,7 +61,7 @@ fn a_wrong_setting_is_refused_in_one_line() {
 async fn only_root_asks_for_an_upload_and_only_of_a_server_with_a_backup() {
     let server = Server::start(&["--bcrypt-cost=4"]).await;
     check_has(&server.run("backup now").unwrap_err(), "start it with --backup-to");
-    let mut client = super::place::client(&server).await;
+    let mut client = super::destination::client(&server).await;
     for user in ["root", "other"] {
         client.user_add(user, "password", None).await.unwrap();
     }

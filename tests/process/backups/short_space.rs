@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::place::{Place, files, noise, put, upload};
+use super::destination::{Destination, files, noise, put, upload};
 
 #[tokio::test]
 async fn changes_are_uploaded_early_if_they_take_a_share_of_the_free_space() {
-    let place = Place::directory();
-    let server = place.start(&["--quota-backend-bytes=4194304"]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&["--quota-backend-bytes=4194304"]).await;
     upload(&server, "");
-    let objects = || files(&place.scratch.path().join("bucket"));
+    let objects = || files(&destination.scratch.path().join("bucket"));
     let bytes = || objects().iter().filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>();
 
     put(&server, "large", noise(&mut kit::Rng::new(1), 700_000)).await;

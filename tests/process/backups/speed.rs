@@ -6,7 +6,7 @@ use kit::support::program::number;
 use kit::support::server::Server;
 use kit::{Rng, Size};
 
-use super::place::{Contents, Place, client, noise, upload};
+use super::destination::{Contents, Destination, client, noise, upload};
 
 const WRITERS: usize = 16;
 
@@ -37,13 +37,13 @@ async fn a_backup_under_load_loses_nothing() {
     if Size::chosen() == Size::Small {
         return kit::skip("it writes for half a minute");
     }
-    let place = Place::directory();
-    let server = place.start(&["--backup-interval=10s"]).await;
+    let destination = Destination::directory();
+    let server = destination.start(&["--backup-interval=10s"]).await;
     load(&server, 1024, 2000, 20).await;
     load(&server, 100_000, 300, 10).await;
 
     let revision = upload(&server, "");
-    let (mut restored, output) = place.restore(&[]).unwrap();
+    let (mut restored, output) = destination.restore(&[]).unwrap();
     assert_eq!((number(&output, "backup_revision"), number(&output, "keys")), (revision, 10 * WRITERS as i64));
     restored.start_again().await;
     assert!(Contents::of(&restored).await == Contents::of(&server).await, "the restored keys differ");

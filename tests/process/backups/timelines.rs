@@ -5,16 +5,16 @@ use std::fs;
 use kit::support::program::number;
 use kit::support::server::Server;
 
-use super::place::{Contents, Place, check_has, copy, put, sample, upload};
+use super::destination::{Contents, Destination, check_has, copy, put, sample, upload};
 
 #[tokio::test]
 async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_it() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
     server.kill();
-    let mut moved = place.prepare(&[]);
+    let mut moved = destination.prepare(&[]);
     copy(&server.data(), &moved.data());
     moved.start_again().await;
     upload(&moved, "");
@@ -24,8 +24,8 @@ async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_
     moved.start_again().await;
     put(&moved, "a", "of the copy").await;
     upload(&moved, "");
-    assert_eq!(place.lines(), 2);
-    assert_eq!(place.restored(&[]).await, Contents::of(&moved).await);
+    assert_eq!(destination.timeline_count(), 2);
+    assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);
 
     // The same revision gets other contents.
     moved.kill();
@@ -38,20 +38,20 @@ async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_
     moved.start_again().await;
     upload(&moved, "");
     moved.await_line("copied or rolled back").await;
-    assert_eq!(place.lines(), 3);
-    check_has(&place.restore(&[]).err().unwrap(), "two stores wrote");
-    super::owners::follow_advice(&place, &moved).await;
-    assert_eq!(place.restored(&[]).await, Contents::of(&moved).await);
+    assert_eq!(destination.timeline_count(), 3);
+    check_has(&destination.restore(&[]).err().unwrap(), "two stores wrote");
+    super::owners::follow_advice(&destination, &moved).await;
+    assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);
 }
 
 #[tokio::test]
 async fn a_node_without_its_directory_restores_itself_and_loses_nothing() {
-    let place = Place::directory();
-    let mut server = place.prepare(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]);
+    let destination = Destination::directory();
+    let mut server = destination.prepare(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]);
     server.spawn();
     assert_eq!(server.wait().await.code(), Some(1));
     check_has(&server.log(), "cannot read the directory");
-    fs::create_dir(place.scratch.path().join("bucket")).unwrap();
+    fs::create_dir(destination.scratch.path().join("bucket")).unwrap();
     server.start_again().await;
     server.await_line("there is no backup yet").await;
     let revision = put(&server, "a", "1").await;
@@ -63,8 +63,8 @@ async fn a_node_without_its_directory_restores_itself_and_loses_nothing() {
     assert_eq!(Contents::of(&server).await, contents);
     assert!(put(&server, "b", "2").await > revision + 1_000_000);
     upload(&server, "");
-    check_has(&place.run("list", &[]).unwrap(), &format!("after revision {revision} of"));
-    check_has(&place.run("check", &[]).unwrap(), "restored and compared 2 keys");
+    check_has(&destination.run("list", &[]).unwrap(), &format!("after revision {revision} of"));
+    check_has(&destination.run("check", &[]).unwrap(), "restored and compared 2 keys");
     server.kill();
     server.give(&["--replicated"]);
     server.spawn();
@@ -74,8 +74,8 @@ async fn a_node_without_its_directory_restores_itself_and_loses_nothing() {
 
 #[tokio::test]
 async fn new_recipients_get_a_full_snapshot_of_their_own() {
-    let mut place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let mut destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
     server.kill();
@@ -83,40 +83,40 @@ async fn new_recipients_get_a_full_snapshot_of_their_own() {
     server.start_again().await;
     put(&server, "b", "2").await;
     upload(&server, "");
-    place.identity = sample("quantum.key");
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
-    check_has(&place.run("check", &[]).unwrap_err(), "no identity");
-    check_has(&place.run("check", &["--identity", &sample("classic.key")]).unwrap(), "compared 1 full snapshots");
+    destination.identity = sample("quantum.key");
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
+    check_has(&destination.run("check", &[]).unwrap_err(), "no identity");
+    check_has(&destination.run("check", &["--identity", &sample("classic.key")]).unwrap(), "compared 1 full snapshots");
 }
 
 #[tokio::test]
 async fn a_second_restore_rises_above_the_first_and_a_timeline_without_its_full_snapshot_is_not_passed_by() {
-    let place = Place::directory();
-    drop(place.start(&[]).await);
-    let server = place.start(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]).await;
+    let destination = Destination::directory();
+    drop(destination.start(&[]).await);
+    let server = destination.start(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]).await;
     let seen = put(&server, "a", "1").await;
     upload(&server, "");
     drop(server);
-    assert!(number(&place.restore(&["--at", "1"]).unwrap().1, "revision") > seen);
+    assert!(number(&destination.restore(&["--at", "1"]).unwrap().1, "revision") > seen);
     let member = ["--name", "a", "--initial-cluster", "a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
-    let refusal = place.restore(&[&member[..], &["--at", "1"]].concat()).err().unwrap();
+    let refusal = destination.restore(&[&member[..], &["--at", "1"]].concat()).err().unwrap();
     let bump = refusal.split_once("--bump-revision ").unwrap().1.split_once(',').unwrap().0;
     assert!(bump.parse::<i64>().unwrap() > seen, "{refusal}");
-    let (_, first) = place.restore(&member).unwrap();
+    let (_, first) = destination.restore(&member).unwrap();
     let flags = first.split_once("this state with: ").unwrap().1.lines().next().unwrap();
-    let (_, second) = place.restore(&member.into_iter().chain(flags.split(' ')).collect::<Vec<_>>()).unwrap();
+    let (_, second) = destination.restore(&member.into_iter().chain(flags.split(' ')).collect::<Vec<_>>()).unwrap();
     let cluster = |output: &str| output.split(' ').find(|field| field.starts_with("cluster=")).unwrap().to_owned();
     assert_eq!(cluster(&first), cluster(&second));
 
-    fs::remove_file(place.objects("full").pop().unwrap()).unwrap();
-    check_has(&place.run("check", &[]).unwrap_err(), "has pieces, but no full");
-    check_has(&place.restore(&[]).err().unwrap(), "has later changes");
+    fs::remove_file(destination.objects("full").pop().unwrap()).unwrap();
+    check_has(&destination.run("check", &[]).unwrap_err(), "has pieces, but no full");
+    check_has(&destination.restore(&[]).err().unwrap(), "has later changes");
 }
 
 #[tokio::test]
 async fn a_timeline_survives_the_move_into_member_and_restores_that_folder() {
-    let place = Place::directory();
-    let mut server = place.start(&[]).await;
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
     upload(&server, "");
     server.kill();
 
@@ -124,7 +124,7 @@ async fn a_timeline_survives_the_move_into_member_and_restores_that_folder() {
     server.start_again().await;
     put(&server, "a", "1").await;
     upload(&server, "");
-    assert_eq!(place.lines(), 1);
+    assert_eq!(destination.timeline_count(), 1);
 
     let contents = Contents::of(&server).await;
     server.kill();

@@ -90,7 +90,7 @@ async fn the_start_names_a_command_and_the_web_ui() {
 
 #[tokio::test]
 async fn with_tls_the_start_names_the_advertised_url_and_the_certificates() {
-    let (files, ca) = (tempfile::tempdir().unwrap(), kit::pki::Authority::new("clients"));
+    let (files, ca) = (tempfile::tempdir().unwrap(), kit::pki::TestCa::new("clients"));
     let (own, port) = (ca.server(), free_port());
     let mut command = kit::support::program::sternpost(&format!(
         "--listen-client-urls https://127.0.0.1:{port} --advertise-client-urls https://localhost:{port} --client-cert-auth"

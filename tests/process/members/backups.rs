@@ -6,16 +6,16 @@ use std::process::Stdio;
 use rustix::process::Signal;
 
 use super::fleet::{Fleet, eventually};
+use crate::backups::destination::{Contents, Destination};
 use crate::backups::mock_bucket::{Fault, MockBucket};
-use crate::backups::place::{Contents, Place};
 
-async fn bootstrap(place: &Place) -> Fleet {
+async fn bootstrap(destination: &Destination) -> Fleet {
     let mut fleet = Fleet::default();
     for nth in 0..3 {
         fleet.prepare("http", &[]).await;
         // The members of an earlier release do not know the flags.
         if fleet.servers[nth].program == kit::support::program::program() {
-            place.attach(&mut fleet.servers[nth]);
+            destination.attach(&mut fleet.servers[nth]);
         }
     }
     fleet.start_initial_members().await;
@@ -40,10 +40,10 @@ fn has_older_members() -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     let bucket = MockBucket::start();
-    let place = Place::s3(bucket.port);
-    let mut fleet = bootstrap(&place).await;
+    let destination = Destination::s3(bucket.port);
+    let mut fleet = bootstrap(&destination).await;
     if has_older_members() {
-        return check_beside_older_members(&place, &fleet).await;
+        return check_beside_older_members(&destination, &fleet).await;
     }
     for (kind, command) in [("/piece/", "backup now"), ("/full/", "backup now --full")] {
         let [leader, follower, _] = fleet.roles().await;
@@ -59,7 +59,11 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
         upload(&fleet, follower).await;
         fleet.start(&[leader]).await;
     }
-    assert!(place.run("check", &[]).is_ok() && place.lines() == 1, "{:?}", place.run("list", &[]));
+    assert!(
+        destination.run("check", &[]).is_ok() && destination.timeline_count() == 1,
+        "{:?}",
+        destination.run("list", &[])
+    );
     assert!(fleet.servers.iter().all(|server| !server.log().contains("other backup settings")));
     let contents = Contents::of(&fleet.servers[0]).await;
 
@@ -74,23 +78,25 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
         let data = server.data();
         let flags =
             ["--data-dir", data.to_str().unwrap(), "--name", &format!("m{nth}"), "--initial-cluster", &all.join(",")];
-        assert!(place.run("restore", &[&flags[..], &["--at", "1s"]].concat()).unwrap_err().contains("the same state"));
-        place.run("restore", &flags).unwrap();
+        assert!(
+            destination.run("restore", &[&flags[..], &["--at", "1s"]].concat()).unwrap_err().contains("the same state")
+        );
+        destination.run("restore", &flags).unwrap();
     }
     fleet.start(&[0, 1, 2]).await;
     upload(&fleet, 0).await;
-    assert_eq!((Contents::of(&fleet.servers[1]).await, place.lines()), (contents, 2));
+    assert_eq!((Contents::of(&fleet.servers[1]).await, destination.timeline_count()), (contents, 2));
 
     let [leader, ..] = fleet.roles().await;
     fleet.servers.iter_mut().for_each(|server| server.kill());
     fleet.servers[leader].give(&["--force-new-cluster"]);
     fleet.start(&[leader]).await;
     upload(&fleet, leader).await;
-    assert_eq!(place.lines(), 3);
+    assert_eq!(destination.timeline_count(), 3);
 }
 
 /// Member 1 is of an earlier release. It leads for a while, and the backup then goes on without a hole.
-async fn check_beside_older_members(place: &Place, fleet: &Fleet) {
+async fn check_beside_older_members(destination: &Destination, fleet: &Fleet) {
     for leader in [0, 1, 2] {
         let id = fleet.id(leader).await;
         eventually(async || fleet.client(fleet.leader_among(&[0, 1, 2]).await).await.move_leader(id).await).await;
@@ -100,14 +106,18 @@ async fn check_beside_older_members(place: &Place, fleet: &Fleet) {
         }
     }
     fleet.check_equal(&[0, 1, 2]).await;
-    assert!(place.run("check", &[]).is_ok() && place.lines() == 1, "{:?}", place.run("list", &[]));
-    assert_eq!(place.restored(&[]).await, Contents::of(&fleet.servers[1]).await);
+    assert!(
+        destination.run("check", &[]).is_ok() && destination.timeline_count() == 1,
+        "{:?}",
+        destination.run("list", &[])
+    );
+    assert_eq!(destination.restored(&[]).await, Contents::of(&fleet.servers[1]).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
     let bucket = MockBucket::start();
-    let mut fleet = bootstrap(&Place::s3(bucket.port)).await;
+    let mut fleet = bootstrap(&Destination::s3(bucket.port)).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -129,8 +139,8 @@ async fn a_leader_that_stops_without_its_quorum_warns_of_the_missing_upload() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() {
     let bucket = MockBucket::start();
-    let place = Place::s3(bucket.port);
-    let mut fleet = bootstrap(&place).await;
+    let destination = Destination::s3(bucket.port);
+    let mut fleet = bootstrap(&destination).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -151,8 +161,8 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
             assert!(server.wait().await.success());
         }
 
-        if place.restored(&[]).await == contents {
-            assert_eq!(place.lines(), 1);
+        if destination.restored(&[]).await == contents {
+            assert_eq!(destination.timeline_count(), 1);
             return;
         }
     }
@@ -162,7 +172,7 @@ async fn members_that_all_stop_soon_after_their_start_upload_the_last_changes() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_changes() {
     let bucket = MockBucket::start();
-    let mut fleet = bootstrap(&Place::s3(bucket.port)).await;
+    let mut fleet = bootstrap(&Destination::s3(bucket.port)).await;
     upload(&fleet, 0).await;
     for server in &mut fleet.servers {
         server.kill();
@@ -190,8 +200,8 @@ async fn a_deposed_leader_that_was_not_yet_admitted_does_not_upload_the_last_cha
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_user_stays_deleted_if_a_deposed_leader_gets_to_upload_the_last_changes() {
-    let place = Place::directory();
-    let mut fleet = bootstrap(&place).await;
+    let destination = Destination::directory();
+    let mut fleet = bootstrap(&destination).await;
     let [leader, follower, other] = fleet.roles().await;
     fleet.client(leader).await.user_add("gone", "password", None).await.unwrap();
     eventually(async || tokio::task::block_in_place(|| fleet.servers[leader].run("backup now --full"))).await;
@@ -208,7 +218,7 @@ async fn a_deleted_user_stays_deleted_if_a_deposed_leader_gets_to_upload_the_las
     fleet.servers[leader].signal(Signal::CONT);
     fleet.servers[leader].wait().await;
 
-    let (mut restored, _) = place.restore(&[]).unwrap();
+    let (mut restored, _) = destination.restore(&[]).unwrap();
     restored.start_again().await;
     let mut client = etcd_client::Client::connect([restored.url()], None).await.unwrap();
     assert_eq!(client.user_list().await.unwrap().users(), [""; 0]);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kit::pki::Authority;
+use kit::pki::TestCa;
 use kit::support::program::program;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -21,13 +21,13 @@ const SUSPENDED: &str = "certificates for other hosts are still admitted";
 
 struct Cluster {
     fleet: Fleet,
-    ca: Authority,
+    ca: TestCa,
 }
 
 impl Cluster {
     /// Three members that call each other with a certificate for `host`.
     async fn prepare(host: &str) -> Cluster {
-        let mut cluster = Cluster { fleet: Fleet::default(), ca: Authority::new("peers") };
+        let mut cluster = Cluster { fleet: Fleet::default(), ca: TestCa::new("peers") };
         for nth in 0..3 {
             cluster.fleet.prepare("https", &[]).await;
             let server = &mut cluster.fleet.servers[nth];

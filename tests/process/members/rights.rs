@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcd_client::{Client, ConnectOptions, GetOptions};
-use kit::pki::{Authority, Pair};
+use kit::pki::{Pair, TestCa};
 use kit::support::page::ask_with;
 use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
@@ -104,7 +104,7 @@ pub(super) fn give_pair(server: &mut Server, prefix: &str, pair: &Pair) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
     let files = tempfile::tempdir().unwrap();
-    let ca = Authority::new("peers");
+    let ca = TestCa::new("peers");
     let issue = |name, serial: u64| ca.issue(name, &["127.0.0.1"], |params| params.serial_number = Some(serial.into()));
     let trusted = file_flag(files.path(), "peer-trusted-ca-file", &ca.pem);
     let revoked = file_flag(files.path(), "peer-crl-file", &ca.revoke(&[]));
@@ -140,7 +140,7 @@ async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
 
 #[tokio::test]
 async fn an_error_names_the_flag_for_peers_and_the_path_as_it_is() {
-    let ca = Authority::new("peers");
+    let ca = TestCa::new("peers");
     for flag in ["peer-crl-file", "peer-trusted-ca-file", "peer-cert-file", "peer-client-cert-file"] {
         let mut fleet = Fleet::default();
         fleet.prepare("https", &["--replicated"]).await;

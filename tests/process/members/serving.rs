@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions};
-use kit::pki::Authority;
+use kit::pki::TestCa;
 use kit::support::page::{Metrics, ask, ask_with};
 
 use super::fleet::{Fleet, check_refusal, eventually};
@@ -98,7 +98,7 @@ async fn a_login_holds_at_every_member_until_the_password_changes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_mutual_tls_admit_only_their_own() {
-    let (files, ca) = (tempfile::tempdir().unwrap(), Authority::new("peers"));
+    let (files, ca) = (tempfile::tempdir().unwrap(), TestCa::new("peers"));
     let flag = |name: &str, pem: &str| {
         std::fs::write(files.path().join(name), pem).unwrap();
         format!("--{name}={}", files.path().join(name).display())
@@ -124,7 +124,7 @@ async fn members_with_mutual_tls_admit_only_their_own() {
     flag("peer-key-file", &own.key);
 
     // The others refuse its calls. It still takes part, over their connections to its valid server certificate.
-    for (round, wrong) in [Authority::new("strangers").server(), ca.client("guest")].iter().enumerate() {
+    for (round, wrong) in [TestCa::new("strangers").server(), ca.client("guest")].iter().enumerate() {
         let server = &mut fleet.servers[2];
         server.kill();
         server.give(&[&flag("peer-client-cert-file", &wrong.cert), &flag("peer-client-key-file", &wrong.key)]);
@@ -139,7 +139,7 @@ async fn members_with_mutual_tls_admit_only_their_own() {
     }
 
     // Without a valid certificate in either direction, it stays out.
-    let (stranger, server) = (Authority::new("strangers").server(), &mut fleet.servers[2]);
+    let (stranger, server) = (TestCa::new("strangers").server(), &mut fleet.servers[2]);
     server.kill();
     flag("peer-client-cert-file", &stranger.cert);
     flag("peer-client-key-file", &stranger.key);

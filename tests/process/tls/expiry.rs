@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kit::pki::{Authority, expired};
+use kit::pki::{TestCa, expired};
 use kit::support::page::{Metrics, ask_with};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::free_port;
@@ -109,7 +109,7 @@ async fn every_loaded_file_has_its_metric_on_a_single_node_and_on_a_member() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ca_of_the_backup_has_its_metric_and_is_replaced_without_a_restart() {
-    let renewed = Authority::new("renewed");
+    let renewed = TestCa::new("renewed");
     let (port, mut handshakes) = bucket_of(&renewed).await;
     let endpoint = format!("--backup-endpoint=https://127.0.0.1:{port}");
     let mut secured =
@@ -135,7 +135,7 @@ async fn the_ca_of_the_backup_has_its_metric_and_is_replaced_without_a_restart()
 }
 
 /// A port that only shakes hands, and whether its last handshake has succeeded.
-async fn bucket_of(ca: &Authority) -> (u16, watch::Receiver<Option<bool>>) {
+async fn bucket_of(ca: &TestCa) -> (u16, watch::Receiver<Option<bool>>) {
     let pair = ca.server();
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![pair.der()], key).unwrap();

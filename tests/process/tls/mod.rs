@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use kit::pki::{self, Authority, Pair, expired};
+use kit::pki::{self, Pair, TestCa, expired};
 use kit::support::client::{Duplex, unary};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
@@ -22,7 +22,7 @@ use client::{Target, channel, page, shown};
 /// A server that also listens with TLS, and the files that it reads.
 struct Secured {
     server: Server,
-    ca: Authority,
+    ca: TestCa,
     target: Target,
 }
 
@@ -36,7 +36,7 @@ fn write(path: &Path, content: &str) {
 impl Secured {
     /// Prepares one; `flags` may name files in `PKI`.
     fn prepare(flags: &[&str]) -> Secured {
-        let ca = Authority::new("authority");
+        let ca = TestCa::new("authority");
         let mut server = Server::prepare(&[]);
         let port = free_port();
         let secured = |server: Server| Secured { server, ca, target: Target::Port(port) };
@@ -104,7 +104,7 @@ async fn only_clients_with_a_good_certificate_get_through() {
     let over_the_file = channel(&Target::File(socket), secured.ca.client_config(Some(&good)));
     assert_eq!(get(&over_the_file).await.expect("a good certificate").kvs[0].value, b"b");
     assert_eq!(get(&secured.server.channel()).await.expect("the address in the clear goes on").count, 1);
-    let foreign = Authority::new("authority").client("alice");
+    let foreign = TestCa::new("authority").client("alice");
     for (what, bad) in [
         ("none", None),
         ("foreign", Some(foreign)),
@@ -118,7 +118,7 @@ async fn only_clients_with_a_good_certificate_get_through() {
     assert!(secured.serves(Some(&later)).await);
     write(&secured.file("list"), &secured.ca.revoke(&[7, 8]));
     assert!(!secured.serves(Some(&later)).await && secured.serves(Some(&good)).await);
-    write(&secured.file("ca"), &Authority::new("another").pem);
+    write(&secured.file("ca"), &TestCa::new("another").pem);
     assert!(!secured.serves(Some(&good)).await);
 }
 
@@ -336,7 +336,7 @@ async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_older_or_expired_list_is_logged_and_lifts_no_revocation() {
     let mut secured = Secured::prepare(WITH_LIST);
-    let foreign = Authority::new("authority").revoke(&[]);
+    let foreign = TestCa::new("authority").revoke(&[]);
     write(&secured.file("list"), &foreign);
     secured.server.spawn();
     assert_eq!(secured.server.wait().await.code(), Some(1));

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use kit::pki::{Authority, Pair, expired};
+use kit::pki::{Pair, TestCa, expired};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
 
@@ -55,8 +55,8 @@ async fn every_command_takes_endpoints_as_etcdctl_does() {
 async fn a_failure_of_tls_names_its_cause_and_the_next_step() {
     let mut server = Server::prepare(&[]);
     let here = &server.scratch().to_owned();
-    let ca = Authority::new("ours");
-    let stranger = Authority::new("theirs");
+    let ca = TestCa::new("ours");
+    let stranger = TestCa::new("theirs");
     std::fs::write(here.join("ca"), &ca.pem).unwrap();
     std::fs::write(here.join("other-ca"), &stranger.pem).unwrap();
     save(here, "server", &ca.issue("server", &["127.0.0.1"], |_| {}));

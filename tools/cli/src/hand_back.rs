@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use clap::Args;
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use rpc_members::{DirectoryNote, StoredRow};
+use rpc_members::{MarkerFile, StoredRow};
 use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
@@ -89,7 +89,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
 
 /// The flag is required if the adopted etcd had it: etcd would apply its old WAL to the new database file.
 fn wal_dir<'a>(args: &'a HandBackArgs, source: &Path) -> Result<Option<&'a PathBuf>, CommandError> {
-    let recorded = DirectoryNote(Entry::EtcdWalDir).read(source)?;
+    let recorded = MarkerFile(Entry::EtcdWalDir).read(source)?;
     match (args.wal_dir.as_ref(), recorded) {
         (Some(given), _) if !given.is_dir() => Err(format!("--wal-dir: {} is no folder", given.display()).into()),
         (None, Some(recorded)) => Err(format!(

@@ -51,7 +51,7 @@ pub(super) struct EtcdArgs {
 /// Imports, prints warnings to stderr, and returns the summary line.
 pub(super) fn run(command: &ImportCommand) -> Result<String, CommandError> {
     let (ImportCommand::Etcd(EtcdArgs { data_dir, .. }) | ImportCommand::Kine(KineArgs { data_dir, .. })) = command;
-    let dir = &crate::new_directory::place(data_dir);
+    let dir = &crate::new_directory::target_dir(data_dir);
     let options = Options {
         recent_bytes: RECENT_BYTES,
         recent_changes: RECENT_CHANGES,

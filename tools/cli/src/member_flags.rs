@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Args;
-use rpc_members::Seat;
+use rpc_members::MemberEntry;
 use rpc_services::is_peer_url;
 use storage::fs::RealFs;
 use storage::{Environment, Options};
@@ -33,7 +33,7 @@ pub(super) struct MemberFlags {
 
 impl MemberFlags {
     /// The member that the flags describe; `None` for a single node.
-    pub(super) fn seat(&self) -> Result<Option<Seat>, CommandError> {
+    pub(super) fn member_entry(&self) -> Result<Option<MemberEntry>, CommandError> {
         let initial_members = initial_members(self.initial_cluster.as_deref().unwrap_or_default())?;
         if initial_members.is_empty() {
             return Ok(None);
@@ -43,14 +43,14 @@ impl MemberFlags {
         let mut advertised: Vec<String> = items(listed).map(str::to_owned).collect();
         advertised.sort();
         let advertised = (!advertised.is_empty()).then_some(advertised.as_slice());
-        let member = Seat::among(&initial_members, &self.name, advertised, &self.initial_cluster_token)?;
+        let member = MemberEntry::among(&initial_members, &self.name, advertised, &self.initial_cluster_token)?;
         Ok((initial_members.len() > 1).then_some(member))
     }
 }
 
 /// Turns a directory that was just filled into the member's. Returns its ids for the summary line, with a space in
 /// front.
-pub(super) fn finish(member: &Seat, dir: &Path) -> Result<String, CommandError> {
+pub(super) fn finish(member: &MemberEntry, dir: &Path) -> Result<String, CommandError> {
     match member.take(dir, Options::for_directory(&RealFs, dir), &Environment::system()) {
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display()).into()),

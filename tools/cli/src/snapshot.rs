@@ -86,7 +86,7 @@ pub(super) fn run(args: &SnapshotArgs) -> Result<String, CommandError> {
         SnapshotCommand::Status { file, write_out } => status(file, write_out == "json"),
         SnapshotCommand::Restore(args) => {
             let named = || PathBuf::from(format!("{}.sternpost", args.member.name));
-            restore(&args.file, &crate::new_directory::place(&args.data_dir.clone().unwrap_or_else(named)), args)
+            restore(&args.file, &crate::new_directory::target_dir(&args.data_dir.clone().unwrap_or_else(named)), args)
         }
     }
 }
@@ -105,7 +105,7 @@ fn status(file: &Path, json: bool) -> Result<String, CommandError> {
 
 fn restore(file: &Path, dir: &Path, args: &RestoreArgs) -> Result<String, CommandError> {
     let begun = Instant::now();
-    let member = args.member.seat()?;
+    let member = args.member.member_entry()?;
     let snapshot = SnapshotFile::open_for_restore(&RealFs, file, args.skip_hash_check)?;
     let info = snapshot.info();
     let saved = (info.created_ms > 0)

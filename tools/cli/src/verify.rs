@@ -31,7 +31,7 @@ pub(super) struct VerifyArgs {
 pub(super) fn run(args: &VerifyArgs) -> Result<String, CommandError> {
     let dir = &args.dir;
     match &args.salvage {
-        Some(out) => salvage(dir, &crate::new_directory::place(out)),
+        Some(out) => salvage(dir, &crate::new_directory::target_dir(out)),
         None => verify(dir),
     }
 }

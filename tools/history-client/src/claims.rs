@@ -36,7 +36,9 @@ pub(super) async fn name_missing(
 
     for keys in nearby(scope, plan.actions.iter().filter(|action| action.value.is_some())) {
         let mut claims = match client.differences_past_corruption(&keys, scope.to, scope.now).await {
-            Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => continue,
+            Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
+                continue;
+            }
             claims => claims?,
         };
         while let Some(pb::Change { key, before, after, .. }) = claims.next().await? {

@@ -54,7 +54,7 @@ impl From<String> for ClientError {
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
-            ClientError::Refused(refusal) => match status::floor_in(refusal) {
+            ClientError::Refused(refusal) => match status::oldest_retained_in(refusal) {
                 Some(oldest) if oldest.time_ms == 0 => format!("history begins at revision {}", oldest.revision),
                 Some(oldest) => {
                     format!("history begins at revision {}, {}", oldest.revision, when::full(oldest.time_ms))
@@ -307,7 +307,7 @@ impl BackwardWalk<'_> {
         {
             let page = match self.client.versions(request.clone()).await?.all().await {
                 // The walk has passed the oldest retained revision.
-                Err(refusal) if request.limit > 1 && status::floor_in(&refusal).is_some() => Vec::new(),
+                Err(refusal) if request.limit > 1 && status::oldest_retained_in(&refusal).is_some() => Vec::new(),
                 page => page?,
             };
             let oldest = page.last().filter(|_| page.len() as u64 == request.limit).and_then(|last| last.moment);

@@ -37,7 +37,7 @@ pub struct MissedKeys {
 
 impl MissedKeys {
     fn add(&mut self, selection: &KeySelection, key: &[u8]) {
-        let namespace = selection.registry.parse(key).and_then(|object| object.home());
+        let namespace = selection.registry.parse(key).and_then(|object| object.own_namespace());
         let has_capacity = |name: &&str| self.namespaces.len() < GROUPS_MAX || self.namespaces.contains_key(*name);
         match namespace.filter(|name| plain_start(name.as_bytes()) == *name).filter(has_capacity) {
             Some(name) => *self.namespaces.entry(name.to_owned()).or_default() += 1,

@@ -27,7 +27,7 @@ impl KeyParts {
     pub fn of(registry: &KubeRegistry, key: &[u8]) -> KeyParts {
         if let Some(object) = registry.parse(key) {
             return KeyParts {
-                namespace: object.home().map(escaped_line),
+                namespace: object.own_namespace().map(escaped_line),
                 kind: escaped_line(resource_name(object.folder)),
                 name: escaped_line(object.name),
             };

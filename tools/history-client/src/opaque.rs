@@ -140,7 +140,7 @@ pub(super) async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -
     let mut versions = client.back_from(key.clone(), revision);
     let written = match versions.next().await {
         // The write is older than the kept history.
-        Err(refusal) if rpc_wire::status::floor_in(&refusal).is_some() => None,
+        Err(refusal) if rpc_wire::status::oldest_retained_in(&refusal).is_some() => None,
         found => found?.and_then(|change| change.after),
     };
     let Some(written) = written else { return Ok(false) };

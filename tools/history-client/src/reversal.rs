@@ -179,14 +179,16 @@ pub(super) async fn name_cluster_wide_changes(
         ..Default::default()
     };
     let mut versions = match client.versions(request).await {
-        Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => return Ok(()),
+        Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
+            return Ok(());
+        }
         versions => versions?,
     };
 
     let mut changed = BTreeSet::new();
     while let Some(change) = versions.next().await? {
         let key = detached(&change.key);
-        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.home().is_none());
+        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.own_namespace().is_none());
         if is_cluster_wide && !scope.selection.has(&key) && ChangeStory::new(change).seems_by_user(&all) {
             changed.insert(key);
         }

@@ -44,7 +44,7 @@ impl UndoTarget {
     /// The keys of a namespace or a prefix. `None` as for `key`.
     pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
         match &selection.container {
-            Some(key) => plain(selection.registry.parse(key)?.home()?.as_bytes()).map(UndoTarget::Namespace),
+            Some(key) => plain(selection.registry.parse(key)?.own_namespace()?.as_bytes()).map(UndoTarget::Namespace),
             None if selection.is_whole_store() => Some(UndoTarget::Prefix(String::new())),
             None => plain(&selection.keys.key).map(UndoTarget::Prefix),
         }

@@ -65,7 +65,7 @@ impl ChangeStory {
 
         let prefix = registry.key("horizontalpodautoscalers", &format!("{}/", text(object, "/metadata/namespace")));
         let mut scalers = match client.range(with_prefix(prefix), self.revision()).await {
-            Err(refusal) if status::denies_permission(&refusal) || status::floor_in(&refusal).is_some() => {
+            Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
                 return Ok(false);
             }
             scalers => scalers?,

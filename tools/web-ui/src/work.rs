@@ -116,7 +116,7 @@ impl WorkPermit {
 
 pub(super) async fn unless_reclaimed<T>(memory: &MemoryAccount, wait: impl Future<Output = T>) -> Result<T, Status> {
     tokio::select! {
-        () = poll_fn(|task| memory.poll_call(task)) => Err(status::no_memory()),
+        () = poll_fn(|task| memory.poll_reclaimed(task)) => Err(status::no_memory()),
         done = wait => Ok(done),
     }
 }

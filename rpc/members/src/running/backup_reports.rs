@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::membership::Membership;
 use super::node::Node;
 use crate::protocol::{BackupAnswer, BackupQuestion, PeerAnswer, PeerQuestion};
-use rpc_state::backup::{BackupDesk, BackupReport};
+use rpc_state::backup::{BackupReport, SharedBackupState};
 
 /// A member that has not answered after this time is left out of one exchange.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ impl Node {
     }
 
     /// Has the leader upload all changes, and waits for it. Returns the bucket's revision, or one line.
-    pub async fn back_up_now(&self, backup: &BackupDesk, full: bool) -> Result<Revision, String> {
+    pub async fn back_up_now(&self, backup: &SharedBackupState, full: bool) -> Result<Revision, String> {
         let Node::Member(member) = self else { return backup.upload_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
         match member.ask(leader, PeerQuestion::Backup(BackupQuestion::Now { full })).await {
@@ -57,6 +57,6 @@ impl Membership {
     }
 
     fn hear_backup_report(&self, from: MemberId, report: BackupReport) {
-        self.server.backup.hear(from, &self.peers.label(from), report);
+        self.server.backup.receive_report(from, &self.peers.label(from), report);
     }
 }

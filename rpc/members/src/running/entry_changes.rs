@@ -61,7 +61,7 @@ impl Membership {
         let outcome = self.in_time(change).await;
         let failure = match &outcome {
             Ok(Ok(_)) => None,
-            Ok(Err(why)) => Some(status::refused_seat(why)),
+            Ok(Err(why)) => Some(status::refused_member_change(why)),
             Err(error) => Some(status::of(error)),
         };
         self.audit(origin, &question.change, failure);

@@ -25,14 +25,14 @@ const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the
 /// future cancels nothing that has begun.
 pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) -> Vec<String> {
-    state.backup.give_way(keyspace.status().compacted).await;
+    state.backup.release_below(keyspace.status().compacted).await;
     let keyspace = keyspace.clone();
     let state = Arc::clone(state);
     let erase = move || {
         let begun = Instant::now();
-        state.metrics.chores.rewrite_begins();
+        state.metrics.maintenance.defrag_begins();
         let erasure = keyspace.erase_forgotten();
-        state.metrics.chores.rewrite_ended(&erasure.rewritten, begun.elapsed());
+        state.metrics.maintenance.defrag_ended(&erasure.rewritten, begun.elapsed());
         let remains: Vec<_> = erasure.remains.iter().map(ToString::to_string).collect();
         if remains.is_empty() {
             info!(seconds = begun.elapsed().as_secs_f64(), "erased forgotten versions from the files");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Alarm, AlarmKind, Keyspace};
@@ -90,7 +90,7 @@ impl Membership {
         let mut is_at_rest = false;
         loop {
             let settings = &self.peers.settings;
-            sleep(until_beat(if is_at_rest { settings.election / 4 } else { settings.heartbeat })).await;
+            sleep(until_aligned_tick(if is_at_rest { settings.election / 4 } else { settings.heartbeat })).await;
             // Without its directory the member has left Raft for good, so the rules have nothing more to decide.
             if self.keyspace.server().directory_loss().is_some() {
                 return self.set_stall(Some(Stall::NoProgress));

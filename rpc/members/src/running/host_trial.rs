@@ -13,10 +13,10 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::membership::Membership;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::settings::MemberSettings;
 
-const MARKER: DirectoryNote = DirectoryNote(Entry::PeersChecked);
+const MARKER: MarkerFile = MarkerFile(Entry::PeersChecked);
 
 /// For a start that finds the files of a member in `dir`, before it opens the peer URLs. Blocks.
 pub(crate) fn begin_if_due(settings: &MemberSettings, dir: &Path) {
@@ -35,7 +35,7 @@ impl Membership {
 
     pub(super) fn try_host_of_member(&self, request: &http::Extensions) {
         if let Some((check, ClientAddress(from))) = self.peers.settings.host_check().zip(request.get()) {
-            check.note_member(*from);
+            check.record_member(*from);
         }
     }
 

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use storage::LeaseId;
 use storage::log::Colleagues;
 use tokio::time::{Instant, sleep, timeout};
@@ -45,7 +45,7 @@ impl Membership {
             // A cut also fails the probes, and must not cancel the window that it finds.
             let has_grace = !self.shortest_grace().is_zero() || window.is_some_and(|last| Instant::now() < last.end);
             if !self.leads() || !self.keyspace.has_leases() || !has_grace {
-                sleep(until_beat(election / 4)).await;
+                sleep(until_aligned_tick(election / 4)).await;
                 continue;
             }
 
@@ -57,7 +57,7 @@ impl Membership {
                 window = confirmation.await;
                 self.grace_window.send_replace(None);
             }
-            sleep(until_beat(heartbeat)).await;
+            sleep(until_aligned_tick(heartbeat)).await;
         }
     }
 

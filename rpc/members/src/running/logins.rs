@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use storage::MemberId;
 use storage::access::Caller;
 use tokio::time::{sleep, timeout};
@@ -46,7 +46,8 @@ impl Membership {
     /// Tells the others of the tokens in use, which would otherwise expire there, or be lost in their restarts.
     pub(crate) async fn share_used_tokens(self: Arc<Self>) {
         loop {
-            sleep(until_beat((self.tokens.ttl() / 3).max(self.peers.settings.heartbeat).min(SHARE_INTERVAL))).await;
+            sleep(until_aligned_tick((self.tokens.ttl() / 3).max(self.peers.settings.heartbeat).min(SHARE_INTERVAL)))
+                .await;
             let used = self.tokens.take_used();
             join_all(self.others().into_iter().map(|id| self.tell_of_tokens(id, &used))).await;
         }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tracing::{error, warn};
 
 use super::membership::Membership;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::ClusterReport;
 use crate::transport::outsider::{Occupant, Outsider};
 
@@ -46,7 +46,7 @@ impl Membership {
             self.leaderless().await;
             self.explain_missing_voter();
 
-            let overruled = DirectoryNote(Entry::Overruled).read_ids(&self.dir).unwrap_or_default();
+            let overruled = MarkerFile(Entry::Overruled).read_ids(&self.dir).unwrap_or_default();
             let reports = join_all(listed.iter().map(|(_, urls)| self.cluster_report_at(urls))).await;
             let says_removed = |report: &&ClusterReport| {
                 report.leader.is_some_and(|id| !overruled.contains(&id)) && report.table.removed.contains(&self.id())

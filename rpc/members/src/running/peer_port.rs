@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::displacement::{self, ServedKeyspace};
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::{ClusterReport, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
@@ -84,7 +84,7 @@ impl PeerPort {
 
     /// Answers for this node from now on. `table` has its row. Errors: those of reading the marker files.
     pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
-        let removed = DirectoryNote(Entry::RemovedMembers).read_ids(dir)?;
+        let removed = MarkerFile(Entry::RemovedMembers).read_ids(dir)?;
         let status = keyspace.status();
         let directory = directory_id(&RealFs, dir)?.unwrap_or_default();
         let node = ListeningNode {
@@ -92,8 +92,7 @@ impl PeerPort {
             own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
-            has_unknown_past: Entry::Raft.path(dir).exists()
-                && DirectoryNote(Entry::RemovedMembers).read(dir)?.is_none(),
+            has_unknown_past: Entry::Raft.path(dir).exists() && MarkerFile(Entry::RemovedMembers).read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
         Ok(())

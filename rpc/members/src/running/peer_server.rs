@@ -9,7 +9,7 @@ use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::edge::{SameTask, WhenWoken, origin_of};
-use rpc_net::threads::{on_own_thread, until_beat};
+use rpc_net::threads::{on_own_thread, until_aligned_tick};
 use storage::Error;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::displacement;
 use super::membership::Membership;
 use super::traffic_reports::{answer_with_conflicts, own_traffic};
-use crate::adoption_note;
+use crate::adoption_marker;
 use crate::protocol::{
     ClusterReport, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
@@ -76,7 +76,7 @@ impl PeerHandler for Membership {
             },
             (None, PeerQuestion::State) => self.state(greeting).await,
             (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
-            (None, PeerQuestion::Adoption) => packet(&adoption_note::answer_of_member(&self.dir).await).into(),
+            (None, PeerQuestion::Adoption) => packet(&adoption_marker::answer_of_member(&self.dir).await).into(),
             (None, question) => packet(&self.answer(question).await).into(),
         }
     }
@@ -126,7 +126,7 @@ impl Membership {
         reader.spawn(async move {
             let signs = async {
                 while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
-                    sleep(until_beat(self.peers.silence_timeout() / 3)).await;
+                    sleep(until_aligned_tick(self.peers.silence_timeout() / 3)).await;
                     if let Some(refusal) = self.peers.admit(&greeting) {
                         warn!(
                             member = self.peers.label(greeting.from),

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, is_force_spent, refuse_if_quorum_answers};
 use super::opening::Opening;
 use super::progress::StartStage;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::running::displacement::ServedKeyspace;
 use crate::running::membership::Membership;
 use crate::running::readiness::Readiness;
@@ -74,7 +74,7 @@ pub(crate) fn lock(
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {
-        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_colleagues();
+        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_peers();
     }
     Ok(LockedMember { records, clock, was_outvoted })
 }
@@ -95,7 +95,7 @@ pub(crate) fn serve(
     }
     let listeners = bind(&settings)?;
     // 0.4.0 would trust this file after a downgrade.
-    DirectoryNote(Entry::Terms).remove(&dir)?;
+    MarkerFile(Entry::Terms).remove(&dir)?;
 
     let tail_bytes = 2 * options.recent_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
@@ -190,7 +190,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
         && !is_force_spent(&opening.dir)?
     {
         refuse_if_quorum_answers(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
-        rpc_state::backup::note::leave_line(&opening.dir)?;
+        rpc_state::backup::timeline_file::leave_timeline(&opening.dir)?;
         store.reclaim()?;
     } else if let Some(ban) = StartBan::read(&RealFs, &opening.dir) {
         return Err(StartError::Banned(ban));
@@ -200,7 +200,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
     StartBan::lift(&RealFs, &opening.dir)?;
-    DirectoryNote(Entry::RemovedMembers).write_ids(&opening.dir, &store.table().removed)?;
+    MarkerFile(Entry::RemovedMembers).write_ids(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {
         Error::NoSpace => StartError::refused(

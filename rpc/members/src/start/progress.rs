@@ -54,7 +54,7 @@ impl fmt::Display for StartStage {
 pub struct StartReport {
     pub stage: StartStage,
     /// True if clients have other members to turn to.
-    pub has_colleagues: bool,
+    pub has_peers: bool,
     /// True until a migration has taken over etcd's directory.
     is_migrating: bool,
 }
@@ -72,8 +72,8 @@ impl StartProgress {
         self.0.send_modify(|report| report.stage = stage);
     }
 
-    pub fn set_has_colleagues(&self, has_colleagues: bool) {
-        self.0.send_modify(|report| report.has_colleagues = has_colleagues);
+    pub fn set_has_peers(&self, has_peers: bool) {
+        self.0.send_modify(|report| report.has_peers = has_peers);
     }
 
     pub fn set_migrating(&self, is_migrating: bool) {
@@ -83,7 +83,7 @@ impl StartProgress {
     /// True while this member of a cluster migrates. The others may still run etcd, for any length of time.
     pub fn migrates_with_others(&self) -> bool {
         let report = self.0.borrow();
-        report.is_migrating && report.has_colleagues
+        report.is_migrating && report.has_peers
     }
 
     /// Resolves once the start is not in this stage.

@@ -10,7 +10,7 @@ use storage::Error;
 use storage::data_dir::{Entry, inspect};
 use storage::fs::RealFs;
 
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::running::node::Node;
 use crate::settings::NodeFlags;
 use crate::start_error::StartError;
@@ -87,7 +87,7 @@ impl NodeFlags {
         // The operator has said that the other members are gone.
         let is_forced = || {
             self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
-                && DirectoryNote(Entry::Forced).read(dir) == Ok(None)
+                && MarkerFile(Entry::Forced).read(dir) == Ok(None)
         };
 
         let can_help = match order.defect {

@@ -10,10 +10,10 @@ use std::time::Duration;
 use cluster::{MemberTable, RaftStore};
 use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
 
-use crate::settings::{Seat, cluster_id, initial_member_id, short_hash};
+use crate::settings::{MemberEntry, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
 
-impl Seat {
+impl MemberEntry {
     /// The member `name` among the initial members, whose peer URLs are sorted. `advertised` is compared with its URLs
     /// there. Its `cluster` is the id of a cluster that the same initial members begin empty. The error is one line.
     pub fn among(
@@ -21,7 +21,7 @@ impl Seat {
         name: &str,
         advertised: Option<&[String]>,
         token: &str,
-    ) -> Result<Seat, String> {
+    ) -> Result<MemberEntry, String> {
         let Some(listed) = initial_members.get(name) else {
             return Err(format!("--initial-cluster lacks this member, which --name calls {name:?}"));
         };
@@ -36,7 +36,7 @@ impl Seat {
         }
         let table =
             MemberTable::founding(initial_members.values().map(|urls| (initial_member_id(urls, token), urls.clone())));
-        Ok(Seat { cluster: cluster_id(table.voters()), id: initial_member_id(listed, token), table })
+        Ok(MemberEntry { cluster: cluster_id(table.voters()), id: initial_member_id(listed, token), table })
     }
 
     /// Makes `dir` this member's, and returns the ids of cluster and member. An import or a restore must have filled

@@ -20,11 +20,11 @@ use super::new_entries::NewEntries;
 use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::running::host_trial;
 use crate::running::node::Node;
 use crate::running::peer_port::PeerPort;
-use crate::settings::{MemberSettings, NodeFlags, Seat};
+use crate::settings::{MemberEntry, MemberSettings, NodeFlags};
 use crate::start_error::StartError;
 use crate::stored_row::StoredRow;
 
@@ -165,7 +165,7 @@ impl<'a> Start<'a> {
                     let settings = self.flags.member.map_err(StartError::Refused)?;
                     let locked = self.locked.expect("OpenLog has run");
                     // Raft's log has the peer URLs from here on.
-                    DirectoryNote(Entry::OwnMember).remove(&self.opening.dir)?;
+                    MarkerFile(Entry::OwnMember).remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
                 }
                 _ => self.take(step, &state)?,
@@ -206,7 +206,7 @@ impl<'a> Start<'a> {
             StartStep::CheckFormerStore => self.check_former_store(),
             StartStep::Replace | StartStep::FindMemberEntry => {
                 let settings = member_settings(&mut self.flags)?;
-                settings.seat = Some(match step {
+                settings.member_entry = Some(match step {
                     StartStep::Replace => rejoin::replace(opening, settings, state)?,
                     _ => rejoin::find_member_entry(opening, settings)?,
                 });
@@ -235,9 +235,9 @@ impl<'a> Start<'a> {
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
                 // The warning also explains a refusal by members that have migrated.
-                let seat = self.flags.member.as_ref().ok().and_then(|settings| settings.seat.as_ref());
+                let member_entry = self.flags.member.as_ref().ok().and_then(|settings| settings.member_entry.as_ref());
                 if step == LogStep::Bootstrap
-                    || (step == LogStep::TakeMemberEntry && seat.is_some_and(Seat::is_in_new_cluster))
+                    || (step == LogStep::TakeMemberEntry && member_entry.is_some_and(MemberEntry::is_in_new_cluster))
                 {
                     self.warn_of_nothing_to_adopt();
                 }

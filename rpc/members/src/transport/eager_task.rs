@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rpc_net::edge::Turn;
+use rpc_net::edge::PollCycle;
 use tokio::runtime::Handle;
 
 /// How many times wake-ups may extend a turn. The runtime does the rest.
@@ -20,7 +20,7 @@ const ROUNDS_MAX: usize = 4;
 /// One task, which any thread may poll. Dropping it ends the task.
 pub(super) struct EagerTask {
     running: Mutex<Option<BoxFuture<'static, ()>>>,
-    turn: Arc<Turn>,
+    turn: Arc<PollCycle>,
     waker: Waker,
     runtime: Handle,
 }
@@ -32,7 +32,7 @@ pub(super) struct EagerHandle(Weak<EagerTask>);
 impl EagerTask {
     /// No task yet. Its sockets and timers belong to `runtime`.
     pub(super) fn new(runtime: Handle) -> Arc<EagerTask> {
-        let turn = Arc::new(Turn::default());
+        let turn = Arc::new(PollCycle::default());
         Arc::new(EagerTask { running: Mutex::default(), waker: Waker::from(Arc::clone(&turn)), turn, runtime })
     }
 
@@ -53,13 +53,13 @@ impl EagerTask {
 
     fn take_turn(&self, running: &mut Option<BoxFuture<'static, ()>>) {
         for _ in 0..ROUNDS_MAX {
-            self.turn.go_on();
+            self.turn.begin_round();
             running.take_if(|work| work.poll_unpin(&mut Context::from_waker(&self.waker)).is_ready());
-            if self.turn.rest() {
+            if self.turn.try_end() {
                 return;
             }
         }
-        self.turn.pause();
+        self.turn.yield_to_runtime();
     }
 }
 
@@ -69,7 +69,7 @@ impl EagerHandle {
         let Some(task) = self.0.upgrade() else { return give() };
         let Some(mut running) = task.running.try_lock() else { return give() };
         let _inside = task.runtime.enter();
-        task.turn.go_on();
+        task.turn.begin_round();
         let given = give();
         task.take_turn(&mut running);
         given

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, StatusCode};
-use rpc_net::edge::{self, Doors, Listener};
+use rpc_net::edge::{self, Listener, ServerRoutes};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -54,8 +54,14 @@ impl PeerListener {
             .route(etcd_call::STREAM_PATHS, axum::routing::get(hear_etcd));
 
         let (stop, stopped) = watch::channel(false);
-        let doors = Doors::for_members(routes);
-        tokio::spawn(edge::serve(sockets, doors, settings.trust.rules.clone(), settings.limits.clone(), stopped));
+        let server_routes = ServerRoutes::for_members(routes);
+        tokio::spawn(edge::serve(
+            sockets,
+            server_routes,
+            settings.trust.rules.clone(),
+            settings.limits.clone(),
+            stopped,
+        ));
         PeerListener { stop }
     }
 

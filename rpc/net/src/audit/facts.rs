@@ -10,14 +10,14 @@ use super::AuditLevel;
 
 /// The facts of one call, which its service shares with the edge. Without an audit log there are none.
 #[derive(Clone, Debug, Default)]
-pub struct AuditNotes(Option<Arc<Mutex<CallFacts>>>);
+pub struct AuditRecorder(Option<Arc<Mutex<CallFacts>>>);
 
-impl AuditNotes {
-    pub(super) fn new(level: AuditLevel) -> AuditNotes {
-        AuditNotes(Some(Arc::new(Mutex::new(CallFacts { level, ..CallFacts::default() }))))
+impl AuditRecorder {
+    pub(super) fn new(level: AuditLevel) -> AuditRecorder {
+        AuditRecorder(Some(Arc::new(Mutex::new(CallFacts { level, ..CallFacts::default() }))))
     }
 
-    pub fn of<T>(request: &tonic::Request<T>) -> AuditNotes {
+    pub fn of<T>(request: &tonic::Request<T>) -> AuditRecorder {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
@@ -39,7 +39,7 @@ impl AuditNotes {
 
 /// A transaction that is being committed.
 #[derive(Debug)]
-pub struct AuditedTxn<'a>(&'a AuditNotes, Option<Box<Txn>>);
+pub struct AuditedTxn<'a>(&'a AuditRecorder, Option<Box<Txn>>);
 
 impl AuditedTxn<'_> {
     pub fn committed(self, committed: &Committed<TxnReply>) {

@@ -23,7 +23,7 @@ use rpc_wire::status::{self, Denial};
 use tonic::Status;
 
 use denials::DenialLog;
-pub use facts::{AuditNotes, AuditedTxn, CallFacts};
+pub use facts::{AuditRecorder, AuditedTxn, CallFacts};
 use file::AuditFile;
 
 /// The flags of the audit log.
@@ -138,11 +138,11 @@ impl Audit {
     /// Starts the record of a call. If details are wanted, adds a handle to `extensions`, through which the service
     /// reports them.
     pub(crate) fn begin(self: &Arc<Self>, origin: CallOrigin, extensions: &mut Extensions) -> AuditedCall {
-        let mut notes = AuditNotes::default();
+        let mut notes = AuditRecorder::default();
         // A login needs details even without an audit log: the warning about a denied login names the user, whom only
         // the service knows.
         if self.log.get().is_some() || origin.path == "/etcdserverpb.Auth/Authenticate" {
-            notes = AuditNotes::new(AuditLevel::of(origin.path));
+            notes = AuditRecorder::new(AuditLevel::of(origin.path));
             extensions.insert(notes.clone());
         }
         AuditedCall { audit: Arc::clone(self), origin: Some(origin), notes }
@@ -184,7 +184,7 @@ pub(crate) struct AuditedCall {
     audit: Arc<Audit>,
     /// `None` once the outcome is recorded.
     origin: Option<CallOrigin>,
-    notes: AuditNotes,
+    notes: AuditRecorder,
 }
 
 impl AuditedCall {

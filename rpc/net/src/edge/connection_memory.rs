@@ -218,8 +218,8 @@ impl ConnectionCharge {
             return false;
         }
         if bytes < before {
-            self.memory.give_back(before - bytes);
+            self.memory.release(before - bytes);
         }
-        bytes == 0 || self.memory.poll_call(task).is_pending()
+        bytes == 0 || self.memory.poll_reclaimed(task).is_pending()
     }
 }

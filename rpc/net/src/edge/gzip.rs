@@ -59,7 +59,7 @@ impl InflatedBody {
         let mut decoder = MultiGzDecoder::new(compressed);
         let mut plain = vec![0; PREFIX_BYTES];
         loop {
-            let read = decoder.by_ref().take(STEP_BYTES).read_to_end(&mut plain).map_err(status::damaged_gzip)?;
+            let read = decoder.by_ref().take(STEP_BYTES).read_to_end(&mut plain).map_err(status::corrupt_gzip)?;
             let length = plain.len() - PREFIX_BYTES;
             let length = u32::try_from(length).ok().filter(|_| length <= self.bytes_max);
             let length = length.ok_or_else(|| status::inflated_too_large(self.bytes_max))?;
@@ -78,7 +78,7 @@ impl HttpBody for InflatedBody {
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        if self.message_memory.poll_call(context).is_ready() {
+        if self.message_memory.poll_reclaimed(context).is_ready() {
             return Poll::Ready(Some(Err(status::no_memory().into())));
         }
         if std::mem::take(&mut self.must_yield) {
@@ -93,7 +93,7 @@ impl HttpBody for InflatedBody {
                 Some(Ok(data)) => self.received.extend_from_slice(&data),
                 // The end; gRPC requests have no trailers.
                 _ if self.received.is_empty() => return Poll::Ready(None),
-                _ => return Poll::Ready(Some(Err(status::damaged_gzip("unexpected EOF").into()))),
+                _ => return Poll::Ready(Some(Err(status::corrupt_gzip("unexpected EOF").into()))),
             }
         }
     }

@@ -17,7 +17,7 @@ use hyper::rt::Executor;
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
-use super::poll_cycle::Turn;
+use super::poll_cycle::PollCycle;
 use super::when_woken::WakeFlag;
 use super::write_buffer::BufferedStream;
 
@@ -53,7 +53,7 @@ impl SameTask {
 pub(super) struct Handlers {
     new_handlers: NewHandlers,
     running: FuturesUnordered<Handler>,
-    cycle: Arc<Turn>,
+    cycle: Arc<PollCycle>,
     waker: Waker,
     /// Set when the HTTP library or its socket is woken. Without it, a round does not poll the connection.
     of_connection: WakeFlag,
@@ -62,7 +62,7 @@ pub(super) struct Handlers {
 impl Handlers {
     /// Runs the handlers that `new_handlers` collects.
     pub(super) fn new(new_handlers: NewHandlers) -> Handlers {
-        let cycle = Arc::new(Turn::default());
+        let cycle = Arc::new(PollCycle::default());
         Handlers {
             new_handlers,
             running: FuturesUnordered::new(),
@@ -96,7 +96,7 @@ impl Handlers {
         // shutdown, and that causes no wake-up.
         let mut must_poll = true;
         for _ in 0..ROUNDS_MAX {
-            self.cycle.go_on();
+            self.cycle.begin_round();
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
 
             must_poll |= self.of_connection.take(&self.waker);
@@ -113,7 +113,7 @@ impl Handlers {
                 self.running.extend(new_handlers);
                 continue;
             }
-            if self.cycle.rest() {
+            if self.cycle.try_end() {
                 if written.send(context) {
                     return Poll::Pending;
                 }
@@ -123,7 +123,7 @@ impl Handlers {
         }
         // Send the buffer and yield to other tasks.
         let _ = written.send(&mut self.of_connection.context());
-        self.cycle.pause();
+        self.cycle.yield_to_runtime();
         Poll::Pending
     }
 }

@@ -110,7 +110,7 @@ impl HttpBody for Checked {
             self.half = None;
             self.half_bytes = 0;
         }
-        if self.half.iter().chain(&self.headers).any(|account| account.poll_call(context).is_ready()) {
+        if self.half.iter().chain(&self.headers).any(|account| account.poll_reclaimed(context).is_ready()) {
             return Poll::Ready(Some(Err(status::no_memory().into())));
         }
         let frame = match ready!(Pin::new(&mut self.body).poll_frame(context)) {

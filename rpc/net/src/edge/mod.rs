@@ -56,10 +56,10 @@ pub use http2::Http2Ban;
 pub use limits::Limits;
 pub use listen::{Listener, bind};
 pub use origins::{WebSettings, authority, host_name};
-pub use poll_cycle::Turn;
+pub use poll_cycle::PollCycle;
 pub use resolver::connect;
 pub use router::{Admission, Grpc};
-pub use router::{ConnectionBudgets, Doors};
+pub use router::{ConnectionBudgets, ServerRoutes};
 pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{ServingEnds, SharedListener, serve, serve_shared};
 pub use tls::{

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// How long a name may fail to resolve, as in etcd. The name of a new pod appears with a delay.
-pub const LOOKUP_PATIENCE: Duration = Duration::from_secs(30);
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
 
 /// True if each URL of one list has a URL with the same scheme and a common address in the other. Blocks to look names

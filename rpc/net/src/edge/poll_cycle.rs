@@ -19,12 +19,12 @@ const WOKEN: u8 = 2;
 
 /// Wakes the task of a connection, unless a cycle is running, which then gets another round.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct PollCycle {
     state: AtomicU8,
     task: Mutex<Option<Waker>>,
 }
 
-impl Turn {
+impl PollCycle {
     /// Starts a cycle of the task that `waker` wakes.
     pub fn begin(&self, waker: &Waker) {
         let mut task = self.task.lock();
@@ -34,17 +34,17 @@ impl Turn {
     }
 
     /// Starts a round that polls everything, which covers all earlier wake-ups.
-    pub fn go_on(&self) {
+    pub fn begin_round(&self) {
         self.state.store(RUNNING, Ordering::SeqCst);
     }
 
     /// Ends the cycle. Returns false, and ends nothing, if there was a wake-up during this round.
-    pub fn rest(&self) -> bool {
+    pub fn try_end(&self) -> bool {
         self.state.compare_exchange(RUNNING, RESTING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     }
 
     /// Ends the cycle although work remains, and asks the runtime to poll the task again.
-    pub fn pause(&self) {
+    pub fn yield_to_runtime(&self) {
         self.state.store(WOKEN, Ordering::SeqCst);
         self.wake_task();
     }
@@ -56,7 +56,7 @@ impl Turn {
     }
 }
 
-impl Wake for Turn {
+impl Wake for PollCycle {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -86,32 +86,32 @@ mod tests {
     #[test]
     fn the_runtime_hears_of_what_comes_between_turns_and_only_once() {
         let task = Arc::new(Task::default());
-        let cycle = Arc::new(Turn::default());
+        let cycle = Arc::new(PollCycle::default());
         let outer = Waker::from(Arc::clone(&task));
         let inner = Waker::from(Arc::clone(&cycle));
         let woken = || task.0.load(Ordering::SeqCst);
         cycle.begin(&outer);
-        cycle.go_on();
-        assert!(cycle.rest());
+        cycle.begin_round();
+        assert!(cycle.try_end());
         inner.wake_by_ref();
         inner.wake_by_ref();
         assert_eq!(woken(), 1);
         // A wake-up during a cycle extends it.
         cycle.begin(&outer);
-        cycle.go_on();
+        cycle.begin_round();
         inner.wake_by_ref();
-        assert!(!cycle.rest());
-        cycle.go_on();
-        assert!(cycle.rest());
+        assert!(!cycle.try_end());
+        cycle.begin_round();
+        assert!(cycle.try_end());
         assert_eq!(woken(), 1);
         inner.wake_by_ref();
         assert_eq!(woken(), 2);
         // A cycle that is too long is followed by another.
         cycle.begin(&outer);
-        cycle.go_on();
+        cycle.begin_round();
         inner.wake_by_ref();
-        assert!(!cycle.rest());
-        cycle.pause();
+        assert!(!cycle.try_end());
+        cycle.yield_to_runtime();
         assert_eq!(woken(), 3);
         inner.wake_by_ref();
         assert_eq!(woken(), 3, "its turn comes anyway");

@@ -259,7 +259,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 
 /// All routes of the server. Each endpoint serves some of them.
 #[derive(Debug)]
-pub struct Doors {
+pub struct ServerRoutes {
     grpc: Option<Grpc>,
     http_routes: Router,
     probes: Router,
@@ -269,27 +269,35 @@ pub struct Doors {
     http2_ban: Http2Ban,
 }
 
-impl Doors {
+impl ServerRoutes {
     /// `grpc` answers gRPC and gateway calls, and `http_routes` all other requests. `probes` has only the routes for
     /// health and metrics.
-    pub fn new(grpc: Grpc, http_routes: Router, probes: Router, web: WebSettings) -> Doors {
+    pub fn new(grpc: Grpc, http_routes: Router, probes: Router, web: WebSettings) -> ServerRoutes {
         let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
-        Doors { budgets, grpc: Some(grpc), http_routes, probes, ui: Router::new(), web, http2_ban: Http2Ban::default() }
+        ServerRoutes {
+            budgets,
+            grpc: Some(grpc),
+            http_routes,
+            probes,
+            ui: Router::new(),
+            web,
+            http2_ban: Http2Ban::default(),
+        }
     }
 
     /// Makes the connections draw on `budgets`, which another set of routes may share.
-    pub fn within(self, budgets: ConnectionBudgets) -> Doors {
-        Doors { budgets: Some(budgets), ..self }
+    pub fn within(self, budgets: ConnectionBudgets) -> ServerRoutes {
+        ServerRoutes { budgets: Some(budgets), ..self }
     }
 
     /// Adds the web UI.
-    pub fn with_ui(self, ui: Router) -> Doors {
-        Doors { ui, ..self }
+    pub fn with_ui(self, ui: Router) -> ServerRoutes {
+        ServerRoutes { ui, ..self }
     }
 
     /// The routes of the peer URLs, which serve `http_routes` and nothing else.
-    pub fn for_members(http_routes: Router) -> Doors {
-        Doors {
+    pub fn for_members(http_routes: Router) -> ServerRoutes {
+        ServerRoutes {
             budgets: None,
             grpc: None,
             http_routes,
@@ -301,8 +309,8 @@ impl Doors {
     }
 
     /// Applies the ban to the endpoints with gRPC.
-    pub fn with_http2_ban(self, http2_ban: Http2Ban) -> Doors {
-        Doors { http2_ban, ..self }
+    pub fn with_http2_ban(self, http2_ban: Http2Ban) -> ServerRoutes {
+        ServerRoutes { http2_ban, ..self }
     }
 
     pub(super) fn http2_ban(&self, endpoint: &Endpoint) -> Http2Ban {

@@ -17,7 +17,7 @@ use super::connection_slots::{self, AddressSlots, ConnectionSlot};
 use super::endpoint::Endpoint;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener};
-use super::router::Doors;
+use super::router::ServerRoutes;
 use super::tls::{self, Tls};
 use super::when_woken::WhenWoken;
 
@@ -67,7 +67,7 @@ impl ServingEnds {
 /// connections. Endpoints with TLS need `tls`.
 pub async fn serve(
     listeners: Vec<Listener>,
-    routes: Doors,
+    routes: ServerRoutes,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     stop: watch::Receiver<bool>,
@@ -80,7 +80,7 @@ pub async fn serve(
 /// The future is boxed, so that the HTTP server is compiled here, and not again in each crate that awaits it.
 pub fn serve_shared(
     listeners: Vec<SharedListener>,
-    routes: Doors,
+    routes: ServerRoutes,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     ends: ServingEnds,
@@ -90,7 +90,7 @@ pub fn serve_shared(
 
 async fn serve_addresses(
     listeners: Vec<SharedListener>,
-    routes: Doors,
+    routes: ServerRoutes,
     tls: Option<Arc<Tls>>,
     limits: Limits,
     mut ends: ServingEnds,

@@ -93,7 +93,7 @@ impl MemoryAccount {
     pub fn take(&self, bytes: usize) -> Result<(), NoMemory> {
         let mut accounts = self.budget.accounts.lock();
         let bytes_max = self.budget.bytes_max;
-        if self.must_give_back() {
+        if self.must_release() {
             return Err(NoMemory);
         }
         let wanted = accounts.open.get(&self.number).map_or(0, |own| own.bytes) + bytes;
@@ -114,13 +114,13 @@ impl MemoryAccount {
     }
 
     /// Releases `bytes` of the account's memory.
-    pub fn give_back(&self, bytes: usize) {
+    pub fn release(&self, bytes: usize) {
         let mut accounts = self.budget.accounts.lock();
         let Some(own) = accounts.open.get_mut(&self.number) else { return };
         let bytes = bytes.min(own.bytes);
         own.bytes -= bytes;
         accounts.bytes -= bytes;
-        if self.must_give_back() {
+        if self.must_release() {
             accounts.reclaiming -= bytes;
         }
     }
@@ -128,7 +128,7 @@ impl MemoryAccount {
     /// Protects the account from being reclaimed, or lifts the protection. Errors: it is already being reclaimed.
     pub fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
         let mut accounts = self.budget.accounts.lock();
-        if self.must_give_back() {
+        if self.must_release() {
             return Err(NoMemory);
         }
         if let Some(own) = accounts.open.get_mut(&self.number) {
@@ -143,14 +143,14 @@ impl MemoryAccount {
     }
 
     /// True once the account must release its memory.
-    pub fn must_give_back(&self) -> bool {
+    pub fn must_release(&self) -> bool {
         self.signal.is_set.load(Ordering::Relaxed)
     }
 
     /// Ready once the account must release its memory. Wakes only the task that polled last.
-    pub fn poll_call(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_reclaimed(&self, context: &mut Context<'_>) -> Poll<()> {
         self.signal.waker.register(context.waker());
-        if self.must_give_back() { Poll::Ready(()) } else { Poll::Pending }
+        if self.must_release() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -159,7 +159,7 @@ impl Drop for MemoryAccount {
         let mut accounts = self.budget.accounts.lock();
         let Some(own) = accounts.open.remove(&self.number) else { return };
         accounts.bytes -= own.bytes;
-        if self.must_give_back() {
+        if self.must_release() {
             accounts.reclaiming -= own.bytes;
         }
     }
@@ -200,7 +200,7 @@ mod tests {
         let budget = budget();
         let accounts = [30, 35, 35].map(|bytes| account_with(&budget, bytes));
         let next = account_with(&budget, 20);
-        assert_eq!(accounts.each_ref().map(MemoryAccount::must_give_back), [false, true, false]);
+        assert_eq!(accounts.each_ref().map(MemoryAccount::must_release), [false, true, false]);
         let [_, first, _second] = accounts;
         drop(first);
         assert_eq!((budget.bytes(), budget.refusals()), ((100, 85), 1));
@@ -215,12 +215,12 @@ mod tests {
         let budget = budget();
         let slow = account_with(&budget, 90);
         let next = [account_with(&budget, 20), account_with(&budget, 15)];
-        assert!(slow.must_give_back());
+        assert!(slow.must_release());
         assert_eq!(budget.open().take(1), Err(NoMemory));
         drop(slow);
         assert_eq!(budget.open().take(1), Ok(()));
-        assert!(!next.iter().any(MemoryAccount::must_give_back));
-        next[0].give_back(20);
+        assert!(!next.iter().any(MemoryAccount::must_release));
+        next[0].release(20);
         assert_eq!(budget.bytes(), (100, 15));
     }
 
@@ -230,10 +230,10 @@ mod tests {
         let pinned = account_with(&budget, 60);
         assert_eq!(pinned.pin(true), Ok(()));
         assert_eq!(budget.open().take(50), Err(NoMemory));
-        assert!(!pinned.must_give_back());
+        assert!(!pinned.must_release());
         assert_eq!(pinned.pin(false), Ok(()));
         assert_eq!(budget.open().take(50), Ok(()));
-        assert_eq!((pinned.must_give_back(), pinned.pin(true)), (true, Err(NoMemory)));
+        assert_eq!((pinned.must_release(), pinned.pin(true)), (true, Err(NoMemory)));
     }
 
     #[tokio::test]
@@ -241,10 +241,10 @@ mod tests {
         let budget = budget();
         let account = Arc::new(account_with(&budget, 60));
         let waiting = Arc::clone(&account);
-        let signalled = tokio::spawn(std::future::poll_fn(move |context| waiting.poll_call(context)));
+        let signalled = tokio::spawn(std::future::poll_fn(move |context| waiting.poll_reclaimed(context)));
         tokio::task::yield_now().await;
         let _next = account_with(&budget, 50);
         signalled.await.expect("no panic");
-        assert!(account.must_give_back());
+        assert!(account.must_release());
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
-pub use self::aligned_ticks::until_beat;
+pub use self::aligned_ticks::until_aligned_tick;
 use self::spare::SpareThreads;
 
 static THREADS: SpareThreads = SpareThreads::new();

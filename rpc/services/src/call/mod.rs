@@ -36,7 +36,7 @@ use std::time::Instant;
 
 use prost::Message;
 use rpc_auth::caller;
-use rpc_net::audit::{AuditNotes, CallFacts};
+use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
 use rpc_wire::status;
@@ -101,7 +101,7 @@ impl Duties {
 pub(crate) struct Call {
     context: Arc<Context>,
     caller: Caller,
-    notes: AuditNotes,
+    notes: AuditRecorder,
     timed: Option<Timed>,
 }
 
@@ -114,7 +114,7 @@ impl Context {
         request.get_ref().count(&CallCounter::new(self, &request));
 
         let caller = caller(&request);
-        let notes = AuditNotes::of(&request);
+        let notes = AuditRecorder::of(&request);
         let (request, duties) = R::convert(request, &self.config)?;
         notes.add(|facts| R::audit(&request, facts));
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use prost::Message;
 use rpc_members::Node;
-use rpc_net::audit::{AuditNotes, CallFacts};
+use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::Judged;
@@ -161,7 +161,7 @@ pub(crate) trait KeyWrite: Sized {
     /// Returns what adds the outcome to the audit log.
     fn audit_when_committed<'a>(
         &self,
-        notes: &'a AuditNotes,
+        notes: &'a AuditRecorder,
     ) -> impl FnOnce(&Committed<Self::Reply>) + Send + use<'a, Self> {
         |committed| {
             notes.add(|facts| facts.revision = committed.revision());
@@ -194,7 +194,7 @@ impl KeyWrite for Txn {
     }
 
     /// Replaces the keys of both branches by those that were written.
-    fn audit_when_committed<'a>(&self, notes: &'a AuditNotes) -> impl FnOnce(&Committed<TxnReply>) + Send + use<'a> {
+    fn audit_when_committed<'a>(&self, notes: &'a AuditRecorder) -> impl FnOnce(&Committed<TxnReply>) + Send + use<'a> {
         let noted = notes.txn(self);
         move |committed| {
             noted.committed(committed);

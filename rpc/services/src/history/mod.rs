@@ -128,7 +128,7 @@ impl HistoryService {
         let reading = self.0.read_blocking(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
-                Err(Error::Compacted { .. }) => Err(status::below_floor(moment(&view, view.floor())?).into()),
+                Err(Error::Compacted { .. }) => Err(status::below_oldest_retained(moment(&view, view.floor())?).into()),
                 other => Ok(other?),
             }
         });

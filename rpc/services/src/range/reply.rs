@@ -240,7 +240,7 @@ impl LongReply {
 
     /// Reads and encodes the next chunk.
     fn next(self, keyspace: &Keyspace) -> Result<ReplyChunk, ReadError> {
-        if self.memory.must_give_back() {
+        if self.memory.must_release() {
             return Err(ReadError::NoMemory);
         }
         Ok(self.pooled_chunk(keyspace, CHUNK_BYTES)?)
@@ -248,7 +248,7 @@ impl LongReply {
 
     /// Like `next`, for an answer that `is_in_memory`. Does not block.
     fn next_in_memory(self, context: &Context) -> Result<ReplyChunk, Status> {
-        if self.memory.must_give_back() {
+        if self.memory.must_release() {
             return Err(status::no_memory());
         }
         self.pooled_chunk(&context.keyspace, IN_MEMORY_BYTES).map_err(|error| context.errors().report(&error))
@@ -283,7 +283,7 @@ impl ReleaseTasks {
         let parts = Arc::clone(&long_reply.parts);
         let memory = Arc::clone(&long_reply.memory);
         let clear = async move {
-            poll_fn(|context| memory.poll_call(context)).await;
+            poll_fn(|context| memory.poll_reclaimed(context)).await;
             when_idle(&parts, VecDeque::clear).await;
         };
         ReleaseTasks([tokio::spawn(release).abort_handle(), tokio::spawn(clear).abort_handle()])

@@ -179,7 +179,7 @@ impl Contender {
             tokio::select! {
                 () = watch.stream.changed() => {}
                 () = self.call.context().keyspace.access_changed(&access) => {}
-                () = std::future::poll_fn(|task| watch.memory.poll_call(task)) => return Err(status::no_memory()),
+                () = std::future::poll_fn(|task| watch.memory.poll_reclaimed(task)) => return Err(status::no_memory()),
                 () = self.call.context().stopping() => return Err(status::stopped()),
             }
         }

@@ -80,8 +80,8 @@ impl TopScope {
 
     /// True for a key of the scope, and for a prefix that has only such keys.
     pub(super) fn has(&self, key: &[u8]) -> bool {
-        let home = || self.registry.parse(KeySpan::cut(key)).and_then(|object| object.home());
-        key.starts_with(&self.prefix) && self.namespace.as_deref().is_none_or(|name| home() == Some(name))
+        let own_namespace = || self.registry.parse(KeySpan::cut(key)).and_then(|object| object.own_namespace());
+        key.starts_with(&self.prefix) && self.namespace.as_deref().is_none_or(|name| own_namespace() == Some(name))
     }
 
     /// The group of a key, or of a request for all keys with a prefix.
@@ -99,7 +99,7 @@ impl TopScope {
         let object = if by == KeyGrouping::Prefix { None } else { self.registry.parse(key) };
         match (by, object) {
             (KeyGrouping::Namespace, None) => KeyGroup::Named(b"(other keys)"),
-            (KeyGrouping::Namespace, Some(object)) => KeyGroup::Named(match object.home() {
+            (KeyGrouping::Namespace, Some(object)) => KeyGroup::Named(match object.own_namespace() {
                 Some(namespace) => namespace.as_bytes(),
                 None if is_prefix => b"(all namespaces)",
                 None => b"(cluster)",

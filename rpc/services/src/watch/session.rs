@@ -96,7 +96,7 @@ impl Session {
 
     /// Resolves when the budget reclaims this stream's memory, because its account is the largest.
     pub(super) async fn must_end(&self) {
-        poll_fn(|context| self.memory.poll_call(context)).await;
+        poll_fn(|context| self.memory.poll_reclaimed(context)).await;
     }
 
     /// Appends the responses for a message, in order. `Ended` produces none.
@@ -112,7 +112,7 @@ impl Session {
                 if let Some(refusal) = asked.as_ref().and_then(|asked| asked.refusal) {
                     answer.cancel_reason = status::refused_watch(refusal);
                 }
-                self.give_back(asked);
+                self.release(asked);
                 answer
             }
             WatchMessage::Events { id, revision, events } => {
@@ -125,7 +125,7 @@ impl Session {
             WatchMessage::Progress { id, revision } => self.answer.progress(id, revision),
             WatchMessage::Canceled { id, revision } => {
                 let asked = self.open.remove(&id);
-                self.give_back(asked);
+                self.release(asked);
                 self.answer.canceled(id, revision)
             }
             // The id stays taken until the client cancels the watch, so keep its entry.
@@ -138,8 +138,8 @@ impl Session {
         answers.push_back(answer);
     }
 
-    fn give_back(&self, asked: Option<Asked>) {
-        self.memory.give_back(asked.unwrap_or_default().bytes);
+    fn release(&self, asked: Option<Asked>) {
+        self.memory.release(asked.unwrap_or_default().bytes);
     }
 }
 

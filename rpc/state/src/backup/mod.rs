@@ -4,11 +4,11 @@
 //! for an upload. Members exchange a [`BackupReport`], so that each knows the timeline and the leader's progress. The
 //! timeline is also stored in the data directory, in the file `backup-line`.
 
-pub mod note;
 mod settings;
 mod shared;
 mod status;
+pub mod timeline_file;
 
 pub use settings::{BackupSettings, bucket_settings};
-pub use shared::{BackupDesk, BackupTask};
+pub use shared::{BackupTask, SharedBackupState};
 pub use status::{BackupExtent, BackupReport, BackupStatus};

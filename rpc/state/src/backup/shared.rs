@@ -18,7 +18,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The state of one process's backup; clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct BackupDesk(watch::Sender<BackupState>);
+pub struct SharedBackupState(watch::Sender<BackupState>);
 
 /// A kind of work that can fail. The log prints the variants' names: `Piece` is the upload of an incremental, and
 /// `Full` that of a full snapshot.
@@ -82,7 +82,7 @@ impl BackupState {
     }
 }
 
-impl BackupDesk {
+impl SharedBackupState {
     pub fn read<T>(&self, read: impl FnOnce(&BackupState) -> T) -> T {
         read(&self.0.borrow())
     }
@@ -194,7 +194,7 @@ impl BackupDesk {
 
     /// Waits until the backup no longer pins versions below a compacted revision. If the bucket does not take them in
     /// time, the backup gets a hole. Dropping the future cancels nothing.
-    pub async fn give_way(&self, compacted: Revision) {
+    pub async fn release_below(&self, compacted: Revision) {
         let is_released = move |state: &BackupState| state.pinned.is_none_or(|pinned| pinned >= compacted);
         if self.read(is_released) {
             return;
@@ -220,7 +220,7 @@ impl BackupDesk {
     }
 
     /// Takes in the report of another member. `label` names the member in the log.
-    pub fn hear(&self, member: MemberId, label: &str, report: BackupReport) {
+    pub fn receive_report(&self, member: MemberId, label: &str, report: BackupReport) {
         let mut is_news = false;
         self.change(|state| {
             if report.fingerprint == state.settings.as_ref().map(|settings| settings.fingerprint) {

@@ -3,9 +3,9 @@
 use prometheus::proto::MetricFamily;
 
 use super::family::{Labels, counter, counters, gauge};
-use crate::backup::{BackupDesk, BackupStatus, BackupTask};
+use crate::backup::{BackupStatus, BackupTask, SharedBackupState};
 
-pub(super) fn families(shared: &BackupDesk) -> Vec<MetricFamily> {
+pub(super) fn families(shared: &SharedBackupState) -> Vec<MetricFamily> {
     let Some(BackupStatus { interval, lag, extent }) = shared.status() else {
         let help = "1 if the store had a continuous backup, and runs without --backup-to and --no-backup.";
         return Vec::from_iter(

@@ -72,12 +72,12 @@ impl MaintenanceMetrics {
     }
 
     /// Records the start of a defragmentation.
-    pub fn rewrite_begins(&self) {
+    pub fn defrag_begins(&self) {
         self.defrags_running.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records the result and duration of a defragmentation.
-    pub fn rewrite_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
+    pub fn defrag_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
         self.defrags_running.fetch_sub(1, Ordering::Relaxed);
         let word = match result {
             Ok(_) => "done",
@@ -119,33 +119,39 @@ mod tests {
 
     #[test]
     fn the_last_run_is_the_last_defragmentation_that_succeeded() {
-        let chores = MaintenanceMetrics::new(&Registry::new());
-        chores.rewrite_begins();
-        assert!(chores.is_defragmenting());
+        let maintenance = MaintenanceMetrics::new(&Registry::new());
+        maintenance.defrag_begins();
+        assert!(maintenance.is_defragmenting());
         let shrunk = Shrunk { bytes_before: 30, bytes_after: 10 };
-        chores.rewrite_ended(&Ok(shrunk), Duration::from_secs(2));
-        assert!(!chores.is_defragmenting());
+        maintenance.defrag_ended(&Ok(shrunk), Duration::from_secs(2));
+        assert!(!maintenance.is_defragmenting());
         for error in [Error::NoRoomToShrink { needed: 2, free: 1 }, Error::Stopped, Error::Stopped] {
-            chores.rewrite_begins();
-            chores.rewrite_ended(&Err(error), Duration::from_secs(9));
+            maintenance.defrag_begins();
+            maintenance.defrag_ended(&Err(error), Duration::from_secs(9));
         }
-        let runs = ["done", "no_room", "failed"].map(|word| chores.defrags.with_label_values(&[word]).get());
+        let runs = ["done", "no_room", "failed"].map(|word| maintenance.defrags.with_label_values(&[word]).get());
         assert_eq!(runs, [1, 1, 2]);
-        assert_eq!((chores.bytes_before.get(), chores.bytes_after.get(), chores.defrag_took.get()), (30.0, 10.0, 2.0));
-        assert_eq!(chores.defrag_seconds.get_sample_count(), 1);
-        assert!(chores.defragmented_at.get() > 1e9);
+        assert_eq!(
+            (maintenance.bytes_before.get(), maintenance.bytes_after.get(), maintenance.defrag_took.get()),
+            (30.0, 10.0, 2.0)
+        );
+        assert_eq!(maintenance.defrag_seconds.get_sample_count(), 1);
+        assert!(maintenance.defragmented_at.get() > 1e9);
     }
 
     #[test]
     fn scrubs_are_counted_with_what_they_read_and_found() {
-        let chores = MaintenanceMetrics::new(&Registry::new());
+        let maintenance = MaintenanceMetrics::new(&Registry::new());
         let damage = vec![Error::corrupt("log", "torn")];
         let step = ScrubStep { bytes_read: 100, damage, ..ScrubStep::default() };
-        chores.scrub_step(&step);
-        chores.scrub_step(&step);
-        assert_eq!((chores.scrubbed_bytes.get(), chores.scrub_corruptions.get(), chores.scrubs.get()), (200, 2, 0));
-        chores.scrubbed(Duration::from_secs(3));
-        assert_eq!((chores.scrubs.get(), chores.scrub_took.get()), (1, 3.0));
-        assert!(chores.scrubbed_at.get() > 1e9);
+        maintenance.scrub_step(&step);
+        maintenance.scrub_step(&step);
+        assert_eq!(
+            (maintenance.scrubbed_bytes.get(), maintenance.scrub_corruptions.get(), maintenance.scrubs.get()),
+            (200, 2, 0)
+        );
+        maintenance.scrubbed(Duration::from_secs(3));
+        assert_eq!((maintenance.scrubs.get(), maintenance.scrub_took.get()), (1, 3.0));
+        assert!(maintenance.scrubbed_at.get() > 1e9);
     }
 }

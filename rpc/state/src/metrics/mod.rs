@@ -42,7 +42,7 @@ pub use peers::Role;
 pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 
-use crate::backup::BackupDesk;
+use crate::backup::SharedBackupState;
 use rpc_net::edge::LoadedCertificates;
 use rpc_net::memory::Memory;
 use rpc_net::meters::{CallTiming, Calls};
@@ -68,7 +68,7 @@ pub struct Metrics {
     /// Health checks.
     pub checks: Checks,
     /// Defragmentations and scrubs.
-    pub chores: MaintenanceMetrics,
+    pub maintenance: MaintenanceMetrics,
     /// Failed compare-and-swaps.
     pub conflicts: ConflictCounts,
     /// How long requests take.
@@ -91,7 +91,7 @@ impl Metrics {
             calls: std::sync::Arc::new(Calls::new(&registry, timing)),
             certificates: std::sync::Arc::default(),
             checks: Checks::new(&registry),
-            chores: MaintenanceMetrics::new(&registry),
+            maintenance: MaintenanceMetrics::new(&registry),
             conflicts: ConflictCounts::default(),
             durations: Durations::new(&registry),
             keys: KeyCount::default(),
@@ -109,7 +109,7 @@ impl Metrics {
         quota_bytes: i64,
         retention: &Progress,
         memory: &Memory,
-        backup: &BackupDesk,
+        backup: &SharedBackupState,
     ) -> String {
         let status = keyspace.status();
         let mut stats = keyspace.metrics();
@@ -133,7 +133,7 @@ impl Metrics {
         families.push(family::gauge(
             "etcd_disk_defrag_inflight",
             "1 while the database file is being rewritten, or waits to be.",
-            self.chores.is_defragmenting(),
+            self.maintenance.is_defragmenting(),
         ));
         families.extend(keyspace::families(&status, &stats));
         families.extend(self.keys.family());

@@ -164,7 +164,7 @@ impl PeerMetrics {
     }
 
     /// The bytes of a snapshot transfer that have arrived; `None` when the transfer has ended.
-    pub fn set_copying(&self, bytes: Option<u64>) {
+    pub fn set_snapshot_transfer(&self, bytes: Option<u64>) {
         self.receiving_snapshot.with_label_values(NO_LABELS).set(bytes.is_some().into());
         self.received_snapshot_bytes
             .with_label_values(NO_LABELS)

@@ -12,7 +12,7 @@ pub struct StateLog(Mutex<Option<Status>>);
 
 impl StateLog {
     /// Logs the changes since the last call. The first call logs the alarms that survived a restart.
-    pub fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
+    pub fn log_changes(&self, keyspace: &Keyspace, quota_bytes: i64) {
         let mut last = self.0.lock();
         let now = keyspace.status();
         let limit = data_limit(keyspace, quota_bytes);

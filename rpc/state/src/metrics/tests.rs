@@ -44,7 +44,8 @@ fn the_page_has_the_numbers_of_what_was_done() {
     let dir = tempfile::tempdir().expect("a directory");
     let keyspace = keyspace(&dir);
     let metrics = Metrics::new(CallTiming::STANDARD);
-    let before = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &BackupDesk::default());
+    let before =
+        metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default());
     check(
         &before,
         &[
@@ -62,11 +63,11 @@ fn the_page_has_the_numbers_of_what_was_done() {
     keyspace.lease_grant(None, 60).wait().expect("room");
     keyspace.compact(3).wait().expect("a revision");
     keyspace.flush().expect("room");
-    metrics.chores.rewrite_begins();
+    metrics.maintenance.defrag_begins();
     let mut progress = Progress::default();
     progress.propose(Revision(3), Duration::ZERO);
     progress.accept(Duration::from_millis(250));
-    let page = metrics.page(&keyspace, -1, &progress, &Memory::of(1 << 30), &BackupDesk::default());
+    let page = metrics.page(&keyspace, -1, &progress, &Memory::of(1 << 30), &SharedBackupState::default());
     check(
         &page,
         &[
@@ -110,7 +111,7 @@ fn the_page_is_well_formed() {
     let metrics = Metrics::new(CallTiming::STANDARD);
     metrics.checks.health(true);
     metrics.checks.check("livez", "serializable_read", false);
-    let page = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &BackupDesk::default());
+    let page = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default());
     let (mut families, mut samples) = (Vec::new(), BTreeSet::new());
     for line in page.lines() {
         if let Some(help) = line.strip_prefix("# HELP ") {

@@ -102,7 +102,7 @@ pub fn folder_of_key(key: &[u8], skipped: usize, depth: usize, separator: u8) ->
 
 impl<'a> ObjectKey<'a> {
     /// The namespace that the object is in, or that it is.
-    pub fn home(&self) -> Option<&'a str> {
+    pub fn own_namespace(&self) -> Option<&'a str> {
         self.namespace.or((self.folder == NAMESPACES && !self.name.is_empty()).then_some(self.name))
     }
 

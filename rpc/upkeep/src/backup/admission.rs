@@ -11,7 +11,7 @@ use archive::{
     Admission, ArchiveError, Catalog, Claim, Resumption, StoreOrigin, TimelineKey, TimelineObjects, TimelineParent,
     TimelinePart,
 };
-use rpc_state::backup::note::LineNote;
+use rpc_state::backup::timeline_file::TimelineRecord;
 use storage::{Revision, SystemEntropy};
 use tracing::{info, warn};
 
@@ -129,7 +129,8 @@ impl AdmissionAttempt<'_> {
         }
 
         let own = work.shared.read(|state| state.timeline.clone());
-        let copied = if let Some(LineNote::Copied(timeline)) = &work.timeline_record { Some(timeline) } else { None };
+        let copied =
+            if let Some(TimelineRecord::Copied(timeline)) = &work.timeline_record { Some(timeline) } else { None };
         let key = own.as_ref().or(copied);
         let outline = key.and_then(|key| catalog.line(key.id));
         let recent_part =
@@ -141,7 +142,7 @@ impl AdmissionAttempt<'_> {
         let is_misdated = stored.as_ref().is_some_and(|stored| {
             catalog.ownership.owners().eq([stored.id])
                 && catalog.ownership.admits(stored.id)
-                && catalog.needs_new_timeline(&work.settings.bucket, stored, work.keyspace().wall_ms())
+                && catalog.needs_new_line(&work.settings.bucket, stored, work.keyspace().wall_ms())
         });
         let (origin, parent) = match (key, &work.timeline_record) {
             (Some(key), _) if self.has_diverged(key, stored.as_ref(), current)? => {
@@ -152,8 +153,8 @@ impl AdmissionAttempt<'_> {
                 StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
                 if stored.is_some() { child_of(key.id) } else { key.parent },
             ),
-            (None, Some(LineNote::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
-            (None, Some(LineNote::Left(timeline))) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
+            (None, Some(TimelineRecord::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
+            (None, Some(TimelineRecord::Left(timeline))) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
             (None, _) => (StoreOrigin::Unknown, None),
         };
         Ok(Assessment { catalog, stored, current, origin, parent })

@@ -225,7 +225,7 @@ impl IncrementalStream {
                 break;
             };
             if let Some(incremental) = self.cutter.next(round, self.confirmed, incremental_bytes)? {
-                memory.give_back(2 * incremental_bytes.saturating_sub(incremental.weight()));
+                memory.release(2 * incremental_bytes.saturating_sub(incremental.weight()));
                 let upload = self.upload(incremental, memory);
                 self.queue.push_back(upload);
                 continue;

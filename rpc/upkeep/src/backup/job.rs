@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::ArchiveError;
-use rpc_state::backup::{BackupDesk, BackupTask};
+use rpc_state::backup::{BackupTask, SharedBackupState};
 
 use crate::backup::work::TICK;
 
@@ -56,7 +56,7 @@ impl JobContext {
     /// Repeats an attempt until it succeeds, and reports each failure. Errors: `Cancelled`.
     pub(super) fn retry<T>(
         &self,
-        shared: &BackupDesk,
+        shared: &SharedBackupState,
         task: BackupTask,
         attempt: impl Fn() -> Result<T, ArchiveError>,
     ) -> Result<T, ArchiveError> {
@@ -90,14 +90,14 @@ impl Backoff {
         self.pause_max = Some(pause_max);
     }
 
-    pub(super) fn record_failure(&mut self, shared: &BackupDesk, task: BackupTask, error: &ArchiveError) {
+    pub(super) fn record_failure(&mut self, shared: &SharedBackupState, task: BackupTask, error: &ArchiveError) {
         self.pause = (self.pause * 2).min(self.pause_max.unwrap_or(PAUSE_MAX)).max(PAUSE_MIN);
         self.failed_at = Some(Instant::now());
         self.retry_requests = shared.read(|state| state.retry_requests);
         shared.failed(task, error);
     }
 
-    pub(super) fn is_over(&self, shared: &BackupDesk) -> bool {
+    pub(super) fn is_over(&self, shared: &SharedBackupState) -> bool {
         self.failed_at.is_none_or(|at| at.elapsed() >= self.pause)
             || shared.read(|state| state.retry_requests) != self.retry_requests
     }

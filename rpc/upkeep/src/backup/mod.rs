@@ -35,7 +35,7 @@ use archive::{ArchiveError, Catalog, TimelineId, TimelineObjects, TimelinePart};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_state::backup::BackupSettings;
-use rpc_state::backup::note::{self, LineNote};
+use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use rpc_state::state::ServerState;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
@@ -66,16 +66,19 @@ enum Role {
 
 impl RunningBackup {
     /// How long a stop waits for the upload of the last incremental.
-    pub const LAST_PIECE: Duration = Duration::from_secs(2);
+    pub const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
         let shared = state.backup.clone();
-        if let Err(error) = note::follow_move(dir) {
+        if let Err(error) = timeline_file::follow_move(dir) {
             warn!(%error, "the backup takes the moved data directory for a copy");
         }
-        let timeline_record = note::read(dir);
-        let saved =
-            if let Some(LineNote::Writes { line: timeline, .. }) = &timeline_record { Some(timeline) } else { None };
+        let timeline_record = timeline_file::read(dir);
+        let saved = if let Some(TimelineRecord::Writes { line: timeline, .. }) = &timeline_record {
+            Some(timeline)
+        } else {
+            None
+        };
         let saved = saved
             .inspect(|timeline| shared.change(|state| state.timeline = Some((*timeline).clone())))
             .map(|timeline| timeline.id);
@@ -113,7 +116,7 @@ impl RunningBackup {
 
         if shared.read(|state| state.is_writer && state.extent.success_ms == 0) {
             // `finish` reports a failure.
-            drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_PIECE, shared.upload_now(false)).await);
+            drop(timeout(admission::REFUSAL_WAIT + RunningBackup::LAST_UPLOAD_TIMEOUT, shared.upload_now(false)).await);
         }
     }
 
@@ -121,7 +124,7 @@ impl RunningBackup {
     pub async fn finish(&self) {
         let shared = &self.work.shared;
         if shared.read(|state| state.is_writer)
-            && !matches!(timeout(RunningBackup::LAST_PIECE, shared.upload_now(false)).await, Ok(Ok(_)))
+            && !matches!(timeout(RunningBackup::LAST_UPLOAD_TIMEOUT, shared.upload_now(false)).await, Ok(Ok(_)))
         {
             warn!("the last changes are not in the backup; the data directory has them");
         }
@@ -157,7 +160,7 @@ impl BackupWork {
             self.shared.read(|state| state.timeline.clone()).filter(|timeline| Some(timeline.id) != *saved)
         {
             *saved = Some(timeline.id);
-            if let Err(error) = note::keep_timeline(&self.dir, &timeline) {
+            if let Err(error) = timeline_file::keep_timeline(&self.dir, &timeline) {
                 warn!(%error, "cannot note the line of the backup; the next start may need `sternpost backup hand-over`");
             }
         }

@@ -146,7 +146,7 @@ impl TimelineWriter {
 
     /// True once for each backward step of the clock. The admission then decides whether a new timeline begins.
     fn was_clock_set_back(&mut self) -> bool {
-        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::CLOCK_STEP_MS_MIN;
+        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::STEP_MS_MIN;
         let is_news = !std::mem::replace(&mut self.was_ahead, is_ahead) && is_ahead;
         if is_news {
             warn!("the clock was set back, so the newest objects of the backup are dated in the future");

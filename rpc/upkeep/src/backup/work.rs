@@ -4,8 +4,8 @@ use archive::{TimelineId, TimelineKey};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_net::memory::MemoryBudget;
-use rpc_state::backup::note::LineNote;
-use rpc_state::backup::{BackupDesk, BackupSettings};
+use rpc_state::backup::timeline_file::TimelineRecord;
+use rpc_state::backup::{BackupSettings, SharedBackupState};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -19,12 +19,12 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 pub(super) struct BackupWork {
     pub(super) node: Node,
     pub(super) settings: BackupSettings,
-    pub(super) shared: BackupDesk,
+    pub(super) shared: SharedBackupState,
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) runtime: Handle,
     pub(super) dir: PathBuf,
     /// What the file `backup-line` said at the start.
-    pub(super) timeline_record: Option<LineNote>,
+    pub(super) timeline_record: Option<TimelineRecord>,
     /// The timeline that the file names now.
     pub(super) saved: Mutex<Option<TimelineId>>,
     /// The timeline with which this leader has asked for the prefix, until the store uses it.

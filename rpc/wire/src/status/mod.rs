@@ -143,7 +143,7 @@ fn deletion_too_large(keys: usize) -> Status {
 const OLDEST_RETAINED: &str = "sternpost-floor-bin";
 
 /// A read below the oldest retained revision.
-pub fn below_floor(oldest_retained: Moment) -> Status {
+pub fn below_oldest_retained(oldest_retained: Moment) -> Status {
     let time = jiff::Timestamp::from_millisecond(oldest_retained.time_ms.cast_signed())
         .ok()
         .filter(|_| oldest_retained.time_ms > 0);
@@ -154,7 +154,7 @@ pub fn below_floor(oldest_retained: Moment) -> Status {
 }
 
 /// The oldest retained revision that such a status names.
-pub fn floor_in(status: &Status) -> Option<Moment> {
+pub fn oldest_retained_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()
 }
 
@@ -399,7 +399,7 @@ pub fn unhealthy_cluster() -> Status {
 }
 
 /// A change of members that was asked for at the peer port was not made.
-pub fn refused_seat(why: &str) -> Status {
+pub fn refused_member_change(why: &str) -> Status {
     Status::failed_precondition(why)
 }
 
@@ -511,7 +511,7 @@ pub fn unencodable(detail: impl Display) -> Status {
 }
 
 /// A compressed message that cannot be inflated.
-pub fn damaged_gzip(why: impl std::fmt::Display) -> Status {
+pub fn corrupt_gzip(why: impl std::fmt::Display) -> Status {
     Status::internal(format!("grpc: failed to decompress the message: {why}"))
 }
 

@@ -77,7 +77,7 @@ pub(crate) enum DefragmentationStep {
 impl Defragmentation {
     /// Starts a defragmentation. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
     pub(crate) fn begin(base: &Arc<Base>) -> Result<Defragmentation, Error> {
-        failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
+        failpoint!(DefragBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
         let needed = base.space_to_defragment();
         if free < needed {
@@ -103,7 +103,7 @@ impl Defragmentation {
     }
 
     fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<DefragmentationStep, Error> {
-        failpoint!(RewriteRows, Err);
+        failpoint!(DefragRows, Err);
         let reader = self.base.reader()?;
         let upto = self.upto;
         let Defragmentation { builder, inlining, .. } = self;
@@ -132,7 +132,7 @@ impl Defragmentation {
     }
 
     fn copy_changes(&mut self, from: Revision) -> Result<DefragmentationStep, Error> {
-        failpoint!(RewriteChanges, Err);
+        failpoint!(DefragChanges, Err);
         let reader = self.base.reader()?;
         let max_bytes = CHANGES_SHARE * commit_bytes(self.base.cache_bytes);
         let changes = reader.changes(from, reader.applied().revision, max_bytes)?;
@@ -152,7 +152,7 @@ impl Defragmentation {
     pub(crate) fn finish(mut self) -> Result<Base, Error> {
         let reader = self.base.reader();
         let copied = reader.and_then(|reader| {
-            failpoint!(RewriteFinish, Err);
+            failpoint!(DefragFinish, Err);
             // The small tables have no revisions, so copy their current state.
             for table in SMALL {
                 reader.each_row(table, |key, row| self.builder.append(table, key, row))?;
@@ -181,7 +181,7 @@ impl Defragmentation {
         let made = made.and_then(|copy| copy.take_over_tally(&base).inspect_err(|_| copy.halt()).map(|()| copy));
         made.map_err(|error| {
             drop(remove(&fs, &file));
-            base.shrink_error(error)
+            base.defragmentation_error(error)
         })
     }
 
@@ -199,7 +199,7 @@ impl Defragmentation {
     }
 
     fn explain(&self, error: Error) -> Error {
-        self.base.shrink_error(error)
+        self.base.defragmentation_error(error)
     }
 }
 
@@ -233,7 +233,7 @@ impl Base {
     }
 
     /// The error of a defragmentation that met `error`.
-    pub(crate) fn shrink_error(&self, error: Error) -> Error {
+    pub(crate) fn defragmentation_error(&self, error: Error) -> Error {
         match error {
             Error::ShrinkFailed { .. } => error,
             Error::NoSpace => Error::NoRoomToShrink {
@@ -250,7 +250,7 @@ impl Base {
     }
 
     /// The estimated size of this base after a defragmentation.
-    pub(crate) fn bytes_if_rewritten(&self) -> u64 {
+    pub(crate) fn bytes_if_defragmented(&self) -> u64 {
         let of_log = self.used_files().bytes_of_log();
         // Blocks are allocated ahead.
         (self.in_use_bytes() / 16 * 17 + of_log).min(self.size_bytes())

@@ -88,7 +88,8 @@ impl BaseReader {
             return Ok(());
         }
         let compacted = self.applied().compacted;
-        let oldest_by_key = self.kept().map_or(OldestRetained::even(compacted), |kept| kept.retained(compacted));
+        let oldest_by_key =
+            self.kept().map_or(OldestRetained::even(compacted), |kept| kept.oldest_retained_by_key(compacted));
         self.each_row(TableId::History, |key, row| {
             let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
             // Below the oldest retained revision of a key, versions go in any order.

@@ -121,9 +121,9 @@ impl BaseReader {
 
     /// An estimate: it takes current values to compress as well as the old ones that are no deltas.
     fn saved_of_current(&self) -> u64 {
-        let EncodedBytes { compressed, differences } = self.meta.compression.bytes;
+        let EncodedBytes { compressed, deltas } = self.meta.compression.bytes;
         let current = self.meta.totals.live_bytes;
-        let whole = self.data_bytes().saturating_sub(differences.decoded).max(current).max(1);
+        let whole = self.data_bytes().saturating_sub(deltas.decoded).max(current).max(1);
         u64::try_from(u128::from(compressed.saved()) * u128::from(current) / u128::from(whole)).unwrap_or(0)
     }
 

@@ -36,7 +36,7 @@ impl BaseReader {
     ///
     /// Also returns the bytes that this frees, counted at least up to `wanted`. They include the deletions at
     /// `compacted`, which only the next rise drops. Errors: `Io`, `Corrupt`.
-    pub(crate) fn oldest_retained_freeing(
+    pub(crate) fn revision_that_frees(
         &self,
         wanted: u64,
         range: &KeyRange,

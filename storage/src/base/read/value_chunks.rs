@@ -115,7 +115,7 @@ impl<'a> PinnedValue<'a> {
 
     /// The chunks of the value, in order; an empty one if there is none. Until an encoded value is fetched, they
     /// are those of its steps.
-    pub(crate) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = &[u8]> {
         let row = self.row.value();
         let first = self.fetched.as_deref().or_else(|| row.get(row.len() - self.first..)).unwrap_or_default();
         let rest = self
@@ -129,16 +129,16 @@ impl<'a> PinnedValue<'a> {
     /// The chunks as one.
     pub(crate) fn joined_chunks(&self) -> Cow<'_, [u8]> {
         if self.rest.is_empty() {
-            return Cow::Borrowed(self.pieces().next().unwrap_or_default());
+            return Cow::Borrowed(self.chunks().next().unwrap_or_default());
         }
         let mut joined = Vec::with_capacity(self.value_len());
-        self.pieces().for_each(|chunk| joined.extend_from_slice(chunk));
+        self.chunks().for_each(|chunk| joined.extend_from_slice(chunk));
         Cow::Owned(joined)
     }
 
     /// The length of the value.
     pub(crate) fn value_len(&self) -> usize {
-        self.pieces().map(<[u8]>::len).sum()
+        self.chunks().map(<[u8]>::len).sum()
     }
 
     /// A copy of the value, in the spare capacity of `buffer` if it fits.
@@ -146,7 +146,7 @@ impl<'a> PinnedValue<'a> {
         if self.fetched.is_some() || self.value_len() > buffer.capacity() {
             return self.value();
         }
-        self.pieces().for_each(|chunk| buffer.extend_from_slice(chunk));
+        self.chunks().for_each(|chunk| buffer.extend_from_slice(chunk));
         buffer.split().freeze()
     }
 

@@ -43,7 +43,7 @@ pub(crate) enum Met {
 
 /// A database file that no process has open.
 #[derive(Clone, Debug)]
-pub(crate) struct Damaged {
+pub(crate) struct CorruptBase {
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
     cache_bytes: usize,
@@ -56,9 +56,9 @@ enum ReadEnd {
     Broken(Error),
 }
 
-impl Damaged {
-    pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> Damaged {
-        Damaged { fs: Arc::clone(fs), file, cache_bytes }
+impl CorruptBase {
+    pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> CorruptBase {
+        CorruptBase { fs: Arc::clone(fs), file, cache_bytes }
     }
 
     pub(crate) fn value_files(&self) -> Arc<ValueFiles> {
@@ -67,7 +67,7 @@ impl Damaged {
 
     /// Reads `meta`, which contains the expected count and sum of each table. Errors: `Corrupt`, `Io`.
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
-        let Damaged { fs, file, cache_bytes } = self.clone();
+        let CorruptBase { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.meta))?
     }
 
@@ -97,7 +97,7 @@ impl Damaged {
         &self,
         work: impl FnOnce(&BaseReader) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let Damaged { fs, file, cache_bytes } = self.clone();
+        let CorruptBase { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
     }
 

@@ -65,7 +65,7 @@ struct JoinEntry {
 
 impl Join {
     pub(super) fn new(
-        source: &Damaged,
+        source: &CorruptBase,
         target: &SalvageTarget<'_>,
         meta: Option<&Meta>,
         attached_exact: bool,
@@ -92,7 +92,7 @@ impl Join {
         self.missing.contains_key(key) || self.doubtful.contains(key)
     }
 
-    fn walk_index(&mut self, source: &Damaged, sorter: &mut Sorter) -> Result<(), Error> {
+    fn walk_index(&mut self, source: &CorruptBase, sorter: &mut Sorter) -> Result<(), Error> {
         source.walk(TableId::Index, |met| {
             match met {
                 Met::Row(key, row) => {
@@ -253,7 +253,7 @@ impl Join {
 
     /// Rebuilds the versions that `index` lacks from their known fields. Requires a complete `history`, because only
     /// then is the set of versions certain.
-    fn rebuild(&mut self, source: &Damaged, meta: &Meta) -> Result<(), Error> {
+    fn rebuild(&mut self, source: &CorruptBase, meta: &Meta) -> Result<(), Error> {
         let expected = meta.sums.of(TableId::History);
         let all_known = self.sum == expected && self.good + self.alone.len() as u64 == expected.rows;
         if self.alone.is_empty() || !all_known || !self.bad.keys().eq(self.alone.keys()) {

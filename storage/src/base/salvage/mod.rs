@@ -33,7 +33,7 @@ use self::rebuilt_index::Rebuilt;
 use self::small_tables::Small;
 use self::sort::Sorter;
 use super::copy::builder::Builder;
-use super::salvage::corrupt_file::{Damaged, Met};
+use super::salvage::corrupt_file::{CorruptBase, Met};
 use super::schema::chunk_check::ChunkCheck;
 use super::schema::layout::{self, Indexed, Quoted, VersionAt};
 use super::schema::meta::Meta;
@@ -91,7 +91,7 @@ impl SalvageTarget<'_> {
 
 /// Makes a new base. Errors: `Corrupt` if no table can be opened; `Io` for a newer format or an unknown feature;
 /// `NoSpace`, `Io` of the new one.
-pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Salvaged, Error> {
+pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Result<Salvaged, Error> {
     let features = source.features()?;
     let meta = source.meta();
     if let Err(error) = &meta
@@ -145,7 +145,7 @@ struct Copy<'a> {
 }
 
 impl Copy<'_> {
-    fn index(&mut self, source: &Damaged) -> Result<(), Error> {
+    fn index(&mut self, source: &CorruptBase) -> Result<(), Error> {
         let mut last = Vec::new();
         let mut sound = Vec::new();
         let mut rebuilt = self.join.rebuilt.keys().peekable();
@@ -211,7 +211,7 @@ impl Copy<'_> {
     }
 
     /// Writes the intact history rows and those reconstructed from `index`.
-    fn history(&mut self, source: &Damaged) -> Result<(), Error> {
+    fn history(&mut self, source: &CorruptBase) -> Result<(), Error> {
         let join = self.join;
         let builder = &mut *self.builder;
         let mut made = join.made.iter().peekable();

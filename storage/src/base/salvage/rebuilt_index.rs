@@ -44,7 +44,7 @@ impl Rebuilt {
     /// Looks up the leases of these keys. `lease_keys` must be intact.
     pub(super) fn new(
         keys: BTreeMap<Bytes, BTreeMap<RevisionPair, RebuiltKind>>,
-        source: &Damaged,
+        source: &CorruptBase,
         meta: &Meta,
     ) -> Result<Rebuilt, Error> {
         let oldest_retained = meta.applied.compacted.max(meta.cursor.main);

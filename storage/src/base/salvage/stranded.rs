@@ -8,7 +8,7 @@ use crate::base::{BaseReader, IndexValue, Version};
 impl BaseReader {
     /// Records those versions as hollow, so that their keys are left out. Errors: `Io`, `Corrupt`.
     pub(super) fn find_stranded(&self, hollow: &Hollow) -> Result<(), Error> {
-        if self.compression().bytes.differences.decoded == 0 {
+        if self.compression().bytes.deltas.decoded == 0 {
             return Ok(());
         }
         let mut outcome = Ok(());

@@ -36,7 +36,7 @@ pub(crate) struct Compression {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EncodedBytes {
     pub(crate) compressed: BytesOfKind,
-    pub(crate) differences: BytesOfKind,
+    pub(crate) deltas: BytesOfKind,
 }
 
 /// The sizes of the values with one kind of encoding.
@@ -53,13 +53,11 @@ impl BytesOfKind {
 }
 
 impl EncodedBytes {
-    pub(crate) const NONE: EncodedBytes = EncodedBytes {
-        compressed: BytesOfKind { decoded: 0, steps: 0 },
-        differences: BytesOfKind { decoded: 0, steps: 0 },
-    };
+    pub(crate) const NONE: EncodedBytes =
+        EncodedBytes { compressed: BytesOfKind { decoded: 0, steps: 0 }, deltas: BytesOfKind { decoded: 0, steps: 0 } };
 
     pub(crate) fn saved(self) -> u64 {
-        self.compressed.saved() + self.differences.saved()
+        self.compressed.saved() + self.deltas.saved()
     }
 
     /// Counts a row of `history` that was written or removed.
@@ -77,7 +75,7 @@ impl EncodedBytes {
     }
 
     fn of(&mut self, encoding: layout::Encoding) -> &mut BytesOfKind {
-        if encoding.next.is_some() { &mut self.differences } else { &mut self.compressed }
+        if encoding.next.is_some() { &mut self.deltas } else { &mut self.compressed }
     }
 }
 
@@ -118,7 +116,7 @@ impl Compression {
                 backlog_end: Revision(fields.i64()?),
                 bytes: EncodedBytes {
                     compressed: BytesOfKind { decoded: fields.u64()?, steps: fields.u64()? },
-                    differences: BytesOfKind { decoded: fields.u64()?, steps: fields.u64()? },
+                    deltas: BytesOfKind { decoded: fields.u64()?, steps: fields.u64()? },
                 },
             })
         })
@@ -133,7 +131,7 @@ impl Compression {
             for revision in [self.deltas_upto, self.backlog_from, self.backlog_end] {
                 out.extend(revision.0.to_be_bytes());
             }
-            for bytes in [self.bytes.compressed, self.bytes.differences] {
+            for bytes in [self.bytes.compressed, self.bytes.deltas] {
                 out.extend([bytes.decoded, bytes.steps].into_iter().flat_map(u64::to_be_bytes));
             }
         })

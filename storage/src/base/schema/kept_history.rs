@@ -54,7 +54,7 @@ impl KeptHistory {
     /// The row after a change of the policy. No version comes back: each key keeps its oldest retained revision.
     pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
         let OldestRetained { of_all_keys: oldest_retained, mut gaps } =
-            old.map_or(OldestRetained::even(compacted), |old| old.retained(compacted));
+            old.map_or(OldestRetained::even(compacted), |old| old.oldest_retained_by_key(compacted));
         let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
         gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
         KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps }
@@ -99,7 +99,7 @@ impl KeptHistory {
     }
 
     /// The oldest retained revision of each key at a compacted revision.
-    pub(crate) fn retained(&self, compacted: Revision) -> OldestRetained {
+    pub(crate) fn oldest_retained_by_key(&self, compacted: Revision) -> OldestRetained {
         let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
         OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect() }

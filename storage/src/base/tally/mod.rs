@@ -138,7 +138,7 @@ impl Base {
     pub(crate) fn advance_tally(&self, upto: Revision) -> Result<bool, Error> {
         let _commits = lock(&self.commits);
         let reader = self.reader()?;
-        let Some(oldest_by_key) = reader.kept().map(|kept| kept.retained(upto)) else { return Ok(true) };
+        let Some(oldest_by_key) = reader.kept().map(|kept| kept.oldest_retained_by_key(upto)) else { return Ok(true) };
 
         let mut tally = self.tally();
         // After a start, a member may not have applied a compaction again that it has swept already.
@@ -180,7 +180,8 @@ impl Base {
         let reader = self.reader().expect("a snapshot");
         let stretches = self.tally().stretches;
         for stretch in &stretches {
-            let oldest_by_key = reader.kept().expect("only kept history is counted").retained(stretch.upto);
+            let oldest_by_key =
+                reader.kept().expect("only kept history is counted").oldest_retained_by_key(stretch.upto);
             assert!(stretch.behind >= oldest_by_key.of_all_keys, "{stretch:?} lies below the oldest retained revision");
 
             let mut walked = Vec::new();

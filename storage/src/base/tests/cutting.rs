@@ -238,7 +238,7 @@ fn salvage_of(disk: &MemoryDisk, fault: &str, at: RevisionPair, expected: &[Arc<
         sort_bytes: 1 << 20,
         now_ms: 0,
     };
-    let mut salvaged = salvage(&Damaged::new(&on(disk), path(), CACHE_BYTES), &target).unwrap();
+    let mut salvaged = salvage(&CorruptBase::new(&on(disk), path(), CACHE_BYTES), &target).unwrap();
     salvaged.lost.extend(salvaged.base.take_out(&salvaged.hollow).unwrap());
     let reader = salvaged.base.reader().unwrap();
     reader.verify().unwrap();

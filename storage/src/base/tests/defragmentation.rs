@@ -43,7 +43,7 @@ fn a_large_base_is_copied_in_steps_and_takes_less() {
     )
     .unwrap();
     while !base.sweep(Revision(12_001), 1000).unwrap().done {}
-    let (before, expected, room) = (base.size_bytes(), base.bytes_if_rewritten(), base.space_to_defragment());
+    let (before, expected, room) = (base.size_bytes(), base.bytes_if_defragmented(), base.space_to_defragment());
     let mut rewrite = Defragmentation::begin(&base).unwrap();
     let visited = catch_up(&mut rewrite);
     let copy = rewrite.finish().unwrap();

@@ -209,7 +209,7 @@ mod slow {
             };
             *kinds.entry(kind).or_default() += 1;
             changed += u64::from(changes);
-            base.keep_for_good();
+            base.leak_database();
             assert!(!changes || kind != "nothing", "flip {flip}, bit {bit} is passed over");
         }
         println!("{flips} flips, {changed} change what is read, {writes_made} writes meanwhile, found by {kinds:?}");

@@ -55,7 +55,7 @@ fn restarted(fs: &Arc<dyn FileSystem>, base: Base) -> Base {
 /// The bytes that a walk over all history finds.
 fn walked(base: &Base, upto: i64) -> u64 {
     let reader = base.reader().unwrap();
-    let oldest_by_key = reader.kept().unwrap().retained(Revision(upto));
+    let oldest_by_key = reader.kept().unwrap().oldest_retained_by_key(Revision(upto));
     let (mut behind, mut bytes) = (oldest_by_key.of_all_keys.max(Revision::FIRST), 0);
     while behind.0 < upto {
         let stretch = reader.count_kept_history(&oldest_by_key, behind, Revision(upto)).unwrap();
@@ -100,7 +100,7 @@ fn a_sweep_counts_the_history_and_a_start_reads_none_of_it() {
         let fs = disk();
         let base = swept(&fs, true, 300, 3000, rows);
         let bytes = walked(&base, 300);
-        assert!(base.meta().compression.bytes.differences.decoded > 0);
+        assert!(base.meta().compression.bytes.deltas.decoded > 0);
         assert_eq!(base.tally().bytes().total(), bytes);
         assert!(base.check_tally() <= 8, "short stretches are joined");
 

@@ -67,7 +67,9 @@ impl Base {
             return Ok(None);
         }
         let reader = self.reader()?;
-        let Some(oldest_by_key) = reader.kept().map(|kept| kept.retained(compacted)) else { return Ok(None) };
+        let Some(oldest_by_key) = reader.kept().map(|kept| kept.oldest_retained_by_key(compacted)) else {
+            return Ok(None);
+        };
         let behind = reader.compression().deltas_upto.max(oldest_by_key.of_all_keys).max(Revision::FIRST);
         let upto = compacted.min(reader.applied().revision);
         if behind >= upto {

@@ -74,7 +74,7 @@ pub(crate) fn write(
     let oldest_retained = match (garbage, &kept) {
         (Garbage::Keep, _) => OldestRetained::even(RETAIN_ALL),
         (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),
-        (Garbage::Drop, Some(kept)) => kept.retained(part.applied.compacted),
+        (Garbage::Drop, Some(kept)) => kept.oldest_retained_by_key(part.applied.compacted),
     };
 
     let (dropped, report) = write_index(txn, &mut meta, part, &oldest_retained)?;

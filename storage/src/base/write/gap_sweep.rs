@@ -21,7 +21,7 @@ pub(super) fn step(
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
     let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
-    let oldest_retained = kept.retained(compacted);
+    let oldest_retained = kept.oldest_retained_by_key(compacted);
     let (swept, report) =
         sweep::advance(txn, &Meta { cursor, ..*before }, &oldest_retained, OldVersions::Deleted, compacted, rows_max)?;
 

@@ -140,7 +140,7 @@ impl Committer {
 
         self.shared.publish_frame(|head| {
             let compacted = head.compacted;
-            head.take_over(&self.state, self.shared.volume.member);
+            head.set_applied(&self.state, self.shared.volume.member);
             failpoint!(PublishHalf);
 
             if head.compacted > compacted {
@@ -159,7 +159,7 @@ impl Committer {
         if !(self.deliver_if_small)(&self.shared, self.state.applied.revision) {
             self.shared.wake_hub();
         }
-        if self.space_looks.is_due(&self.shared, now) {
+        if self.space_checks.is_due(&self.shared, now) {
             self.shared.wake_maintenance();
         }
     }
@@ -172,10 +172,10 @@ impl Committer {
         let calls = frame.commands.iter().filter_map(|queued| Some(queued.called.as_ref()?.at));
         self.shared.slow_writes.record(frame.times, calls);
 
-        let mut unread = effects.unread.into_iter().peekable();
+        let mut deferred = effects.deferred.into_iter().peekable();
         for (number, (queued, outcome)) in frame.commands.into_iter().zip(effects.outcomes).enumerate() {
-            let unread = unread.next_if(|(of, _)| *of == number).map(|(_, unread)| unread);
-            queued.settle(Settled { outcome, unread });
+            let deferred = deferred.next_if(|(of, _)| *of == number).map(|(_, deferred)| deferred);
+            queued.settle(Settled { outcome, deferred });
         }
     }
 

@@ -58,7 +58,7 @@ use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::corruption;
 use crate::engine::queue::{Events, QueueEnd, WakeFor};
 use crate::engine::shared::Shared;
-use crate::engine::space::SpaceLooks;
+use crate::engine::space::SpaceChecks;
 use crate::log::{Log, StoredFrame};
 use crate::recent::Bounds;
 
@@ -88,7 +88,7 @@ pub(crate) struct Committer {
     /// Blocks until watches that are up to date have all events up to a revision.
     pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
     pub(crate) deliver_if_small: SmallDelivery,
-    pub(crate) space_looks: SpaceLooks,
+    pub(crate) space_checks: SpaceChecks,
     /// The clocks at the first frame of this generation.
     pub(crate) generation_begun: Option<frame_time::ClockReadings>,
 }

@@ -21,7 +21,7 @@ use crate::engine::commit::frames::refuse;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::queue::Queued;
 use crate::read::range::RangeReader;
-use crate::read::{FoundVersion, Known, Sources};
+use crate::read::{FoundVersion, PrereadVersions, Sources};
 
 /// The most versions that are kept for `apply`. It looks further ones up again.
 const KNOWN_MAX: usize = 16_384;
@@ -32,7 +32,7 @@ const RANGE_STEP: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Preread {
     base: Weak<BaseReader>,
-    known: Option<Arc<Known>>,
+    known: Option<Arc<PrereadVersions>>,
 }
 
 impl Preread {
@@ -59,8 +59,12 @@ impl Committer {
         }
 
         let sources = shared.published().sources.clone();
-        let mut reader =
-            RowReader { sources: &sources, state: &self.state, known: Known::new(), keys_hint: commands.len() };
+        let mut reader = RowReader {
+            sources: &sources,
+            state: &self.state,
+            known: PrereadVersions::new(),
+            keys_hint: commands.len(),
+        };
         let mut next = 0;
         while let Some(queued) = commands.get(next) {
             match reader.command(queued) {
@@ -93,7 +97,7 @@ impl Committer {
 struct RowReader<'a> {
     sources: &'a Sources,
     state: &'a State,
-    known: Known,
+    known: PrereadVersions,
     /// About the number of keys in the frame.
     keys_hint: usize,
 }
@@ -197,6 +201,6 @@ impl RowReader<'_> {
             known: None,
             permit: &ToTheEnd,
         };
-        reader.visit_in_steps(range, RANGE_STEP, visit)
+        reader.visit_in_chunks(range, RANGE_STEP, visit)
     }
 }

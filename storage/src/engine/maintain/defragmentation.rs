@@ -114,7 +114,7 @@ impl DefragmentationRun {
     pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
-        match obstacle.map_or_else(|| Defragmentation::begin(&base), |error| Err(base.shrink_error(error))) {
+        match obstacle.map_or_else(|| Defragmentation::begin(&base), |error| Err(base.defragmentation_error(error))) {
             Ok(defragmentation) => {
                 self.running =
                     Some(Running { defragmentation, bytes_before, begun: shared.clock.monotonic(), rows_behind: 0 });
@@ -168,7 +168,8 @@ impl DefragmentationRun {
                 self.failed_with = None;
                 self.old = Some(old);
                 if shared.defragmentations.is_empty() {
-                    *lock(&shared.unasked_rewrite) = Some((shrunk, shared.clock.monotonic().saturating_sub(begun)));
+                    *lock(&shared.unasked_defragmentation) =
+                        Some((shrunk, shared.clock.monotonic().saturating_sub(begun)));
                 }
                 shared.defragmentations.answer_all(&Ok(shrunk));
                 Ok(())

@@ -324,7 +324,7 @@ impl Maintenance<'_> {
         }
 
         self.defragmentation.abandon_for_space(shared);
-        shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
+        shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace));
         shared.queue.poke();
         self.update_space()?;
         if !self.stuck {
@@ -395,7 +395,7 @@ fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Erro
     let reader = base.reader()?;
     shared.publish_base(|head| {
         head.set_base_reader(reader, &base);
-        head.disk.note(DiskEvent::Committed);
+        head.disk.record(DiskEvent::Committed);
         and(head);
     });
     Ok(())

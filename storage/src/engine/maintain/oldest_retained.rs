@@ -113,7 +113,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     let before = tally.bytes();
     let (range, step_bytes) = tally.busiest(demand, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
-    let (target, _) = reader.oldest_retained_freeing(step_bytes, &range, demand.versions, begins, upto)?;
+    let (target, _) = reader.revision_that_frees(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
         let mut raised = kept.clone();
         raised.raise_oldest_retained(target);
@@ -182,7 +182,7 @@ fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
     shared.publish_base(|head| {
         head.set_base_reader(reader, base);
         if head.sources.frozen.is_none() {
-            head.disk.note(DiskEvent::Committed);
+            head.disk.record(DiskEvent::Committed);
         }
     });
     Ok(())

@@ -32,7 +32,7 @@ pub(crate) fn stop_puts(shared: &Shared, shortage: Shortage) -> Result<(), Error
     if shortage == Shortage::Quota || !shared.sequencer.is_shared() {
         return raise(shared);
     }
-    shared.published().disk.note(DiskEvent::VolumeFilled);
+    shared.published().disk.record(DiskEvent::VolumeFilled);
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn review_own_volume(shared: &Shared) {
     } else {
         head.admit(1, 0) == Admission::Full(Some(Shortage::Volume))
     };
-    head.disk.note(if is_short { DiskEvent::VolumeFilled } else { DiskEvent::VolumeFreed });
+    head.disk.record(if is_short { DiskEvent::VolumeFilled } else { DiskEvent::VolumeFreed });
 }
 
 /// Clears this member's alarm if there is useful space.

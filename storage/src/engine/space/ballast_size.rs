@@ -27,7 +27,7 @@ pub(crate) fn cover_large_frame(shared: &Shared) {
 pub(crate) fn measure_before_deleting(shared: &Shared) {
     let Ok(volume) = shared.volume.fs.volume(&shared.volume.path) else { return };
     let mut head = shared.published();
-    head.disk.note_free_at_most(volume.free);
+    head.disk.record_free_at_most(volume.free);
     let has_extra = extra_bytes(&head) > 0;
     drop(head);
 
@@ -47,7 +47,7 @@ pub(super) fn restore(shared: &Shared, volume: Volume) {
 
     ballast.restore(volume.free.saturating_sub(ballast.bytes()));
     let event = if ballast.is_short() { DiskEvent::BallastSpent } else { DiskEvent::BallastRefilled };
-    shared.published().disk.note(event);
+    shared.published().disk.record(event);
 }
 
 /// A partial flush frees no log before it has passed a whole segment. The usual ballast bridges one of the usual

@@ -84,21 +84,21 @@ impl DiskUse {
         disk
     }
 
-    pub(crate) fn note(&mut self, event: DiskEvent) {
+    pub(crate) fn record(&mut self, event: DiskEvent) {
         self.state = self.state.after(event);
     }
 
     /// Takes the figures of a commit of base.
     pub(crate) fn record_base(&mut self, base: &Base) {
         self.sizes.base_bytes = base.size_bytes();
-        self.sizes.base_bytes_if_rewritten = base.bytes_if_rewritten();
+        self.sizes.base_bytes_if_rewritten = base.bytes_if_defragmented();
         self.sizes.in_use = base.in_use_bytes();
         self.sizes.deletions = base.deletion_bytes();
         self.sizes.deleted = base.deleted_bytes();
     }
 
     pub(crate) fn on_applied(&mut self, state: &State, member: MemberId) {
-        self.note(if state.is_out_of_space(member) { DiskEvent::AlarmRaised } else { DiskEvent::AlarmCleared });
+        self.record(if state.is_out_of_space(member) { DiskEvent::AlarmRaised } else { DiskEvent::AlarmCleared });
         self.is_fully_compacted = state.applied.compacted == state.applied.revision;
     }
 
@@ -123,12 +123,12 @@ impl DiskUse {
     }
 
     /// Takes a measurement from beside a commit, which can only lower the free space.
-    pub(crate) fn note_free_at_most(&mut self, free: u64) {
+    pub(crate) fn record_free_at_most(&mut self, free: u64) {
         self.sizes.free = self.sizes.free.min(free);
     }
 
     /// Returns the number of the request.
-    pub(crate) fn note_measurement_wanted(&mut self) -> u64 {
+    pub(crate) fn request_measurement(&mut self) -> u64 {
         self.waits.measurements_asked += 1;
         self.waits.measurements_asked
     }
@@ -148,7 +148,7 @@ impl DiskUse {
     }
 
     /// Returns the bytes of the last refused put, once.
-    pub(crate) fn note_refusal_logged(&mut self) -> Option<u64> {
+    pub(crate) fn record_refusal_logged(&mut self) -> Option<u64> {
         self.refused_bytes.take()
     }
 
@@ -156,7 +156,7 @@ impl DiskUse {
     pub(super) fn record_offer(&mut self, is_open: bool) -> bool {
         let is_withdrawn = std::mem::replace(&mut self.waits.is_offer_open, is_open) && !is_open;
         if is_withdrawn {
-            self.waits.offer_measurement = self.note_measurement_wanted();
+            self.waits.offer_measurement = self.request_measurement();
         }
         is_withdrawn
     }
@@ -164,9 +164,9 @@ impl DiskUse {
     /// A member is overrun if writes have arrived since the last call although no space is left.
     pub(super) fn record_use(&mut self, used_bytes: u64, revision: Revision) {
         if used_bytes < self.limit().bytes {
-            self.note(DiskEvent::BelowLimit);
+            self.record(DiskEvent::BelowLimit);
         } else if revision > self.reviewed {
-            self.note(DiskEvent::AppliedBeyondLimit);
+            self.record(DiskEvent::AppliedBeyondLimit);
         }
         self.reviewed = revision;
     }

@@ -19,12 +19,12 @@
 mod admission;
 mod alarm;
 mod ballast_size;
+mod checks;
 mod compactor;
 mod disk_state;
 mod disk_use;
 mod forecast;
 mod limits;
-mod looks;
 mod offer;
 
 use std::io;
@@ -42,13 +42,13 @@ use crate::fs::{Ballast, FileSystem, Volume};
 pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;
 pub(crate) use ballast_size::{cover_large_frame, measure_before_deleting};
+pub(crate) use checks::SpaceChecks;
 pub(crate) use compactor::{COMPACTOR_KEY, CompactorPasses, is_compactor_put, lift_alarms};
 pub(crate) use disk_state::{DiskCondition, DiskEvent};
 pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
 pub(crate) use limits::Limits;
 pub use limits::LogKind;
-pub(crate) use looks::SpaceLooks;
 pub(crate) use offer::offer_space;
 
 /// The volume to measure.

@@ -83,8 +83,10 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
-        let mut retained =
-            head.retention.kept().map_or(OldestRetained::even(head.compacted), |kept| kept.retained(head.compacted));
+        let mut retained = head
+            .retention
+            .kept()
+            .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
         retained.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
         retained.of_all_keys = retained.of_all_keys.max(Revision::FIRST);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
@@ -264,7 +266,7 @@ impl HistoryView {
                 while let Some(start) = next {
                     let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
                     for newest in &scanned.found {
-                        part.places_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                        part.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
                     }
                     next = scanned.horizon;
                 }

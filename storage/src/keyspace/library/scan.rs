@@ -14,7 +14,7 @@ use crate::api::error::Error;
 use crate::api::reply::KeyValue;
 use crate::api::request::{At, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
-use crate::apply::txn::{check_at, place};
+use crate::apply::txn::{check_at, resolve_at};
 use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::library::scan_pages::{ScanSide, UnreadKeys};
@@ -31,7 +31,7 @@ pub struct Scan {
     keyspace: Keyspace,
     revision: Revision,
     /// Keeps the revision stored. The error is that of the next page.
-    hold: Result<Arc<RevisionPin>, Error>,
+    pin: Result<Arc<RevisionPin>, Error>,
     unread: UnreadKeys,
     /// The rest of the page at each side, outermost key first.
     front: VecDeque<KeyValue>,
@@ -79,11 +79,11 @@ impl Scan {
     fn new(keyspace: &Keyspace, unread: UnreadKeys) -> Scan {
         let shared = &keyspace.inner.shared;
         let now = shared.clock.monotonic();
-        let hold = shared.published().hold(now);
+        let pin = shared.published().pin(now);
         Scan {
             keyspace: keyspace.unowned(),
-            revision: hold.revision(),
-            hold: Ok(hold),
+            revision: pin.revision(),
+            pin: Ok(pin),
             unread,
             front: VecDeque::new(),
             back: VecDeque::new(),
@@ -103,9 +103,9 @@ impl Scan {
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
         let mut head = shared.published();
-        self.revision = place(at, RevisionPair::last_of(head.revision)).main;
+        self.revision = resolve_at(at, RevisionPair::last_of(head.revision)).main;
         let readable = check_at(at, head.compacted, head.revision);
-        self.hold = readable.map(|()| head.pin_at(self.revision, now));
+        self.pin = readable.map(|()| head.pin_at(self.revision, now));
         drop(head);
         self
     }
@@ -138,7 +138,7 @@ impl Scan {
         let unread = Scan {
             keyspace: self.keyspace.unowned(),
             revision: self.revision,
-            hold: self.hold.clone(),
+            pin: self.pin.clone(),
             unread: self.unread.clone(),
             front: VecDeque::new(),
             back: VecDeque::new(),
@@ -164,14 +164,14 @@ impl Scan {
     fn step(&mut self, side: ScanSide) -> Poll<Option<Result<KeyValue, Error>>> {
         self.has_begun = true;
         if let Some(kv) = self.page(side).pop_front() {
-            if let Ok(hold) = &self.hold {
-                hold.note_step(self.keyspace.inner.shared.clock.monotonic());
+            if let Ok(pin) = &self.pin {
+                pin.record_progress(self.keyspace.inner.shared.clock.monotonic());
             }
             return Poll::Ready(Some(Ok(kv)));
         }
         if self.unread.is_empty() {
             // No page follows, so the revision may go.
-            self.hold = Err(Error::Stopped);
+            self.pin = Err(Error::Stopped);
             return Poll::Ready(self.page(side.opposite()).pop_back().map(Ok));
         }
 
@@ -202,12 +202,12 @@ impl Scan {
 
     /// The current data, if it still has the scan's revision.
     fn sources(&self) -> Result<Sources, Error> {
-        let hold = self.hold.as_ref().map_err(Error::clone)?;
+        let pin = self.pin.as_ref().map_err(Error::clone)?;
         let shared = &self.keyspace.inner.shared;
         let now = shared.clock.monotonic();
 
         let head = shared.published();
-        if !head.renew(hold, now) {
+        if !head.renew(pin, now) {
             return Err(Error::Compacted { asked: self.revision.0, floor: head.compacted.0 });
         }
         Ok(head.sources.clone())

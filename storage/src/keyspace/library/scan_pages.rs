@@ -8,7 +8,7 @@ use crate::api::error::Error;
 use crate::api::permit::ToTheEnd;
 use crate::api::reply::KeyValue;
 use crate::api::types::RevisionPair;
-use crate::read::{FoundVersion, Sources, fetched_in_steps};
+use crate::read::{FoundVersion, Sources, fetch_values};
 
 /// The keys of each source that a page visits. Pages start small, because many scans want only their first key.
 const PAGE_KEYS_MIN: usize = 8;
@@ -79,7 +79,7 @@ impl UnreadKeys {
 
         found.retain(|found| !found.is_tombstone());
         if self.with_values {
-            fetched_in_steps(&sources.base, &found, &ToTheEnd)
+            fetch_values(&sources.base, &found, &ToTheEnd)
         } else {
             Ok(found.iter().map(FoundVersion::without_value).collect())
         }

@@ -147,7 +147,7 @@ impl Monitor {
     /// Errors, final: `Io`.
     fn look_after_files(&mut self, shared: &Shared) -> Result<(), Error> {
         self.files().check_directory()?;
-        shared.base().note_value_damage();
+        shared.base().record_value_corruption();
 
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
@@ -222,7 +222,7 @@ impl Monitor {
         }
 
         let revision = shared.published().revision;
-        let present = self.files().check_directory().inspect(|()| shared.base().note_value_damage());
+        let present = self.files().check_directory().inspect(|()| shared.base().record_value_corruption());
         if let Err(error) = present.and_then(|()| self.files().record_end(revision)) {
             shared.fail(error);
         }

@@ -272,7 +272,7 @@ pub(crate) fn start(
         at_rest: false,
         await_delivery: Box::new(move |revision| block_on(delivering.wait_for(revision))),
         deliver_if_small: Box::new(move |shared, revision| passing.deliver_if_small(shared, revision)),
-        space_looks: space::SpaceLooks::default(),
+        space_checks: space::SpaceChecks::default(),
         generation_begun: None,
     };
     if let Some(agreement) = shared.sequencer.agreement() {

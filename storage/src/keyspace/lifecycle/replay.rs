@@ -35,7 +35,7 @@ use crate::engine::space::DiskEvent;
 use crate::keyspace::lifecycle::open::COMMITTER_STACK;
 use crate::log::frame::Frame;
 use crate::log::{Log, READ_BYTES, StoredFrame};
-use crate::read::{Known, Sources};
+use crate::read::{PrereadVersions, Sources};
 use crate::recent::Bounds;
 
 /// A step below this size is applied without a read-ahead thread, because the replay is too short to gain from one.
@@ -57,7 +57,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
         };
     }
 
-    shared.publish_frame(|head| head.take_over(state, shared.volume.member));
+    shared.publish_frame(|head| head.set_applied(state, shared.volume.member));
     shared.publish_access(state);
     Ok(replayed)
 }
@@ -66,7 +66,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
 struct ReplayStep {
     frames: Vec<DecodedFrame>,
     /// For each key that the frames put, its newest version in the database file.
-    known: Arc<Known>,
+    known: Arc<PrereadVersions>,
     /// The read transaction that `known` was read from.
     base: Arc<BaseReader>,
     /// The position after the last frame.
@@ -150,7 +150,7 @@ fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
         match maintain::flush_part(shared, frozen, Garbage::Drop, LargeValues::Copy) {
             Ok(()) => {}
             Err(Error::NoSpace) => {
-                shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace));
+                shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace));
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -173,7 +173,7 @@ fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, 
 
     drop(sources);
     match flush_all(shared, state) {
-        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.note(DiskEvent::CommitLackedSpace)),
+        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace)),
         flushed => flushed?,
     }
     Ok(())
@@ -243,7 +243,7 @@ fn read_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &Sy
 }
 
 /// Reads from the database file the newest version of each key that the frames put. Key order reads each page once.
-fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Known, Error> {
+fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<PrereadVersions, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {
         match command.action() {
@@ -268,7 +268,7 @@ fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Known
         };
         let others = chunks.map(start).collect::<Result<Vec<_>, _>>()?;
 
-        let mut known = Known::with_capacity(keys.len());
+        let mut known = PrereadVersions::with_capacity(keys.len());
         known.extend(known_of(first)?);
         for thread in others {
             known.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);

@@ -39,7 +39,7 @@ pub(crate) fn start_watchdog(shared: &Arc<Shared>, timers: &Arc<Timers>) {
     let watchdog = async move {
         loop {
             let next = sleeper.sleep(BEAT_INTERVAL);
-            watched.look_for_stall();
+            watched.check_for_stall();
             next.await.expect("the thread runs: it polls this task");
         }
     };

@@ -4,7 +4,7 @@ use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
 use crate::api::types::RevisionPair;
-use crate::apply::txn::place;
+use crate::apply::txn::resolve_at;
 use crate::engine::shared::View;
 use crate::keyspace::Keyspace;
 use crate::read::KEY_VALUE_BYTES;
@@ -61,7 +61,7 @@ impl AnswerSize<'_> {
 
     fn add(&mut self, range: &KeyRange, at: At, values: bool, mut wanted: usize) -> Result<(), Error> {
         let AnswerSize { view, permit, limit, bytes } = self;
-        let at = place(at, RevisionPair::last_of(view.current));
+        let at = resolve_at(at, RevisionPair::last_of(view.current));
         let sources = &view.sources;
         let current = view.current;
         let reader = RangeReader { sources, at, current, counts: None, known: None, permit: *permit };

@@ -107,9 +107,9 @@ impl Listing {
             if found.value_in_history().is_some()
                 && let Some(page) = pages.next()
             {
-                chunks.extend(page.pieces());
+                chunks.extend(page.chunks());
             } else if self.values {
-                chunks.extend(found.value_at_hand().map(AsRef::as_ref));
+                chunks.extend(found.value_in_memory().map(AsRef::as_ref));
             }
             each(Entry::of(found, self.values), &chunks);
         }

@@ -130,7 +130,7 @@ impl MemberDirectory {
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
         // A directory with a WAL that will be refused stays as the previous release has left it.
         if directory.end_file().is_some()
-            || LocalLog::look(Arc::clone(&environment.fs), &directory.log(), directory.identity.log).is_ok()
+            || LocalLog::open_read_only(Arc::clone(&environment.fs), &directory.log(), directory.identity.log).is_ok()
         {
             directory.take_current_names(&environment.fs)?;
         }

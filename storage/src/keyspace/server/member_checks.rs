@@ -43,7 +43,7 @@ impl Keyspace {
         let mut keys = 0;
         let mut bytes = 0;
         let mut next = None;
-        reader.visit_in_steps(&KeyRange { start: first, ..KeyRange::all() }, SAMPLE_KEYS_MAX / 4, &mut |found| {
+        reader.visit_in_chunks(&KeyRange { start: first, ..KeyRange::all() }, SAMPLE_KEYS_MAX / 4, &mut |found| {
             if keys == SAMPLE_KEYS_MAX || bytes >= SAMPLE_BYTES_MAX {
                 next = Some(Key::new(found.key().clone())?);
                 return Ok(false);
@@ -81,7 +81,7 @@ impl Keyspace {
         let agreement = self.inner.shared.sequencer.agreement().map(Arc::clone);
         Pending::new(async move {
             match agreement {
-                Some(agreement) => agreement.other_history.notified().await,
+                Some(agreement) => agreement.divergence.notified().await,
                 None => std::future::pending().await,
             }
             Ok(())

@@ -39,7 +39,7 @@ impl Keyspace {
         let mut head = self.inner.shared.published();
         let to_resume =
             (head.disk.awaits_useful_space() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
-        let wanted = head.disk.note_refusal_logged().max(to_resume)?;
+        let wanted = head.disk.record_refusal_logged().max(to_resume)?;
 
         let disk = &head.disk;
         let excess_bytes = disk.lacking(head.unflushed_bytes() + wanted);

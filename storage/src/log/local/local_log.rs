@@ -109,15 +109,15 @@ impl LocalLog {
 
     /// Opens a log for inspection. Verifies every frame and changes nothing; `recovery` only reports a torn tail.
     /// Errors: as `open`.
-    pub(crate) fn look(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId) -> Result<LocalLog, Error> {
+    pub(crate) fn open_read_only(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId) -> Result<LocalLog, Error> {
         let plan = recover::inspect(&*fs, dir, id)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
         Ok(LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()))
     }
 
-    /// Like `look`, for the frames after `held` up to the next corruption, which is also returned. Errors: `Corrupt` if
+    /// Like `open_read_only`, for the frames after `held` up to the next corruption, which is also returned. Errors: `Corrupt` if
     /// the log starts too late to continue `held`; `Io`.
-    pub(crate) fn look_behind(
+    pub(crate) fn open_read_only_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
         id: LogId,

@@ -68,7 +68,7 @@ pub(crate) struct ValueFiles {
     pins: Mutex<BTreeMap<Position, Arc<SegmentPin>>>,
     closed: AtomicBool,
     open_files: Arc<OpenFiles>,
-    /// The first corruption that a read has met since the last `take_damage`.
+    /// The first corruption that a read has met since the last `take_corruption`.
     damage: Mutex<Option<Error>>,
 }
 
@@ -94,7 +94,7 @@ impl ValueFiles {
         &self.dir
     }
 
-    pub(crate) fn take_damage(&self) -> Option<Error> {
+    pub(crate) fn take_corruption(&self) -> Option<Error> {
         lock(&self.damage).take()
     }
 

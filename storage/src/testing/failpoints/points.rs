@@ -94,13 +94,13 @@ points! {
     /// A step of the sweep has removed something, its cursor is where it was.
     SweepCursor true,
     /// A defragmentation is about to begin.
-    RewriteBegin true,
+    DefragBegin true,
     /// A step of a defragmentation is about to copy rows.
-    RewriteRows true,
+    DefragRows true,
     /// A step of a defragmentation is about to copy changes.
-    RewriteChanges true,
+    DefragChanges true,
     /// A defragmentation is about to copy the small tables.
-    RewriteFinish true,
+    DefragFinish true,
     /// A copy is complete and about to get base's name.
     Rename true,
     /// A copy has base's name, the directory is not synced.
@@ -120,7 +120,7 @@ points! {
     /// A step of catching up was read, not queued.
     CaughtUp true,
     /// A chunk of a snapshot is about to be made.
-    SnapshotPiece true,
+    SnapshotChunk true,
     /// A version is about to be added to a new data directory.
     Import true,
     /// A new data directory is complete but for its identity.

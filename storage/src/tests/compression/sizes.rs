@@ -12,7 +12,7 @@ fn a_value_takes_its_own_bytes_and_an_old_version_its_delta() {
     // Versions 32, 64 and 70 stay whole.
     assert_eq!(bytes.compressed.decoded, 10 * 3 * object("", 1).len() as u64);
     assert!(bytes.compressed.steps < 10 * 3 * (OWN_BYTES as u64 + 100), "{bytes:?}");
-    assert!(bytes.differences.steps < 10 * 67 * 40, "{bytes:?}");
+    assert!(bytes.deltas.steps < 10 * 67 * 40, "{bytes:?}");
     let (old_bytes, _) = store.keyspace.history().bytes();
     assert!((50_000..100_000).contains(&old_bytes), "{old_bytes}");
     let rewritten = store.keyspace.defragment().wait().unwrap().bytes_after;
@@ -90,7 +90,7 @@ fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_format_f
     store.keyspace.defragment().wait().unwrap();
     assert_eq!(store.base().compression().bytes.compressed.decoded, 5 * 42 * object("", 1).len() as u64);
     store.write(5, 43..=43);
-    assert_eq!(store.base().compression().bytes.differences.decoded, 5 * 41 * object("", 1).len() as u64);
+    assert_eq!(store.base().compression().bytes.deltas.decoded, 5 * 41 * object("", 1).len() as u64);
     store.check(&store.keyspace);
 }
 

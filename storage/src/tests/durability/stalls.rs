@@ -17,7 +17,7 @@ fn gated() -> (Machine, Gate, Keyspace) {
 
 fn pass(machine: &Machine, keyspace: &Keyspace, ms: u64) {
     machine.clock.advance(ms);
-    keyspace.inner.shared.look_for_stall();
+    keyspace.inner.shared.check_for_stall();
 }
 
 /// Lets the time pass in steps, so that no call of a background thread grows old.

@@ -235,7 +235,7 @@ impl KeptLife<'_> {
         let allowed = if self.policy.bytes_max.is_some() { self.keyspace.status().compacted.0 } else { self.aged(0) };
         self.model.retained.1 = self.model.retained.1.max(allowed);
         let base = self.keyspace.inner.shared.view().sources.base;
-        self.seen.deltas += u64::from(base.compression().bytes.differences.decoded > 0);
+        self.seen.deltas += u64::from(base.compression().bytes.deltas.decoded > 0);
         self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
         let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
         self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
@@ -246,7 +246,9 @@ impl KeptLife<'_> {
     /// The count that was kept up to date equals a fresh one.
     fn check_count(&self) {
         let view = self.keyspace.inner.shared.view();
-        let Some(retained) = view.sources.base.kept().map(|kept| kept.retained(view.compacted)) else { return };
+        let Some(retained) = view.sources.base.kept().map(|kept| kept.oldest_retained_by_key(view.compacted)) else {
+            return;
+        };
         let behind = retained.of_all_keys.max(Revision::FIRST);
         let fresh =
             (behind < view.compacted).then(|| view.sources.base.count_kept_history(&retained, behind, view.compacted));

@@ -45,7 +45,7 @@ fn the_oldest_retained_revision_is_the_lowest_that_frees_enough() {
             for wanted in [1, 41, 300, 2000, u64::MAX] {
                 let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[oldest_retained as usize] >= wanted;
                 let lowest = (oldest_retained + 1..compacted).find(is_enough).unwrap_or(compacted);
-                let chosen = base.oldest_retained_freeing(
+                let chosen = base.revision_that_frees(
                     wanted,
                     &KeyRange::all(),
                     Deleted,
@@ -76,7 +76,7 @@ fn choosing_the_oldest_retained_revision_reads_little_of_a_large_index() {
     let snapshot = base.reader().unwrap();
     let before = base.bytes_read();
     assert_eq!(
-        snapshot.oldest_retained_freeing(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
+        snapshot.revision_that_frees(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
         Ok((Revision(5), 2088))
     );
     let read = base.bytes_read() - before;

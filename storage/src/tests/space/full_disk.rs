@@ -51,7 +51,7 @@ fn await_review(keyspace: &Keyspace) {
     let shared = &keyspace.inner.shared;
     // A review follows each measurement, so the first review is over when the second measurement is.
     for _ in 0..2 {
-        let asked = shared.published().disk.note_measurement_wanted();
+        let asked = shared.published().disk.request_measurement();
         shared.wake_maintenance();
         await_that("the volume is measured", keyspace, || shared.published().disk.waits().measurements_done >= asked);
     }

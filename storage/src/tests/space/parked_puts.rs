@@ -105,7 +105,7 @@ fn a_parked_deletion_leaves_a_parked_put_its_history_to_drop() {
 
     // This stands for a volume with less free space than the stored deletions take, but enough for a commit.
     let shared = &keyspace.inner.shared;
-    let understate_free_space = || shared.published().disk.note_free_at_most(0);
+    let understate_free_space = || shared.published().disk.record_free_at_most(0);
     understate_free_space();
     assert_ne!(shared.published().admit_deletion(), Admission::Fits);
     while keyspace.give_turn().is_some() {

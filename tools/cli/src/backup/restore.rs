@@ -8,7 +8,7 @@ use archive::{
     RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
-use rpc_state::backup::note::{self, LineNote};
+use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use storage::Environment;
 use storage::data_dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
@@ -58,13 +58,13 @@ pub(crate) struct RestoreArgs {
 pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let source = args.bucket.open()?;
     let begun = Instant::now();
-    let member = args.member.seat()?;
+    let member = args.member.member_entry()?;
     let RestoreArgs { at, line: timeline, until_damage, .. } = *args;
     if member.is_some() && matches!(at, When::AgoMs(1..)) {
         return Err("all members must restore the same state: give --at a revision, or a date and a time".into());
     }
     let choice = RestoreRequest { at: moment(at)?, line: timeline, until_damage, later: None };
-    let dir = &new_directory::place(&args.data_dir);
+    let dir = &new_directory::target_dir(&args.data_dir);
     let bump = Bump::of_flags(args.bump_revision, args.no_bump, member.is_some());
     let scratch = args.temp_dir.as_deref();
     let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
@@ -150,7 +150,7 @@ impl DirectoryRestore<'_> {
         download.notes.extend(warning);
         // Without this file, the store would be a stranger to its own backup.
         let parent = TimelineParent { line: download.line, revision: download.end().revision };
-        note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
+        timeline_file::write(self.dir, &TimelineRecord::Restored(parent)).map_err(|error| {
             ArchiveError::Refused(format!(
                 "cannot write into {}: {error}; remove it, and restore again",
                 self.dir.display()

@@ -43,7 +43,7 @@ pub(super) async fn follow(
 /// The oldest retained revision, if the read was refused because it began below it.
 fn oldest_retained_in(error: &CommandError) -> Option<i64> {
     let CommandError::Call(ClientError::Refused(refusal)) = error else { return None };
-    Some(status::floor_in(refusal)?.revision)
+    Some(status::oldest_retained_in(refusal)?.revision)
 }
 
 async fn print_news(

@@ -218,7 +218,7 @@ impl HistoryRun<'_> {
 
     /// Names the flag and the nearest revision if the refused moment lies outside the kept history.
     async fn explain_moment(&self, flag: &str, when: When, refusal: Status) -> CommandError {
-        if status::floor_in(&refusal).is_some() {
+        if status::oldest_retained_in(&refusal).is_some() {
             let has_backup = self.question.reads_backup();
             let advice = if has_backup { "" } else { "; --backup URL reads earlier moments from a backup" };
             return format!("--{flag} is too early: {}{advice}", ClientError::from(refusal)).into();

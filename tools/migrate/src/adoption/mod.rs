@@ -34,9 +34,9 @@ use peer_check::check_others_are_gone;
 use replay::{Doubt, Evidence, Replay, Witness};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
-use rpc_members::adoption_note::AdoptionNote;
-use rpc_members::notes::DirectoryNote;
-use rpc_members::settings::{MemberSettings, NodeFlags, Seat};
+use rpc_members::adoption_marker::AdoptionMarker;
+use rpc_members::marker_file::MarkerFile;
+use rpc_members::settings::{MemberEntry, MemberSettings, NodeFlags};
 use rpc_members::start::bootstrap::{Bootstrap, OpenRecords};
 use rpc_members::start::opening::Opening;
 use rpc_members::start::progress::StartStage;
@@ -135,7 +135,7 @@ impl<'a> Adoption<'a> {
             etcd.remove_others();
         }
         opening.progress.set_migrating(true);
-        opening.progress.set_has_colleagues(etcd.table.members.len() > 1);
+        opening.progress.set_has_peers(etcd.table.members.len() > 1);
         Ok(Adoption { opening, flags, check, etcd, staging, wal_dir })
     }
 
@@ -186,7 +186,7 @@ impl<'a> Adoption<'a> {
     /// `hand-back` must know of the old log: etcd would apply it to the new database file.
     fn record_wal_dir(&self) -> Result<(), StartError> {
         let Some(path) = &self.wal_dir else { return Ok(()) };
-        Ok(DirectoryNote(Entry::EtcdWalDir).write(self.staging.path(), &format!("{}\n", path.display()))?)
+        Ok(MarkerFile(Entry::EtcdWalDir).write(self.staging.path(), &format!("{}\n", path.display()))?)
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
@@ -209,7 +209,7 @@ impl<'a> Adoption<'a> {
             meeting.check_none_is_further()?;
             meeting.close();
         }
-        let member = Seat { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
+        let member = MemberEntry { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
         Ok(member.take(self.staging.path(), self.options(), self.environment()).map(drop)?)
     }
 
@@ -221,8 +221,8 @@ impl<'a> Adoption<'a> {
         let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();
 
-        let note = AdoptionNote { last, members: self.etcd.rows.clone() };
-        Ok(DirectoryNote(Entry::Adopted).write(self.staging.path(), &note.text())?)
+        let note = AdoptionMarker { last, members: self.etcd.rows.clone() };
+        Ok(MarkerFile(Entry::Adopted).write(self.staging.path(), &note.text())?)
     }
 
     /// Returns the last entry of etcd that the state has.
@@ -304,7 +304,7 @@ impl<'a> Adoption<'a> {
         let records = &mut OpenRecords::open(directory)?;
         let mut bootstrap = Bootstrap { records, dir, settings, progress, metrics };
 
-        bootstrap.report_colleagues();
+        bootstrap.report_peers();
         [LogStep::Resync, LogStep::StartLog].into_iter().try_for_each(|step| bootstrap.run(step))
     }
 

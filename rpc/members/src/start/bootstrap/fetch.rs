@@ -163,7 +163,7 @@ impl Bootstrap<'_> {
         }
 
         let received = self.receive(receiver, point, rest, from);
-        self.metrics.peers.set_copying(None);
+        self.metrics.peers.set_snapshot_transfer(None);
         Ok(received)
     }
 
@@ -193,7 +193,7 @@ impl Bootstrap<'_> {
                 info!(from, position, "copying the state of another member");
             }
             self.progress.enter(StartStage::Copying { bytes });
-            self.metrics.peers.set_copying(Some(bytes));
+            self.metrics.peers.set_snapshot_transfer(Some(bytes));
             if logged.elapsed() >= PROGRESS_INTERVAL {
                 logged = Instant::now();
                 info!(from, bytes, "still copying the state");

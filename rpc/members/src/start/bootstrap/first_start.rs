@@ -12,7 +12,7 @@ use tracing::info;
 use super::Bootstrap;
 use super::fetch::FETCH_TIMEOUT;
 use super::inquiry::{PeerAddress, PeerReply};
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::{ClusterReport, PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::settings::{MemberSettings, cluster_id};
 use crate::start::listed_etcd::check_joins_no_etcd;
@@ -20,7 +20,7 @@ use crate::start::progress::StartStage;
 use crate::start_error::StartError;
 use crate::transport::dial_error::DialError;
 use crate::transport::peer_probe::PeerProbe;
-use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
+use rpc_net::edge::peer_urls::{self, LOOKUP_TIMEOUT};
 
 /// Refuses to convert a single node with the flags of several members.
 pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
@@ -40,7 +40,7 @@ impl Bootstrap<'_> {
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
-        self.progress.set_has_colleagues(self.settings.initial_cluster.len() > 1);
+        self.progress.set_has_peers(self.settings.initial_cluster.len() > 1);
         begin(self)?;
 
         if self.settings.force_new_cluster {
@@ -48,7 +48,7 @@ impl Bootstrap<'_> {
             self.spend_force()?;
         }
         self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?;
-        self.report_colleagues();
+        self.report_peers();
         Ok(())
     }
 
@@ -117,20 +117,20 @@ impl Bootstrap<'_> {
 
     /// Takes the member entry that `--rejoin` has found.
     pub(super) fn take_member_entry(&mut self) -> Result<(), StartError> {
-        let seat = self.settings.seat.clone().expect("an earlier step has found it");
-        self.records.own.cluster = seat.cluster;
-        self.records.own.from = seat.id;
-        self.progress.set_has_colleagues(seat.table.members.len() > 1);
-        if seat.is_in_new_cluster() {
-            return Ok(self.records.store.found(Position(0), seat.table)?);
+        let member_entry = self.settings.member_entry.clone().expect("an earlier step has found it");
+        self.records.own.cluster = member_entry.cluster;
+        self.records.own.from = member_entry.id;
+        self.progress.set_has_peers(member_entry.table.members.len() > 1);
+        if member_entry.is_in_new_cluster() {
+            return Ok(self.records.store.found(Position(0), member_entry.table)?);
         }
-        self.fetch(seat.table, &[], FETCH_TIMEOUT)
+        self.fetch(member_entry.table, &[], FETCH_TIMEOUT)
     }
 
     pub(super) fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
-        table.removed = DirectoryNote(Entry::RemovedMembers).read_ids(self.dir)?;
+        table.removed = MarkerFile(Entry::RemovedMembers).read_ids(self.dir)?;
         let flushed = self.records.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?;
         info!(
             "this single node becomes a cluster of one; \
@@ -160,7 +160,7 @@ impl Bootstrap<'_> {
             if let Some(id) = self.own_id(&report.table) {
                 self.records.own.cluster = report.id;
                 self.records.own.from = id;
-                self.progress.set_has_colleagues(true);
+                self.progress.set_has_peers(true);
                 return self.fetch(report.table, &[], FETCH_TIMEOUT);
             }
             let own = settings.peer_urls.join(",");
@@ -186,7 +186,7 @@ impl Bootstrap<'_> {
         let resolved = || {
             table.members.iter().find(|(_, row)| {
                 // The name of another member may well not resolve.
-                let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_PATIENCE } else { Duration::ZERO };
+                let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_TIMEOUT } else { Duration::ZERO };
                 peer_urls::are_same(&row.peer_urls, own, time_limit) == Ok(true)
             })
         };
@@ -199,7 +199,7 @@ fn listed_urls(settings: &MemberSettings) -> Result<&[String], StartError> {
     let own = settings.own_entries();
     let rule = format!("--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}");
     let Some(listed) = settings.initial_cluster.get(&settings.name) else { return Err(StartError::Refused(rule)) };
-    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_PATIENCE) {
+    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_TIMEOUT) {
         Ok(true) => Ok(listed),
         Ok(false) => Err(StartError::Refused(rule)),
         Err(why) => Err(StartError::Refused(format!("{rule}; {why}"))),

@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::Bootstrap;
 use super::inquiry::Inquiry;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::start_error::StartError;
 
 const SPENT: &str = "--force-new-cluster has been used or refused, and has no effect while this file exists.\n\
@@ -18,12 +18,12 @@ const SPENT: &str = "--force-new-cluster has been used or refused, and has no ef
 
 /// True if the flag was given at an earlier start too, and so has no effect.
 pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
-    let is_spent = DirectoryNote(Entry::Forced).read(dir)?.is_some();
+    let is_spent = MarkerFile(Entry::Forced).read(dir)?.is_some();
     if is_spent {
         warn!(
             "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
              to use it again, delete {}",
-            DirectoryNote(Entry::Forced).path(dir).display()
+            MarkerFile(Entry::Forced).path(dir).display()
         );
     }
     Ok(is_spent)
@@ -52,12 +52,12 @@ pub(crate) fn refuse_if_quorum_answers(
         return Ok(());
     }
     let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
-    DirectoryNote(Entry::Forced).write(dir, SPENT)?;
+    MarkerFile(Entry::Forced).write(dir, SPENT)?;
     Err(StartError::Refused(format!(
         "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
          Later starts ignore the flag until {} is deleted",
         labels.join(", "),
-        DirectoryNote(Entry::Forced).path(dir).display()
+        MarkerFile(Entry::Forced).path(dir).display()
     )))
 }
 
@@ -72,12 +72,12 @@ impl Bootstrap<'_> {
     }
 
     pub(super) fn force(&self) -> Result<(), StartError> {
-        rpc_state::backup::note::leave_line(self.dir)?;
+        rpc_state::backup::timeline_file::leave_timeline(self.dir)?;
         let position = self.records.store.force_alone_at(self.records.own.from, &self.settings.peer_urls)?;
         StartBan::lift(&RealFs, self.dir)?;
         // After a crash in between, the next start cuts down a cluster that has one member already.
         self.spend_force()?;
-        self.report_colleagues();
+        self.report_peers();
         warn!(
             %position,
             "--force-new-cluster: all other members are removed, and writes after this position are lost; drop the flag"
@@ -87,6 +87,6 @@ impl Bootstrap<'_> {
 
     /// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
     pub(super) fn spend_force(&self) -> Result<(), StartError> {
-        Ok(DirectoryNote(Entry::Forced).write(self.dir, SPENT)?)
+        Ok(MarkerFile(Entry::Forced).write(self.dir, SPENT)?)
     }
 }

@@ -11,7 +11,7 @@ use storage::data_dir::Entry;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::{ClusterReport, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
@@ -103,7 +103,7 @@ impl Inquiry<'_> {
     }
 
     fn overruled(&self) -> BTreeSet<MemberId> {
-        DirectoryNote(Entry::Overruled).read_ids(self.dir).unwrap_or_default()
+        MarkerFile(Entry::Overruled).read_ids(self.dir).unwrap_or_default()
     }
 
     fn call(

@@ -22,7 +22,7 @@ pub(super) use inquiry::Inquiry;
 
 use super::progress::StartProgress;
 use super::restart_order::RestartOrder;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::PeerGreeting;
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
@@ -117,13 +117,13 @@ impl Bootstrap<'_> {
                 Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
             }
             LogStep::Force => self.force(),
-            LogStep::RearmForce => Ok(DirectoryNote(Entry::Forced).remove(self.dir)?),
+            LogStep::RearmForce => Ok(MarkerFile(Entry::Forced).remove(self.dir)?),
             LogStep::CheckForce => unreachable!("the caller learns this fact itself"),
         }
     }
 
-    pub fn report_colleagues(&self) {
-        self.progress.set_has_colleagues(self.records.store.table().members.len() > 1);
+    pub fn report_peers(&self) {
+        self.progress.set_has_peers(self.records.store.table().members.len() > 1);
     }
 
     fn keep_outvoted(&self) -> Result<(), StartError> {

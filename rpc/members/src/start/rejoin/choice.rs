@@ -6,7 +6,7 @@ use storage::MemberId;
 
 use crate::member_ids::{IdSeed, Role, is_marked};
 use crate::protocol::{ClusterReport, Vacancy};
-use crate::settings::{Seat, cluster_id};
+use crate::settings::{MemberEntry, cluster_id};
 use crate::transport::outsider::Occupant;
 
 /// The answer of one other server.
@@ -19,9 +19,9 @@ pub(super) struct Neighbour {
 #[derive(Debug)]
 pub(super) enum Choice {
     /// Bootstrap the cluster of this table.
-    Bootstrap(Seat),
+    Bootstrap(MemberEntry),
     /// The row was made for this directory.
-    Take(Seat),
+    Take(MemberEntry),
     /// `member add` has made the row. Take it unless the leader has heard from it; else swap it.
     TakeIfUnheard { cluster: ClusterReport, old: MemberId, new: MemberId },
     /// Ask the leader to swap the member at this server's URLs.
@@ -73,8 +73,8 @@ impl Applicant<'_> {
         let is_second_voter = role == Role::Voter && table.voters().count() == 2 && table.edition > 0;
         let is_awaited = self.joins && is_added_by_hand && is_second_voter;
         match cluster.leader {
-            _ if old == new => Choice::Take(Seat { cluster: cluster.id, id: old, table: cluster.table }),
-            None if is_awaited => Choice::Take(Seat { cluster: cluster.id, id: old, table: cluster.table }),
+            _ if old == new => Choice::Take(MemberEntry { cluster: cluster.id, id: old, table: cluster.table }),
+            None if is_awaited => Choice::Take(MemberEntry { cluster: cluster.id, id: old, table: cluster.table }),
             None if is_added_by_hand && is_second_voter => Choice::Wait(
                 "the cluster has no leader until its second member runs; if this server has just been added, \
                  start it once with --initial-cluster-state=existing"
@@ -91,7 +91,7 @@ impl Applicant<'_> {
     }
 
     /// This server's member entry in a new cluster, or why it bootstraps none now.
-    fn initial_members(&self, neighbours: &[Neighbour]) -> Result<Seat, String> {
+    fn initial_members(&self, neighbours: &[Neighbour]) -> Result<MemberEntry, String> {
         let id = IdSeed(self.own.seed).initial_member_id();
         let mut initial_members = vec![(id, self.peer_urls.to_vec())];
         let mut missing = Vec::new();
@@ -114,7 +114,7 @@ impl Applicant<'_> {
         if table.members.len() < self.own.initial_cluster.len() {
             return Err("two empty data directories are copies of each other; delete one".to_owned());
         }
-        Ok(Seat { cluster: cluster_id(table.voters()), id, table })
+        Ok(MemberEntry { cluster: cluster_id(table.voters()), id, table })
     }
 
     fn initial_member_id(&self, name: &str, neighbours: &[Neighbour]) -> Result<MemberId, String> {
@@ -171,7 +171,7 @@ mod tests {
 
     fn bootstrapped() -> MemberTable {
         match choose(&empty("a", 1), [vacant(empty("b", 2)), vacant(empty("c", 3))]) {
-            Choice::Bootstrap(seat) => seat.table,
+            Choice::Bootstrap(member_entry) => member_entry.table,
             other => panic!("{other:?}"),
         }
     }

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::choice::{Applicant, Choice, Neighbour};
 use super::vacancy::VacantPort;
 use crate::protocol::{ClusterReport, EntryChange, PeerGreeting, Vacancy};
-use crate::settings::{MemberSettings, Seat};
+use crate::settings::{MemberEntry, MemberSettings};
 use crate::start::listed_etcd::check_joins_no_etcd;
 use crate::start::opening::Opening;
 use crate::start::progress::{StartProgress, StartStage};
@@ -31,7 +31,11 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(300);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Finds a member entry for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
-pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirState) -> Result<Seat, StartError> {
+pub(crate) fn replace(
+    opening: &Opening,
+    settings: &MemberSettings,
+    state: &DirState,
+) -> Result<MemberEntry, StartError> {
     let Opening { dir, environment, .. } = opening;
     let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
     let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, corruption_of(state)));
@@ -50,23 +54,23 @@ pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirS
     opening.progress.enter(StartStage::Pausing);
     std::thread::sleep(pause);
 
-    let (seat, _) = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    let (member_entry, _) = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
     remains::set_aside(environment.fs.as_ref(), dir)?;
-    Ok(seat)
+    Ok(member_entry)
 }
 
 /// Finds a member entry for an empty directory. Blocks; needs a runtime.
-pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
+pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<MemberEntry, StartError> {
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
 
     // The directory keeps this random id until it is a member's, so a restart loses no member entry.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
-    let (seat, bootstraps) = search(opening, settings, seed, None)?;
+    let (member_entry, bootstraps) = search(opening, settings, seed, None)?;
     match settings.bootstrap_refusal.clone().filter(|_| bootstraps) {
         Some(why) => Err(StartError::CannotJoin(why)),
-        None => Ok(seat),
+        None => Ok(member_entry),
     }
 }
 
@@ -89,7 +93,7 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
 }
 
 /// A member entry, and true if it bootstraps a cluster of empty members.
-type SearchOutcome = (Seat, bool);
+type SearchOutcome = (MemberEntry, bool);
 
 /// Serves the peer URLs until there is a member entry. `unfit` is the reason why the directory cannot go on, if it has
 /// data.
@@ -101,7 +105,7 @@ fn search(
 ) -> Result<SearchOutcome, StartError> {
     opening.state.metrics.peers.begin_as_member();
     opening.state.metrics.peers.set_role(Role::Starting);
-    opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
+    opening.progress.set_has_peers(settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
     let settings = settings.with_followed_tls(&opening.state.metrics.certificates).map_err(StartError::Refused)?;
     let objection = match &unfit {
@@ -184,26 +188,29 @@ impl EntrySearch<'_> {
     /// The error says why this server has to wait.
     async fn act_on(&self, neighbours: &[Neighbour]) -> Result<SearchOutcome, String> {
         let applicant = Applicant { own: &self.own, peer_urls: &self.settings.peer_urls, joins: self.settings.joins };
-        let seat = match applicant.choose(neighbours) {
+        let member_entry = match applicant.choose(neighbours) {
             Choice::Wait(why) => return Err(why),
-            Choice::Bootstrap(seat) => {
+            Choice::Bootstrap(member_entry) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
-                info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok((seat, true));
+                info!(
+                    members = member_entry.table.members.len(),
+                    "all members are empty, and this one founds the cluster"
+                );
+                return Ok((member_entry, true));
             }
-            Choice::Take(seat) => seat,
+            Choice::Take(member_entry) => member_entry,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
-                Seat { cluster: cluster.id, id: old, table: cluster.table }
+                MemberEntry { cluster: cluster.id, id: old, table: cluster.table }
             }
             Choice::TakeIfUnheard { cluster, old, new } | Choice::Swap { cluster, old, new } => {
                 let changed = Outsider::new(self.settings).change(&cluster, EntryChange::Swap { old, new }).await;
                 let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
-                Seat { cluster: cluster.id, id: new, table: changed.table }
+                MemberEntry { cluster: cluster.id, id: new, table: changed.table }
             }
         };
-        Ok((seat, false))
+        Ok((member_entry, false))
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

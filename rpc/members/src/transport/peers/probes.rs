@@ -10,7 +10,7 @@ use cluster::MemberTable;
 use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
 use futures_util::future::try_join;
-use rpc_net::threads::until_beat;
+use rpc_net::threads::until_aligned_tick;
 use storage::MemberId;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -60,7 +60,7 @@ impl Peers {
             let committed =
                 members.keys().filter_map(|id| Some(self.known().get(id)?.answer.report.as_ref()?.committed)).max();
             self.metrics.peers.set_committed_elsewhere(committed.unwrap_or(0));
-            sleep(until_beat(self.settings.election / 2)).await;
+            sleep(until_aligned_tick(self.settings.election / 2)).await;
         }
     }
 
@@ -133,7 +133,7 @@ impl Peers {
                 }
             }
             self.known().entry(id).or_default().cannot_call = cannot_call;
-            drop(timeout(until_beat(self.settings.election / 2), wake.notified()).await);
+            drop(timeout(until_aligned_tick(self.settings.election / 2), wake.notified()).await);
         }
     }
 

@@ -11,7 +11,7 @@ use storage::log::Colleagues;
 use tracing::{error, warn};
 
 use super::Peers;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 
 /// What this member remembers beside the last answers.
 pub(super) struct Verdicts {
@@ -24,7 +24,7 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     pub(super) fn recall(dir: PathBuf) -> Verdicts {
-        let read = DirectoryNote(Entry::Overruled).read_ids(&dir);
+        let read = MarkerFile(Entry::Overruled).read_ids(&dir);
         let overruled =
             read.inspect_err(|error| warn!(%error, "every member's refusal counts again")).unwrap_or_default();
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
@@ -57,7 +57,7 @@ impl Verdicts {
                      if it was started with --force-new-cluster, two clusters run: stop one"
                 );
             }
-            if let Err(error) = DirectoryNote(Entry::Overruled).write_ids(&self.dir, &overruled) {
+            if let Err(error) = MarkerFile(Entry::Overruled).write_ids(&self.dir, &overruled) {
                 warn!(%error, "the next start may believe that this member was removed");
             }
             self.overruled = overruled;

@@ -35,9 +35,9 @@ impl SocketMemory {
     pub(super) async fn exhausted(&self) {
         tokio::select! {
             () = self.refused.notified() => {}
-            () = poll_fn(|task| self.received.poll_call(task)) => {}
-            () = poll_fn(|task| self.replies.poll_call(task)) => {}
-            () = poll_fn(|task| self.buffer.poll_call(task)) => {}
+            () = poll_fn(|task| self.received.poll_reclaimed(task)) => {}
+            () = poll_fn(|task| self.replies.poll_reclaimed(task)) => {}
+            () = poll_fn(|task| self.buffer.poll_reclaimed(task)) => {}
         }
     }
 }

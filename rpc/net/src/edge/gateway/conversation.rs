@@ -114,7 +114,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
                 }
                 Some(Ok(control)) => {
                     // It may come between the frames of a message.
-                    memory.received.give_back(CONTROL_HEAD_BYTES + control.as_payload().len());
+                    memory.received.release(CONTROL_HEAD_BYTES + control.as_payload().len());
                     socket.flush().await
                 }
                 Some(Err(error)) => Err(error),
@@ -124,7 +124,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
                 if let (Ok(permit), Some(request)) = (permit, unsent.take()) {
                     permit.send(request);
                 }
-                memory.received.give_back(usize::MAX);
+                memory.received.release(usize::MAX);
                 Ok(())
             }
             reply = replies.try_next() => match reply {

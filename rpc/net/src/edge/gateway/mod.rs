@@ -93,7 +93,7 @@ pub(super) async fn answer(
 /// Dropping the result ends the task.
 fn cut_off_when_reclaimed(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<()> {
     JoinSet::from_iter([async move {
-        poll_fn(|task| memory.poll_call(task)).await;
+        poll_fn(|task| memory.poll_reclaimed(task)).await;
         from.cut_off();
     }])
 }

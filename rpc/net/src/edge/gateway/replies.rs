@@ -55,7 +55,7 @@ impl JsonReplies {
     pub(super) async fn next(&mut self) -> Result<Option<String>, Status> {
         let Some(mut body) = self.body.take() else { return Ok(None) };
         self.refusal.take().map_or(Ok(()), Err)?;
-        self.memory.give_back(std::mem::take(&mut self.charged));
+        self.memory.release(std::mem::take(&mut self.charged));
         let mut out = String::new();
         while !(self.translate(&mut out) && self.route.streams_responses) && out.len() < self.piece_bytes {
             let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await else {

@@ -58,7 +58,7 @@ impl JsonRequests {
             let before = self.splitter.waiting();
             let value = self.splitter.next_value();
             let waiting = self.splitter.waiting();
-            self.memory.give_back(before - waiting);
+            self.memory.release(before - waiting);
             if value.as_ref().map_or(waiting, |value| value.len()) > self.bytes_max {
                 return Err(status::json_too_long(self.bytes_max));
             }
@@ -69,7 +69,7 @@ impl JsonRequests {
             }
             let chunk = tokio::select! {
                 chunk = self.json.next() => chunk.transpose()?,
-                () = poll_fn(|task| self.memory.poll_call(task)) => return Err(status::no_memory()),
+                () = poll_fn(|task| self.memory.poll_reclaimed(task)) => return Err(status::no_memory()),
             };
             let Some(chunk) = chunk else {
                 return if waiting == 0 { Ok(None) } else { Err(status::bad_json("unexpected EOF")) };

@@ -75,14 +75,19 @@ async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>
     start_routes(endpoints, server_routes(routes, &limits), tls, limits).await
 }
 
-async fn start_routes(endpoints: &[Endpoint], server_routes: Doors, tls: Option<Arc<Tls>>, limits: Limits) -> Server {
+async fn start_routes(
+    endpoints: &[Endpoint],
+    server_routes: ServerRoutes,
+    tls: Option<Arc<Tls>>,
+    limits: Limits,
+) -> Server {
     let listeners = bind(endpoints).await.expect("free addresses");
     let address = listeners.last().expect("a listener").endpoint().address.clone();
     let (stop, stopped) = watch::channel(false);
     Server { address, stop, serving: tokio::spawn(serve(listeners, server_routes, tls, limits, stopped)) }
 }
 
-fn server_routes(routes: Router, limits: &Limits) -> Doors {
+fn server_routes(routes: Router, limits: &Limits) -> ServerRoutes {
     let grpc = Grpc {
         routes,
         gate: Arc::new(OpenGate),
@@ -92,7 +97,12 @@ fn server_routes(routes: Router, limits: &Limits) -> Doors {
         calls: calls(),
         memory: Memory::of(1 << 30).requests,
     };
-    Doors::new(grpc, http_routes().route("/version", get(async || "1")), http_routes(), super::WebSettings::default())
+    ServerRoutes::new(
+        grpc,
+        http_routes().route("/version", get(async || "1")),
+        http_routes(),
+        super::WebSettings::default(),
+    )
 }
 
 fn plain(address: Address) -> Endpoint {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::routing::post;
 use http::HeaderMap;
-use kit::pki::{Authority, expired};
+use kit::pki::{TestCa, expired};
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, HandshakeKind};
@@ -49,7 +49,7 @@ async fn name_at(address: &Address, config: ClientConfig) -> Result<String, Stri
     called.map(|outcome| String::from_utf8(outcome.reply).expect("text")).map_err(|error| error.to_string())
 }
 
-fn clients(dir: &Path, ca: &Authority, allowed: Allowed, names_the_user: bool) -> ClientCertificates {
+fn clients(dir: &Path, ca: &TestCa, allowed: Allowed, names_the_user: bool) -> ClientCertificates {
     let (trusted_ca_file, list) = (dir.join("ca"), dir.join("list"));
     fs::write(&trusted_ca_file, &ca.pem).expect("a file");
     fs::write(&list, ca.revoke(&[7])).expect("a file");
@@ -59,7 +59,7 @@ fn clients(dir: &Path, ca: &Authority, allowed: Allowed, names_the_user: bool) -
 #[tokio::test]
 async fn requests_carry_the_common_name_of_a_client_that_proved_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     for (names_the_user, expected) in [(true, "alice"), (false, "nobody")] {
         let clients = clients(dir.path(), &ca, Allowed::Anyone, names_the_user);
@@ -75,7 +75,7 @@ async fn requests_carry_the_common_name_of_a_client_that_proved_it() {
 #[tokio::test]
 async fn only_clients_that_pass_every_test_are_let_in() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (ca, other) = (Authority::new("authority"), Authority::new("authority"));
+    let (ca, other) = (TestCa::new("authority"), TestCa::new("authority"));
     write(dir.path(), &ca.server());
     let allowed = Allowed::Names(vec!["alice".to_owned(), "bob".to_owned()]);
     let clients = clients(dir.path(), &ca, allowed, true);
@@ -105,7 +105,7 @@ async fn only_clients_that_pass_every_test_are_let_in() {
 #[tokio::test]
 async fn a_client_that_does_not_shake_hands_in_time_is_cut_off() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     let limits = Limits { handshake_timeout: Duration::from_millis(300), ..limits() };
     let server = start_tls(loopback(), dir.path(), None, limits).await;
@@ -122,7 +122,7 @@ async fn a_client_that_does_not_shake_hands_in_time_is_cut_off() {
 #[tokio::test]
 async fn no_session_is_resumed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     let server = start_tls(loopback(), dir.path(), None, limits()).await;
     for version in [&TLS12, &TLS13] {
@@ -140,7 +140,7 @@ async fn no_session_is_resumed() {
 #[tokio::test]
 async fn a_stop_does_not_wait_for_handshakes() {
     let dir = tempfile::tempdir().expect("a directory");
-    write(dir.path(), &Authority::new("authority").server());
+    write(dir.path(), &TestCa::new("authority").server());
     let server = start_tls(loopback(), dir.path(), None, limits()).await;
     let mut silent = connect(&server.address).await;
     silent.write_all(&[22, 3, 1]).await.expect("an open connection");
@@ -151,7 +151,7 @@ async fn a_stop_does_not_wait_for_handshakes() {
 #[tokio::test]
 async fn a_socket_file_speaks_tls_too() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     let address = Address::Unix(dir.path().join("a.sock"));
     let clients = clients(dir.path(), &ca, Allowed::Anyone, true);
@@ -163,7 +163,7 @@ async fn a_socket_file_speaks_tls_too() {
 #[test]
 fn hands_are_shaken_while_all_readers_are_busy() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     while_threads_are_busy(async {
         let limits = Limits { handshake_timeout: Duration::from_secs(20), ..limits() };

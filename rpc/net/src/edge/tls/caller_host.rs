@@ -55,7 +55,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use certificates::ParsedCertificate;
-    use kit::pki::Authority;
+    use kit::pki::TestCa;
 
     use super::*;
 
@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_fits_by_address_or_by_name() {
-        let ca = Authority::new("peers");
+        let ca = TestCa::new("peers");
         for (listed, expected) in [
             ("", true),
             ("192.0.2.7 192.0.2.1", true),

@@ -157,7 +157,7 @@ pub(super) fn whole_key_pair(
     let [(flag, path), _] = files;
     let cert = Named { flag, path };
     // The writer may begin or finish while the pair is read.
-    let is_corrupt = || cert.read().map(|text| PemBlocks::parse(&text).is_damaged());
+    let is_corrupt = || cert.read().map(|text| PemBlocks::parse(&text).is_corrupt());
     let was_corrupt = in_use.is_some() && is_corrupt()?;
     let pair = key_pair(files, provider)?;
 

@@ -55,10 +55,10 @@ impl Named<'_> {
     pub(super) fn certificates_among(&self, blocks: &PemBlocks<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
         let found = blocks.certificates();
         if found.is_empty() {
-            return Err(self.refuse(if blocks.is_damaged() { CORRUPT } else { "no certificate in PEM is in it" }));
+            return Err(self.refuse(if blocks.is_corrupt() { CORRUPT } else { "no certificate in PEM is in it" }));
         }
 
-        if blocks.is_damaged() {
+        if blocks.is_corrupt() {
             warn!("{}", self.refuse(format_args!("{CORRUPT}; repair or remove that block")));
         }
         Ok(found)
@@ -75,7 +75,7 @@ impl Named<'_> {
         if bytes.windows(9).any(|window| window == b"ENCRYPTED") {
             return Err(self.refuse("the private key is encrypted, and there is no way to tell its password"));
         }
-        Err(self.refuse(if blocks.is_damaged() { CORRUPT } else { "no private key in PEM is in it" }))
+        Err(self.refuse(if blocks.is_corrupt() { CORRUPT } else { "no private key in PEM is in it" }))
     }
 
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.

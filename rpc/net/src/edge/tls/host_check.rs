@@ -86,7 +86,7 @@ impl HostCheck {
 
     /// Lets a connection count for the trial. A connection that is no member's must not, or one call would keep the
     /// check off.
-    pub fn note_member(self: &Arc<Self>, from: SocketAddr) {
+    pub fn record_member(self: &Arc<Self>, from: SocketAddr) {
         let Mode::OnTrial { unverified, undecided } = &mut *self.0.lock() else { return };
         let index = unverified.iter().position(|(known, _)| *known == from);
         let Some((_, hosts)) = index.and_then(|index| unverified.remove(index)) else { return };
@@ -154,7 +154,7 @@ mod tests {
             let from = (Ipv4Addr::LOCALHOST, 1).into();
             check.admit(hosts, from).await.expect("it is on trial");
             if is_member {
-                check.note_member(from);
+                check.record_member(from);
             }
 
             check.end_trial();

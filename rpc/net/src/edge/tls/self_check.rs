@@ -65,7 +65,7 @@ fn is_mutual_peer_tls(settings: &TlsSettings) -> bool {
 mod tests {
     use std::fs;
 
-    use kit::pki::{Authority, Pair, expired};
+    use kit::pki::{Pair, TestCa, expired};
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     use tempfile::TempDir;
 
@@ -73,7 +73,7 @@ mod tests {
     use super::super::{Allowed, ClientCertificates, Tls};
     use super::*;
 
-    fn member(trusted: &Authority, own: &Pair) -> (TempDir, Tls) {
+    fn member(trusted: &TestCa, own: &Pair) -> (TempDir, Tls) {
         let dir = TempDir::new().expect("a directory");
         let trusted_ca_file = dir.path().join("ca");
         fs::write(&trusted_ca_file, &trusted.pem).expect("a file");
@@ -101,14 +101,14 @@ mod tests {
 
     #[test]
     fn a_peer_certificate_that_the_others_would_refuse_is_found() {
-        let ca = Authority::new("ca");
+        let ca = TestCa::new("ca");
         let (dir, tls) = member(&ca, &ca.issue("m", &[], |own| own.not_before = own.not_after));
         for (pair, expected) in [
             (ca.issue("m", &[], |_| ()), None),
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ServerAuth]), Some("lacks clientAuth")),
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ClientAuth]), Some("lacks serverAuth")),
             (ca.issue("m", &[], |own| own.not_before = own.not_after), Some("not valid yet")),
-            (Authority::new("other").issue("m", &[], |_| ()), Some("no authority of --peer-trusted-ca-file")),
+            (TestCa::new("other").issue("m", &[], |_| ()), Some("no authority of --peer-trusted-ca-file")),
             (ca.issue("m", &[], expired), None),
             (ca.issue("m", &[], |_| ()), None),
         ] {
@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn a_member_may_trust_only_the_others() {
-        let own = Authority::new("own");
-        let (dir, tls) = member(&Authority::new("others"), &own.server());
+        let own = TestCa::new("own");
+        let (dir, tls) = member(&TestCa::new("others"), &own.server());
         replace(&dir, &own.server());
         tls.current();
         assert_eq!(tls.problems(), [""; 0]);

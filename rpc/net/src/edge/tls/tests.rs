@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use certificates::{ParsedCertificate, RevocationList, TrustedCertificates};
-use kit::pki::{Authority, Pair, der, expired};
+use kit::pki::{Pair, TestCa, der, expired};
 use rcgen::DnType;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
@@ -35,7 +35,7 @@ pub(in crate::edge) fn write(dir: &Path, pair: &Pair) {
 
 #[test]
 fn the_common_name_of_a_certificate_is_found() {
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     let name_of = |pair: Pair| name::common_name(&pair.der());
     assert_eq!(name_of(ca.client("kube-apiserver")).as_deref(), Some("kube-apiserver"));
     assert_eq!(name_of(ca.client("Łódź")).as_deref(), Some("Łódź"));
@@ -48,7 +48,7 @@ fn the_common_name_of_a_certificate_is_found() {
 #[test]
 fn files_are_read_again_only_when_they_change() {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     write(dir.path(), &ca.server());
     let tls = Tls::load(settings(dir.path())).expect("a right pair");
     let first = tls.current();
@@ -84,11 +84,11 @@ fn a_certificate_of_our_own_is_kept_until_it_expires() {
     Tls::load(own.clone()).expect("a new one");
     let second = read();
     assert_ne!(second, first);
-    write(&below, &Authority::new("authority").issue("server", &["localhost"], |_| {}));
+    write(&below, &TestCa::new("authority").issue("server", &["localhost"], |_| {}));
     let foreign = read();
     Tls::load(own.clone()).expect("whoever issued it");
     assert_eq!(read(), foreign);
-    write(&below, &Authority::self_signed(expired));
+    write(&below, &TestCa::self_signed(expired));
     let old = read();
     Tls::load(own).expect("a new one");
     assert_ne!(read(), old);
@@ -98,7 +98,7 @@ fn a_certificate_of_our_own_is_kept_until_it_expires() {
 #[test]
 fn a_certificate_that_no_member_checks_has_no_expiry() {
     let dir = tempfile::tempdir().expect("a directory");
-    write(dir.path(), &Authority::self_signed(expired));
+    write(dir.path(), &TestCa::self_signed(expired));
     for (flags, expected) in [(TlsSettings::PEER_FLAGS, 0), (TlsSettings::CLIENT_FLAGS, 1)] {
         let tls = Arc::new(Tls::load(TlsSettings { flags, ..settings(dir.path()) }).expect("a right pair"));
         let loaded = LoadedCertificates::default();
@@ -127,18 +127,18 @@ fn cipher_suites_go_by_gos_names() {
 }
 
 /// The verifier for clients of one CA.
-fn verifier_of(ca: &Authority, revoked: &[u64]) -> verifier::Verifier {
+fn verifier_of(ca: &TestCa, revoked: &[u64]) -> verifier::Verifier {
     let anchors = TrustedCertificates::new(vec![der(&ca.pem)]).expect("an authority");
     let list = RevocationList::read(&list_of(ca, revoked), &anchors, &[]).expect("a list");
     verifier::Verifier::new(anchors, vec![list], Allowed::Names(vec!["alice".to_owned()]))
 }
 
-fn list_of(ca: &Authority, revoked: &[u64]) -> Vec<u8> {
+fn list_of(ca: &TestCa, revoked: &[u64]) -> Vec<u8> {
     CertificateRevocationListDer::from_pem_slice(ca.revoke(revoked).as_bytes()).expect("PEM").to_vec()
 }
 
 /// A certificate or a list whose body has changed fields, signed again.
-pub(super) fn signed_again(ca: &Authority, signed: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Vec<u8> {
+pub(super) fn signed_again(ca: &TestCa, signed: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Vec<u8> {
     let [body, algorithm, _]: [_; 3] = der_elements::sequence_of(signed).expect("DER").try_into().expect("three parts");
     let mut fields =
         der_elements::sequence_of(body.whole).expect("fields").iter().map(|field| field.whole.to_vec()).collect();
@@ -156,13 +156,13 @@ pub(super) fn to_version_1(fields: &mut Vec<Vec<u8>>) {
     fields.pop();
 }
 
-fn version_1(ca: &Authority, pair: &Pair) -> Vec<u8> {
+fn version_1(ca: &TestCa, pair: &Pair) -> Vec<u8> {
     signed_again(ca, &pair.der(), to_version_1)
 }
 
 #[test]
 fn a_list_of_version_1_revokes() {
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     let list = signed_again(&ca, &list_of(&ca, &[7]), to_version_1);
     let list = RevocationList::read(&list, &verifier_of(&ca, &[]).cas, &[]).expect("a list");
     assert!(list.contains(&[7]) && !list.contains(&[8]));
@@ -170,7 +170,7 @@ fn a_list_of_version_1_revokes() {
 
 #[test]
 fn a_wildcard_stands_for_one_label_also_before_a_short_name() {
-    let certificate = Authority::new("authority").issue("", &["*.store", "plain.example", "127.0.0.1"], |_| {}).der();
+    let certificate = TestCa::new("authority").issue("", &["*.store", "plain.example", "127.0.0.1"], |_| {}).der();
     let certificate = ParsedCertificate::parse(&certificate).expect("a certificate");
     let is_for = |host: &str| certificate.is_for_host(&ServerName::try_from(host).expect("a host"));
 
@@ -184,7 +184,7 @@ fn a_wildcard_stands_for_one_label_also_before_a_short_name() {
 
 #[test]
 fn a_certificate_of_version_1_meets_every_check() {
-    let (ca, namesake) = (Authority::new("authority"), Authority::new("authority"));
+    let (ca, namesake) = (TestCa::new("authority"), TestCa::new("authority"));
     let verifier = verifier_of(&ca, &[7]);
     for (signer, pair, expected) in [
         (&ca, ca.client("alice"), "accepted"),
@@ -212,7 +212,7 @@ fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 
 #[test]
 fn no_damaged_certificate_or_list_is_accepted() {
-    let ca = Authority::new("authority");
+    let ca = TestCa::new("authority");
     let verifier = verifier_of(&ca, &[]);
     for bytes in damaged(&version_1(&ca, &ca.client("alice"))).map(CertificateDer::from) {
         assert!(verifier.verify_client_cert(&bytes, &[], UnixTime::now()).is_err(), "{bytes:?}");
@@ -224,10 +224,10 @@ fn no_damaged_certificate_or_list_is_accepted() {
 
 #[test]
 fn the_certificate_of_an_authority_serves_only_if_it_is_the_trusted_one() {
-    let trusted = Authority::new("alice");
-    let namesake = Authority::new("alice");
+    let trusted = TestCa::new("alice");
+    let namesake = TestCa::new("alice");
     let verifier = verifier_of(&trusted, &[]);
-    let check = |ca: &Authority| verifier.verify_client_cert(&der(&ca.pem), &[], UnixTime::now()).is_ok();
+    let check = |ca: &TestCa| verifier.verify_client_cert(&der(&ca.pem), &[], UnixTime::now()).is_ok();
     assert!(check(&trusted));
     assert!(!check(&namesake));
 }

@@ -96,7 +96,7 @@ fn a_ca_file_counts_by_its_whole_certificates() {
 
 #[test]
 fn a_half_written_chain_does_not_replace_the_whole_one() {
-    let ca = kit::pki::Authority::new("ca");
+    let ca = kit::pki::TestCa::new("ca");
     let own = ca.server();
     let whole = format!("{}{}{}", own.key, own.cert, ca.pem);
     let load = |text, in_use| {
@@ -111,7 +111,7 @@ fn a_half_written_chain_does_not_replace_the_whole_one() {
 
 #[test]
 fn no_damage_in_front_of_a_block_hides_it() {
-    let ca = kit::pki::Authority::new("ca");
+    let ca = kit::pki::TestCa::new("ca");
     let own = ca.server();
     let mut rng = kit::Rng::new(kit::seed());
 

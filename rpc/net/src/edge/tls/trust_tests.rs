@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use certificates::{Purpose, TrustedCertificates};
-use kit::pki::{Authority, der, expired};
+use kit::pki::{TestCa, der, expired};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
@@ -28,18 +28,18 @@ fn ca_params(name: &str) -> CertificateParams {
     params
 }
 
-fn root(alter: impl FnOnce(&mut CertificateParams)) -> Authority {
+fn root(alter: impl FnOnce(&mut CertificateParams)) -> TestCa {
     let mut params = ca_params("top");
     alter(&mut params);
     let key = KeyPair::generate().expect("a key");
-    Authority { pem: params.self_signed(&key).expect("a certificate").pem(), issuer: Issuer::new(params, key) }
+    TestCa { pem: params.self_signed(&key).expect("a certificate").pem(), issuer: Issuer::new(params, key) }
 }
 
-fn intermediate(above: &Authority) -> Authority {
+fn intermediate(above: &TestCa) -> TestCa {
     let params = ca_params("middle");
     let key = KeyPair::generate().expect("a key");
     let pem = params.signed_by(&key, &above.issuer).expect("a certificate").pem();
-    Authority { pem, issuer: Issuer::new(params, key) }
+    TestCa { pem, issuer: Issuer::new(params, key) }
 }
 
 /// A client and a dialled server get the same verdict.
@@ -129,7 +129,7 @@ fn old_and_odd_roots_keep_working() {
 }
 
 /// The files of a server whose CA is also that of its clients.
-fn load(dir: &std::path::Path, ca: &Authority, days: u64) -> Arc<Tls> {
+fn load(dir: &std::path::Path, ca: &TestCa, days: u64) -> Arc<Tls> {
     write(dir, &ca.issue("server", &["localhost"], |own| own.not_after = in_days(days).into()));
     fs::write(dir.join("ca"), &ca.pem).expect("a file");
     let clients = ClientCertificates {
@@ -209,7 +209,7 @@ async fn a_renewed_ca_keeps_the_connections_that_are_older_than_it() {
     tls.current();
     assert_eq!(futures_util::FutureExt::now_or_never(&mut refused), None);
 
-    fs::write(dir.path().join("ca"), Authority::new("another").pem).expect("a file");
+    fs::write(dir.path().join("ca"), TestCa::new("another").pem).expect("a file");
     tls.current();
     assert!(refused.await.contains("no authority"));
 }

@@ -132,7 +132,7 @@ impl Keyspace {
         while freed < wanted && reached < upto && !shared.queue.is_ending() {
             let base = shared.view().sources.base;
             let (next, bytes) =
-                base.oldest_retained_freeing(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
+                base.revision_that_frees(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
             assert!(next > reached, "a step from revision {reached} ends at {next}");
             reached = next;
             freed += bytes;

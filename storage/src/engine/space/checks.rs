@@ -14,12 +14,12 @@ const UNSEEN_BYTES_MAX: u64 = 512 << 10;
 
 /// The last check that the committer has asked for.
 #[derive(Debug, Default)]
-pub(crate) struct SpaceLooks {
+pub(crate) struct SpaceChecks {
     not_before: Duration,
     used_bytes: u64,
 }
 
-impl SpaceLooks {
+impl SpaceChecks {
     /// Call this after each frame.
     pub(crate) fn is_due(&mut self, shared: &Shared, now: Duration) -> bool {
         if now < self.not_before {
@@ -33,7 +33,7 @@ impl SpaceLooks {
             return false;
         }
 
-        *self = SpaceLooks { not_before: now + INTERVAL, used_bytes };
+        *self = SpaceChecks { not_before: now + INTERVAL, used_bytes };
         true
     }
 }

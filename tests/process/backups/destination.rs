@@ -29,7 +29,7 @@ pub(super) fn sample(name: &str) -> String {
     format!("{}/tests/process/backups/samples/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-pub(crate) struct Place {
+pub(crate) struct Destination {
     pub(super) url: String,
     pub(super) endpoint: Option<String>,
     pub(super) ca_file: Option<String>,
@@ -104,16 +104,16 @@ pub(super) fn files(dir: &Path) -> Vec<PathBuf> {
     all
 }
 
-impl Place {
-    pub(crate) fn directory() -> Place {
+impl Destination {
+    pub(crate) fn directory() -> Destination {
         let scratch = TempDir::new().unwrap();
         let url = format!("file://{}/bucket", scratch.path().display());
-        Place { url, endpoint: None, ca_file: None, identity: sample("classic.key"), scratch }
+        Destination { url, endpoint: None, ca_file: None, identity: sample("classic.key"), scratch }
     }
 
-    pub(crate) fn s3(port: u16) -> Place {
+    pub(crate) fn s3(port: u16) -> Destination {
         let endpoint = Some(format!("http://127.0.0.1:{port}"));
-        Place { url: "s3://bucket/prod".to_owned(), endpoint, ..Place::directory() }
+        Destination { url: "s3://bucket/prod".to_owned(), endpoint, ..Destination::directory() }
     }
 
     /// Gives a server the flags and variables for this destination. Its data stays small.
@@ -196,7 +196,7 @@ impl Place {
         self.run("list", &[]).unwrap().split_once("timeline ").unwrap().1[..20].to_owned()
     }
 
-    pub(crate) fn lines(&self) -> usize {
+    pub(crate) fn timeline_count(&self) -> usize {
         self.run("list", &[]).unwrap().lines().filter(|row| row.starts_with("timeline ")).count()
     }
 }

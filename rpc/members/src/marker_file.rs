@@ -11,9 +11,9 @@ use storage::{Error, MemberId};
 
 /// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
 #[derive(Clone, Copy, Debug)]
-pub struct DirectoryNote(pub Entry);
+pub struct MarkerFile(pub Entry);
 
-impl DirectoryNote {
+impl MarkerFile {
     pub(super) fn path(self, dir: &Path) -> PathBuf {
         self.0.path(dir)
     }
@@ -67,7 +67,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("overruled"), "57466db315a9df42\n").expect("it is writable");
 
-        let ids = DirectoryNote(Entry::Overruled).read_ids(dir.path()).expect("the ids");
+        let ids = MarkerFile(Entry::Overruled).read_ids(dir.path()).expect("the ids");
         assert_eq!(ids, BTreeSet::from([MemberId(0x5746_6db3_15a9_df42)]));
     }
 }

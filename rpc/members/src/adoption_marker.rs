@@ -9,38 +9,38 @@ use storage::MemberId;
 use storage::data_dir::Entry;
 
 use crate::etcd_member_row::EtcdMemberRow;
-use crate::notes::DirectoryNote;
+use crate::marker_file::MarkerFile;
 use crate::protocol::{AdoptionState, EntryId, PeerAnswer};
 use crate::running::node::Node;
 
-pub struct AdoptionNote {
+pub struct AdoptionMarker {
     pub last: EntryId,
     pub members: Vec<EtcdMemberRow>,
 }
 
-impl AdoptionNote {
+impl AdoptionMarker {
     /// `None` unless the directory was adopted together with others.
-    async fn read(dir: &Path) -> Option<AdoptionNote> {
+    async fn read(dir: &Path) -> Option<AdoptionMarker> {
         let dir = dir.to_owned();
-        let text = tokio::task::spawn_blocking(move || DirectoryNote(Entry::Adopted).read(&dir)).await.ok()?;
-        AdoptionNote::parse(&text.ok()??)
+        let text = tokio::task::spawn_blocking(move || MarkerFile(Entry::Adopted).read(&dir)).await.ok()?;
+        AdoptionMarker::parse(&text.ok()??)
     }
 
     pub fn text(&self) -> String {
         format!("{} {}\n{}\n", self.last.term, self.last.index, serde_json::json!(self.members))
     }
 
-    fn parse(text: &str) -> Option<AdoptionNote> {
+    fn parse(text: &str) -> Option<AdoptionMarker> {
         let mut lines = text.lines();
         let (term, index) = lines.next()?.split_once(' ')?;
         let members = lines.next().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
-        Some(AdoptionNote { last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? }, members })
+        Some(AdoptionMarker { last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? }, members })
     }
 }
 
 /// What a running member answers to one that is about to adopt.
 pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
-    let marker = AdoptionNote::read(dir).await;
+    let marker = AdoptionMarker::read(dir).await;
     marker.map_or(PeerAnswer::NotNow, |marker| PeerAnswer::Adoption(AdoptionState::TakenOver(marker.last)))
 }
 
@@ -52,7 +52,7 @@ impl Node {
         let mut table = self.table();
         if let Node::Member(member) = self
             && table.members.values().any(|row| row.published.is_none())
-            && let Some(marker) = AdoptionNote::read(&member.dir).await
+            && let Some(marker) = AdoptionMarker::read(&member.dir).await
         {
             for EtcdMemberRow { id, name, client_urls, .. } in marker.members {
                 if let Some(row) = table.members.get_mut(&MemberId(id)) {
@@ -73,7 +73,7 @@ mod tests {
         let members = r#"[{"id":7,"name":"a","clientURLs":["http://a:2379"]}]"#;
         for (text, urls) in [("3 20\n".to_owned(), ""), (format!("3 20\n{members}\n"), "http://a:2379")] {
             let marker =
-                AdoptionNote::parse(&text).and_then(|marker| AdoptionNote::parse(&marker.text())).expect("a note");
+                AdoptionMarker::parse(&text).and_then(|marker| AdoptionMarker::parse(&marker.text())).expect("a note");
 
             assert_eq!(marker.last, EntryId { term: 3, index: 20 });
             assert_eq!(marker.members.into_iter().flat_map(|row| row.client_urls).collect::<String>(), urls);

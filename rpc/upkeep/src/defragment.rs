@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// Defragments the file and logs the result. Dropping the future does not cancel the defragmentation.
-pub async fn rewrite(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'static str) -> Result<Shrunk, Error> {
+pub async fn defragment(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'static str) -> Result<Shrunk, Error> {
     let keyspace = keyspace.clone();
     let metrics = Arc::clone(metrics);
     let task = tokio::spawn(async move {
@@ -26,11 +26,11 @@ pub async fn rewrite(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'stat
 
 pub(crate) fn record_begun(metrics: &Metrics, reason: &'static str, bytes: u64) {
     info!(reason, bytes, "rewriting the database file");
-    metrics.chores.rewrite_begins();
+    metrics.maintenance.defrag_begins();
 }
 
 pub(crate) fn record_ended(metrics: &Metrics, result: &Result<Shrunk, Error>, took: Duration) {
-    metrics.chores.rewrite_ended(result, took);
+    metrics.maintenance.defrag_ended(result, took);
     let seconds = took.as_secs_f64();
     match result {
         Ok(Shrunk { bytes_before, bytes_after }) => {

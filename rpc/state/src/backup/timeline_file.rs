@@ -18,7 +18,7 @@ use storage::data_dir::Entry;
 /// How a data directory relates to a timeline.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LineNote {
+pub enum TimelineRecord {
     /// The directory continues this timeline. A copy of the directory has another inode, and does not.
     Writes { line: TimelineKey, inode: u64 },
     /// The directory has left this timeline.
@@ -31,16 +31,16 @@ pub enum LineNote {
 }
 
 /// `None` if the file is missing or corrupt.
-pub fn read(dir: &Path) -> Option<LineNote> {
+pub fn read(dir: &Path) -> Option<TimelineRecord> {
     match stored(dir)? {
-        LineNote::Writes { line: timeline, inode } if inode != fs::metadata(dir).ok()?.ino() => {
-            Some(LineNote::Copied(timeline))
+        TimelineRecord::Writes { line: timeline, inode } if inode != fs::metadata(dir).ok()?.ino() => {
+            Some(TimelineRecord::Copied(timeline))
         }
         record => Some(record),
     }
 }
 
-fn stored(dir: &Path) -> Option<LineNote> {
+fn stored(dir: &Path) -> Option<TimelineRecord> {
     serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
 }
 
@@ -49,7 +49,7 @@ fn stored(dir: &Path) -> Option<LineNote> {
 pub fn follow_move(dir: &Path) -> io::Result<()> {
     let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
     match stored(dir) {
-        Some(LineNote::Writes { line: timeline, inode })
+        Some(TimelineRecord::Writes { line: timeline, inode })
             if fs::metadata(former).is_ok_and(|former| former.ino() == inode) =>
         {
             keep_timeline(dir, &timeline)
@@ -59,19 +59,21 @@ pub fn follow_move(dir: &Path) -> io::Result<()> {
 }
 
 pub fn keep_timeline(dir: &Path, timeline: &TimelineKey) -> io::Result<()> {
-    write(dir, &LineNote::Writes { line: timeline.clone(), inode: fs::metadata(dir)?.ino() })
+    write(dir, &TimelineRecord::Writes { line: timeline.clone(), inode: fs::metadata(dir)?.ino() })
 }
 
 /// Makes the next start begin a new timeline.
-pub fn leave_line(dir: &Path) -> Result<(), storage::Error> {
-    let Some(LineNote::Writes { line: timeline, .. } | LineNote::Copied(timeline)) = read(dir) else { return Ok(()) };
-    let written = write(dir, &LineNote::Left(timeline.id));
+pub fn leave_timeline(dir: &Path) -> Result<(), storage::Error> {
+    let Some(TimelineRecord::Writes { line: timeline, .. } | TimelineRecord::Copied(timeline)) = read(dir) else {
+        return Ok(());
+    };
+    let written = write(dir, &TimelineRecord::Left(timeline.id));
     written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
 }
 
 /// Replaces the file, so that a crash leaves the old contents or the new. Only the owner may read it, because it has a
 /// secret.
-pub fn write(dir: &Path, record: &LineNote) -> io::Result<()> {
+pub fn write(dir: &Path, record: &TimelineRecord) -> io::Result<()> {
     let unfinished = Entry::BackupLineDraft.path(dir);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     file.write_all(&serde_json::to_vec(record)?)?;
