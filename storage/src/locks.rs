@@ -30,23 +30,23 @@ impl CountedCondvar {
         }
     }
 
-    /// Waits for a notification, or until `patience` is over. It may return earlier.
-    pub(crate) fn wait<'a, T>(&self, guard: MutexGuard<'a, T>, patience: Option<Duration>) -> MutexGuard<'a, T> {
-        match patience {
-            Some(patience) => self.counted(|| self.condvar.wait_timeout(guard, patience)).0,
+    /// Waits for a notification, or until `timeout` is over. It may return earlier.
+    pub(crate) fn wait<'a, T>(&self, guard: MutexGuard<'a, T>, timeout: Option<Duration>) -> MutexGuard<'a, T> {
+        match timeout {
+            Some(timeout) => self.counted(|| self.condvar.wait_timeout(guard, timeout)).0,
             None => self.counted(|| self.condvar.wait(guard)),
         }
     }
 
-    /// Waits until `waits` is false, or `patience` is over.
+    /// Waits until `waits` is false, or `timeout` is over.
     pub(crate) fn wait_while<'a, T>(
         &self,
         guard: MutexGuard<'a, T>,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
         waits: impl FnMut(&mut T) -> bool,
     ) -> MutexGuard<'a, T> {
-        match patience {
-            Some(patience) => self.counted(|| self.condvar.wait_timeout_while(guard, patience, waits)).0,
+        match timeout {
+            Some(timeout) => self.counted(|| self.condvar.wait_timeout_while(guard, timeout, waits)).0,
             None => self.counted(|| self.condvar.wait_while(guard, waits)),
         }
     }

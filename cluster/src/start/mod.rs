@@ -315,8 +315,8 @@ impl Start<'_> {
         let rejoining = self.flags.member.filter(|member| member.rejoins && self.is_ahead(StartStep::Replace));
         let Some(member) = rejoining else { return Ok(None) };
 
-        let is_damaged = matches!(self.dir.contents, Contents::Corrupt(_) | Contents::Foreign { has_raft_log: true });
-        if (is_damaged || self.facts.defect.is_some_and(Defect::needs_new_id)) && member.can_replace(self.dir) {
+        let is_corrupt = matches!(self.dir.contents, Contents::Corrupt(_) | Contents::Foreign { has_raft_log: true });
+        if (is_corrupt || self.facts.defect.is_some_and(Defect::needs_new_id)) && member.can_replace(self.dir) {
             return Ok(Some(StartStep::Replace));
         }
 

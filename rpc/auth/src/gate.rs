@@ -21,9 +21,9 @@ use super::tokens::Tokens;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GateRule {
     /// Everybody. A token is ignored, even an invalid one.
-    Open,
+    NoLoginCheck,
     /// Callers without credentials, and callers with valid ones.
-    Anybody,
+    OptionalLogin,
     /// Everybody may open the stream. The service authorizes each message by the stream's `Credentials`.
     EachMessage,
     /// Every caller that a token or a certificate identifies. Permissions for keys, leases, users and alarms are
@@ -44,8 +44,8 @@ fn rule(path: &str) -> Option<GateRule> {
         ("etcdserverpb.Maintenance", "Status" | "Alarm") => GateRule::Named,
         ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV" | "Snapshot") => GateRule::Root,
         ("etcdserverpb.Maintenance", "MoveLeader" | "Downgrade") => GateRule::Root,
-        ("etcdserverpb.Auth", "Authenticate") => GateRule::Open,
-        ("etcdserverpb.Auth", "AuthStatus") => GateRule::Anybody,
+        ("etcdserverpb.Auth", "Authenticate") => GateRule::NoLoginCheck,
+        ("etcdserverpb.Auth", "AuthStatus") => GateRule::OptionalLogin,
         ("etcdserverpb.Auth", "UserGet" | "RoleGet") => GateRule::Named,
         ("etcdserverpb.Auth", "AuthEnable" | "AuthDisable" | "UserList" | "UserAdd" | "UserDelete") => GateRule::Root,
         ("etcdserverpb.Auth", "UserChangePassword" | "UserGrantRole" | "UserRevokeRole") => GateRule::Root,
@@ -57,10 +57,10 @@ fn rule(path: &str) -> Option<GateRule> {
         ("sternpost.v1.History", "Forget") => GateRule::Root,
         ("sternpost.v1.Backup", "UploadNow") => GateRule::Root,
         ("sternpost.v1.Activity", "Top" | "Overview") => GateRule::Named,
-        ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::Open,
+        ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::NoLoginCheck,
         // Reflection serves the published .proto files, and nothing that is stored.
-        ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo") => GateRule::Open,
-        ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo") => GateRule::Open,
+        ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo") => GateRule::NoLoginCheck,
+        ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo") => GateRule::NoLoginCheck,
         _ => return None,
     })
 }
@@ -104,10 +104,10 @@ impl AccessGate {
                 request.extensions_mut().insert(caller);
             }
             request.extensions_mut().insert(credentials);
-        } else if rule != GateRule::Open && access.is_enabled() {
+        } else if rule != GateRule::NoLoginCheck && access.is_enabled() {
             let caller = Credentials::sent_with(request).caller(&self.tokens, &access)?;
             let verdict = match rule {
-                GateRule::Anybody if caller == Caller::Nobody => Ok(()),
+                GateRule::OptionalLogin if caller == Caller::Nobody => Ok(()),
                 GateRule::Root => access.check_root(&caller),
                 _ => access.check_named(&caller),
             };

@@ -105,7 +105,7 @@ impl MemberSettings {
 
     /// True if every caller at the peer URLs has shown a certificate of the members' CA.
     pub(super) fn has_mutual_tls(&self) -> bool {
-        self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.authorities.is_some()
+        self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.ca_file.is_some()
     }
 
     pub(super) fn host_check(&self) -> Option<&Arc<HostCheck>> {

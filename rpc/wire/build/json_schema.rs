@@ -40,7 +40,8 @@ pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
 fn paths(method: &MethodDescriptor) -> Vec<String> {
     let file = method.parent_file();
     let mut versions = file.file_descriptor_proto().source_code_info.iter().flat_map(|info| &info.location);
-    let comment = versions.find(|place| place.path == method.path()).map_or("", |place| place.leading_comments());
+    let comment =
+        versions.find(|location| location.path == method.path()).map_or("", |location| location.leading_comments());
     comment.lines().filter_map(|line| line.strip_prefix(" POST /v3")).map(str::to_owned).collect()
 }
 

@@ -59,7 +59,7 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
 
 fn check_no_data_at(dir: &Path) -> Result<(), String> {
     let sign = match dir.read_dir() {
-        _ if holds_data(dir) => "holds data".to_owned(),
+        _ if contains_data(dir) => "holds data".to_owned(),
         Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             format!("may hold data, and cannot be read: {error}")
         }
@@ -73,7 +73,7 @@ fn check_no_data_at(dir: &Path) -> Result<(), String> {
 }
 
 /// True for our data and for etcd's.
-pub(super) fn holds_data(dir: &Path) -> bool {
+pub(super) fn contains_data(dir: &Path) -> bool {
     is_ours(dir) || Entry::EtcdMember.path(dir).join(DATABASE_FILE).exists()
 }
 
@@ -117,10 +117,10 @@ mod tests {
 
     #[test]
     fn data_in_the_working_directory_of_another_image_is_not_overlooked() {
-        for (file, holds_data) in
+        for (file, contains_data) in
             [("member/snap/db", true), ("identity", true), ("member/identity", true), ("other", false)]
         {
-            assert_eq!(check_no_data_at(with_files(&[file]).path()).is_err(), holds_data, "{file}");
+            assert_eq!(check_no_data_at(with_files(&[file]).path()).is_err(), contains_data, "{file}");
         }
     }
 

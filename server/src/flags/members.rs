@@ -95,7 +95,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         bootstrap_refusal: None,
         tls,
         trust: PeerTrust {
-            authorities: path(matches, "peer-trusted-ca-file"),
+            ca_file: path(matches, "peer-trusted-ca-file"),
             accepts_any: is_given(matches, "peer-auto-tls"),
             own: key_pair(matches, CALLER_FLAGS).or_else(|| key_pair(matches, ["peer-cert-file", "peer-key-file"])),
             source: source_address(matches),

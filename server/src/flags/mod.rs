@@ -173,7 +173,7 @@ fn without_effect(given: &Given, obstacles: &mut Obstacles) -> Vec<String> {
 fn check_no_discovery(given: &Given, data_dir: &Path, obstacles: &mut Obstacles) {
     let asked = given.iter().find(|(name, value)| ignored::DISCOVERY.contains(&name.as_str()) && !value.is_empty());
     if let Some((name, value)) = asked
-        && !adoption::holds_data(data_dir)
+        && !adoption::contains_data(data_dir)
     {
         obstacles
             .refuse(format_args!("--{name}={value}: there is no discovery; name the members with --initial-cluster"));

@@ -86,7 +86,7 @@ pub(crate) struct Settings {
     /// The web UI.
     pub(crate) ui: UiSettings,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
-    pub(crate) shrink_interval: Option<Duration>,
+    pub(crate) defragment_interval: Option<Duration>,
     /// How often stored data is scrubbed; `None`: never.
     pub(crate) scrub_interval: Option<Duration>,
     /// How and where to log.
@@ -158,7 +158,7 @@ pub(super) fn build(
         progress_interval: progress_interval(matches, &mut warnings),
         retention: obstacles.record(retention(matches, &mut warnings)).unwrap_or(Policy::KeepAll),
         compacts_early: *matches.get_one("early-compaction").expect("the table gives this flag a default"),
-        shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
+        defragment_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
         logging: log::build(level, format, text(matches, "log-outputs"), obstacles),
         audit: log::audit(matches, obstacles),

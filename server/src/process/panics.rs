@@ -28,8 +28,8 @@ static SERVER: OnceLock<StartedServer> = OnceLock::new();
 pub(super) fn end_at_a_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let what = panic.to_string().replace('\n', " ");
-        let damaged = if is_in_redb(panic) { SERVER.get() } else { None };
-        match damaged {
+        let corrupt_server = if is_in_redb(panic) { SERVER.get() } else { None };
+        match corrupt_server {
             Some(server) => logging::say(&format!(
                 "sternpost: base.redb in {} may be damaged; {AFTER_CORRUPTION} ({what})",
                 server.data_dir.display()
@@ -39,10 +39,10 @@ pub(super) fn end_at_a_panic() {
         let is_member = |server: &&StartedServer| {
             MemberDirectory::exists(&server.data_dir, &Environment::system()).unwrap_or_default()
         };
-        if let Some(server) = damaged.filter(is_member) {
-            let damage = storage::Error::Corrupt { place: "base.redb".to_owned(), reason: what };
+        if let Some(server) = corrupt_server.filter(is_member) {
+            let corruption = storage::Error::Corrupt { place: "base.redb".to_owned(), reason: what };
             // It returns only after a failure, and the exit follows.
-            drop(restart::start_again(RestartOrder::new(Defect::CorruptFile, damage), server.since.elapsed()));
+            drop(restart::start_again(RestartOrder::new(Defect::CorruptFile, corruption), server.since.elapsed()));
         }
         logging::finish();
         std::process::exit(1);

@@ -91,7 +91,7 @@ pub(super) fn upkeep(settings: &Settings) -> UpkeepSettings {
         spares_watches: false,
         early,
         timeout: std::time::Duration::from_secs(5),
-        defragment_interval: settings.shrink_interval,
+        defragment_interval: settings.defragment_interval,
         segment_bytes: settings.storage.segment_bytes,
     }
 }

@@ -150,7 +150,7 @@ impl Base {
     }
 
     /// Writes a memtable and its WAL position in one durable commit. `Garbage::Drop` also compacts the memtable's keys;
-    /// `Garbage::Keep` leaves them to the sweep.
+    /// `Garbage::Leave` leaves them to the sweep.
     /// Errors, all fatal: `Io`, after which the memtable may or may not be in base; `Corrupt`.
     ///
     /// # Panics
@@ -167,7 +167,7 @@ impl Base {
         garbage: Garbage,
         values: LargeValues,
     ) -> Result<FlushReport, Error> {
-        if self.may_leave_values(part) && values == LargeValues::Leave {
+        if self.can_point_to_values(part) && values == LargeValues::Leave {
             return self.flush_leaving_values(part, garbage);
         }
         self.commit(|txn, before| write::flush::write(txn, before, part, garbage, LargeValues::Copy, None))
@@ -235,7 +235,7 @@ impl Base {
         let in_use = self.size_bytes();
 
         let fits = |choice: &Garbage| write::flush_size::worst_flush_bytes(part, *choice, in_use) <= free;
-        let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
+        let garbage = [garbage, Garbage::Leave].into_iter().find(fits).ok_or(Error::NoSpace)?;
         self.backend.allow_ahead(free - write::flush_size::worst_flush_bytes(part, garbage, in_use));
         Ok(garbage)
     }

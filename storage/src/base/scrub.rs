@@ -175,13 +175,13 @@ impl Scrub {
         let found = self.passed.get(table as usize).copied().unwrap_or_default();
         let expected = reader.meta.sums.of(table);
         if found.rows != expected.rows || (found.checksums != expected.checksums && !altered(table)) {
-            let place = locate(reader, table)?;
-            return Err(Error::corrupt(table.name(), format!("it has {found} instead of {expected}: {place}")));
+            let location = locate(reader, table)?;
+            return Err(Error::corrupt(table.name(), format!("it has {found} instead of {expected}: {location}")));
         }
         let [index, history] = self.versions;
         if table == TableId::History && index != history && !altered(TableId::Index) && !altered(TableId::History) {
-            let place = locate(reader, TableId::Index)?;
-            return Err(Error::corrupt("history", format!("it disagrees with index: {place}")));
+            let location = locate(reader, TableId::Index)?;
+            return Err(Error::corrupt("history", format!("it disagrees with index: {location}")));
         }
         Ok(())
     }
@@ -245,9 +245,9 @@ fn has_only_a_wrong_value(table: TableId, key: &[u8], row: &[u8]) -> bool {
 
 fn names_its_version(reader: &BaseReader, key: &[u8]) -> Result<bool, Error> {
     let (prefix, at) = layout::split_index_key(key)?;
-    let place = layout::history_key(at);
-    let Some(row) = reader.history.get(place.as_slice()).in_table("history")? else { return Ok(false) };
-    Ok(layout::read_history_row(&place, row.value())?.key == layout::unescape(prefix)?)
+    let row_key = layout::history_key(at);
+    let Some(row) = reader.history.get(row_key.as_slice()).in_table("history")? else { return Ok(false) };
+    Ok(layout::read_history_row(&row_key, row.value())?.key == layout::unescape(prefix)?)
 }
 
 /// Identifies a missing row by its counterpart in the other table. After `LOCATE_ROWS` rows it names the whole table.
@@ -279,7 +279,7 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
     let rows = reader.open_table(table)?;
     let ends = (rows.first().in_table(table.name())?, rows.last().in_table(table.name())?);
     Ok(match (missing, ends) {
-        (Some(place), _) => layout::missing(table.name(), &place).to_string(),
+        (Some(row_key), _) => layout::missing(table.name(), &row_key).to_string(),
         (None, (Some((first, _)), Some((last, _)))) => {
             let name = |key| layout::row_name(table.name(), key);
             format!("somewhere from {} to {}", name(first.value()), name(last.value()))
@@ -291,9 +291,9 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
 /// The first of these versions that `history` does not have.
 fn missing_of(reader: &BaseReader, versions: &[VersionAt]) -> Result<Option<Vec<u8>>, Error> {
     for (at, _) in versions {
-        let place = layout::history_key(*at);
-        if reader.history.get(place.as_slice()).in_table("history")?.is_none() {
-            return Ok(Some(place.to_vec()));
+        let row_key = layout::history_key(*at);
+        if reader.history.get(row_key.as_slice()).in_table("history")?.is_none() {
+            return Ok(Some(row_key.to_vec()));
         }
     }
     Ok(None)

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, Fate};
 use super::files::{create_guard, exists, free_name, is_taken, lock_for_moves, move_entries, unless_missing};
-use super::layout::{has_snap_guard, locate, may_hold_our_data};
+use super::layout::{has_snap_guard, locate, may_contain_our_data};
 use super::member_folder::MemberFolder;
 use super::state::{EtcdFolder, inspect};
 use crate::api::error::Error;
@@ -45,7 +45,7 @@ impl<'a> HandBack<'a> {
 
         let kept = Entry::HandedBack.path(dir);
         let has_identity = |dir: &Path| exists(fs, &Entry::Identity.path(dir));
-        let is_set_aside = !has_identity(dir) && !may_hold_our_data(fs, &member) && has_identity(&kept);
+        let is_set_aside = !has_identity(dir) && !may_contain_our_data(fs, &member) && has_identity(&kept);
         let source = if is_set_aside { kept } else { locate(fs, dir) };
         let hand_back = HandBack { fs, dir, source, _lock: lock };
         if is_set_aside && !has_snap_guard(fs, &hand_back.source) {

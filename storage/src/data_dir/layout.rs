@@ -44,7 +44,7 @@ pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
     let has_trace = || traces(fs, &folder).next().is_some();
     let is_nested = is_folder(fs, &folder)
         && !exists(fs, &Entry::Identity.path(dir))
-        && (may_hold_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Base.path(dir)));
+        && (may_contain_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Base.path(dir)));
     if is_nested { folder } else { dir.to_owned() }
 }
 
@@ -66,7 +66,7 @@ pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, R
 }
 
 /// True for a folder that cannot be read too: it may be another user's.
-pub(super) fn may_hold_our_data(fs: &dyn FileSystem, folder: &Path) -> bool {
+pub(super) fn may_contain_our_data(fs: &dyn FileSystem, folder: &Path) -> bool {
     let Ok(names) = fs.list(folder) else { return is_folder(fs, folder) };
     let is_identity = |name: &String| matches!(Entry::named(name), Some(Entry::Identity | Entry::MovingIdentity));
     names.iter().any(is_identity) || stored_data(fs, folder, &names).is_some()

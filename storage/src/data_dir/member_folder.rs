@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::entries::Entry;
 use super::files::{create_guard, exists, free_name, is_folder, is_plain_file, is_taken, parent, unless_missing};
-use super::layout::{has_snap_guard, may_hold_our_data};
+use super::layout::{has_snap_guard, may_contain_our_data};
 use crate::fs::FileSystem;
 
 /// etcd's database file, within its folder.
@@ -75,7 +75,7 @@ impl MemberFolder<'_> {
 
         if is_etcds(fs, old) {
             self.keep_as(old, Entry::EtcdKept)
-        } else if fs.is_symlink(old) || may_hold_our_data(fs, old) {
+        } else if fs.is_symlink(old) || may_contain_our_data(fs, old) {
             self.keep_as(old, Entry::HandedBack)
         } else {
             remove_guards(fs, old)

@@ -64,7 +64,7 @@ impl Migration {
     /// Removes what an earlier try has built.
     pub fn clear(&self) -> Result<(), Error> {
         let doing = format!("remove {}", self.workshop.display());
-        if is_etcds(self.fs.as_ref(), &self.workshop) || holds_etcd(self.fs.as_ref(), &self.workshop) {
+        if is_etcds(self.fs.as_ref(), &self.workshop) || contains_etcd(self.fs.as_ref(), &self.workshop) {
             return Err(Error::Io { doing, reason: "it holds a folder of etcd; move it away".to_owned() });
         }
         unless_missing(self.fs.remove_tree(&self.workshop)).map_err(|error| Error::io(doing, &error))
@@ -81,7 +81,7 @@ impl Migration {
     /// 0.3.0 exchanged etcd's folder for the guard file in the workshop, and then moved our files up, the identity last.
     fn finish_flat(&self) -> io::Result<()> {
         let fs = self.fs.as_ref();
-        if holds_etcd(fs, &self.workshop) {
+        if contains_etcd(fs, &self.workshop) {
             MemberFolder { fs, dir: &self.dir }.keep_as(&Entry::EtcdMember.path(&self.workshop), Entry::EtcdKept)?;
         }
 
@@ -102,10 +102,10 @@ fn is_flat_pending(fs: &dyn FileSystem, dir: &Path) -> bool {
     let workshop = Entry::Adopting.path(dir);
     !exists(fs, &Entry::Identity.path(dir))
         && exists(fs, &Entry::Identity.path(&workshop))
-        && (is_plain_file(fs, &Entry::EtcdMember.path(dir)) || holds_etcd(fs, &workshop))
+        && (is_plain_file(fs, &Entry::EtcdMember.path(dir)) || contains_etcd(fs, &workshop))
 }
 
-fn holds_etcd(fs: &dyn FileSystem, dir: &Path) -> bool {
+fn contains_etcd(fs: &dyn FileSystem, dir: &Path) -> bool {
     let path = Entry::EtcdMember.path(dir);
     is_taken(fs, &path) && !is_plain_file(fs, &path)
 }

@@ -95,7 +95,7 @@ impl Direct {
     }
 
     /// True if a direct read of `file` finds `data` at `offset`.
-    pub(super) fn holds(&self, file: &File, offset: u64, data: &[u8]) -> bool {
+    pub(super) fn contains(&self, file: &File, offset: u64, data: &[u8]) -> bool {
         let way = self.way(file);
         let DirectWay::Open(direct) = &*way else { return false };
         let begin = offset - offset % direct.unit;
@@ -221,10 +221,10 @@ mod tests {
         std::fs::write(&path, &*data).unwrap();
         let file = OpenOptions::new().read(true).write(true).open(&path).unwrap();
         let direct = Direct::new(path);
-        let works = direct.holds(&file, 0, &data);
-        assert_eq!((direct.holds(&file, 100, &data[..5000]), direct.holds(&file, 4096, &data)), (works, false));
+        let works = direct.contains(&file, 0, &data);
+        assert_eq!((direct.contains(&file, 100, &data[..5000]), direct.contains(&file, 4096, &data)), (works, false));
         file.write_all_at(&[2], 5000).unwrap();
-        assert_eq!((direct.holds(&file, 0, &data[..5000]), direct.holds(&file, 0, &data)), (works, false));
+        assert_eq!((direct.contains(&file, 0, &data[..5000]), direct.contains(&file, 0, &data)), (works, false));
         check_support(works);
     }
 }

@@ -251,7 +251,7 @@ impl File for RealFile {
     }
 
     fn is_on_disk(&self, offset: u64, data: &[u8]) -> bool {
-        self.direct.holds(&self.file, offset, data)
+        self.direct.contains(&self.file, offset, data)
     }
 
     fn prefetch(&self, offset: u64, len: u64) {

@@ -181,8 +181,8 @@ impl SalvageWork<'_> {
         }
         match LocalLog::open_read_only(fs.clone(), &dir, id) {
             Ok(log) => Ok((log, None)),
-            Err(damage @ Error::Corrupt { .. }) => {
-                LocalLog::open_read_only_behind(fs.clone(), &dir, id, (flushed, damage))
+            Err(corruption @ Error::Corrupt { .. }) => {
+                LocalLog::open_read_only_behind(fs.clone(), &dir, id, (flushed, corruption))
             }
             Err(error) => Err(error),
         }
@@ -294,6 +294,6 @@ fn rename_alarms(base: &Base, (old, new): (MemberId, MemberId)) -> Result<(), Er
     if part.alarms.is_empty() {
         return Ok(());
     }
-    base.reserve(&part, Garbage::Keep)?;
-    base.flush(&part, Garbage::Keep).map(drop)
+    base.reserve(&part, Garbage::Leave)?;
+    base.flush(&part, Garbage::Leave).map(drop)
 }

@@ -91,7 +91,7 @@ pub(super) fn run(args: &ResizeArgs) -> Result<String, CommandError> {
     let resize = Resize {
         members: args.members.clone(),
         trust: PeerTrust {
-            authorities: args.peer_trusted_ca_file.clone(),
+            ca_file: args.peer_trusted_ca_file.clone(),
             accepts_any: args.peer_auto_tls,
             own: cert.zip(key).map(Into::into),
             source: None,

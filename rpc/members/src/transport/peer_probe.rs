@@ -38,7 +38,7 @@ impl PeerProbe {
     fn of_tls_failure(error: io::Error, trust: &PeerTrust) -> io::Result<PeerProbe> {
         match error.kind() {
             // Under `--peer-auto-tls` an etcd has a key on P-521, which its migration replaces.
-            ErrorKind::Unsupported if trust.accepts_any && trust.authorities.is_none() => Ok(PeerProbe::Etcd),
+            ErrorKind::Unsupported if trust.accepts_any && trust.ca_file.is_none() => Ok(PeerProbe::Etcd),
             ErrorKind::Unsupported | ErrorKind::InvalidData | ErrorKind::Other => {
                 Ok(PeerProbe::Untrusted(error.to_string()))
             }

@@ -104,7 +104,7 @@ impl Builder {
     /// If the memtable does not follow the rows already written.
     pub(crate) fn flush(&mut self, part: &PartData, history: &[Row]) -> Result<(), Error> {
         self.commit_rows()?;
-        self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
+        self.reserve(worst_flush_bytes(part, Garbage::Leave, self.backend.written_to()))?;
         let before = self.meta;
         self.meta = transaction::unfinished(&self.database, |txn| {
             let txn = BaseTxn::unseen(txn);

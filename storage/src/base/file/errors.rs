@@ -8,17 +8,17 @@ use crate::base::file::page::DEAD_END_WORDS;
 
 /// Says where a redb call failed.
 pub(crate) trait InTable<T> {
-    /// `place` names a table or an operation.
-    fn in_table(self, place: &str) -> Result<T, Error>;
+    /// `location` names a table or an operation.
+    fn in_table(self, location: &str) -> Result<T, Error>;
 }
 
 impl<T, E: Into<redb::Error>> InTable<T> for Result<T, E> {
-    fn in_table(self, place: &str) -> Result<T, Error> {
-        self.map_err(|error| fault(place, error.into()))
+    fn in_table(self, location: &str) -> Result<T, Error> {
+        self.map_err(|error| fault(location, error.into()))
     }
 }
 
-pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
+pub(crate) fn fault(location: &str, error: redb::Error) -> Error {
     let reason = match &error {
         redb::Error::Io(cause) if cause.kind() == ErrorKind::InvalidData => cause.to_string(),
         redb::Error::Corrupted(cause) if cause.contains(DEAD_END_WORDS) => {
@@ -27,9 +27,9 @@ pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
         _ => error.to_string(),
     };
     if is_corruption(&error) {
-        Error::corrupt(place, reason)
+        Error::corrupt(location, reason)
     } else {
-        Error::Io { doing: format!("base, {place}"), reason }
+        Error::Io { doing: format!("base, {location}"), reason }
     }
 }
 
@@ -45,8 +45,8 @@ pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>
 pub(crate) fn name_file(file: &Path, error: Error) -> Error {
     let file = file.display().to_string();
     match error {
-        Error::Corrupt { place, reason } if !place.starts_with(&file) => {
-            Error::Corrupt { place: format!("{file}, {place}"), reason }
+        Error::Corrupt { location, reason } if !location.starts_with(&file) => {
+            Error::Corrupt { location: format!("{file}, {location}"), reason }
         }
         other => other,
     }

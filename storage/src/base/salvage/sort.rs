@@ -164,10 +164,10 @@ impl RunReader {
         }
         let head = self.take(RECORD_HEAD)?;
         let field = |at: usize| head.get(at..at + 4).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
-        let (Some(crc), Some(key), Some(value)) = (field(0), field(4), field(8)) else { return Err(self.damaged()) };
+        let (Some(crc), Some(key), Some(value)) = (field(0), field(4), field(8)) else { return Err(self.corrupt()) };
         let mut key_and_value = self.take(key as usize + value as usize)?;
         if crc32fast::hash(&key_and_value) != crc {
-            return Err(self.damaged());
+            return Err(self.corrupt());
         }
         let value = key_and_value.split_off(key as usize);
         Ok(Some((key_and_value, value)))
@@ -179,7 +179,7 @@ impl RunReader {
             let left = usize::try_from(self.run.len - self.offset).unwrap_or(usize::MAX);
             let more = left.min(self.chunk.max(len));
             if more == 0 {
-                return Err(self.damaged());
+                return Err(self.corrupt());
             }
             self.buffer.drain(..self.at);
             self.at = 0;
@@ -195,7 +195,7 @@ impl RunReader {
         Ok(taken)
     }
 
-    fn damaged(&self) -> Error {
+    fn corrupt(&self) -> Error {
         Error::corrupt(self.run.path.display().to_string(), "a record is not what was written")
     }
 }

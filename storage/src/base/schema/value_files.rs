@@ -112,7 +112,7 @@ impl UsedValueFiles {
             self.release(value);
         }
         if let Some(value) = new.and_then(|row| layout::pointer(key, row))
-            && let Some(file) = self.0.get_mut(&value.place.segment)
+            && let Some(file) = self.0.get_mut(&value.location.segment)
             && let Ok(at) = layout::read_history_key(key)
         {
             file.bytes += u64::from(value.len);
@@ -125,13 +125,13 @@ impl UsedValueFiles {
     pub(crate) fn pointer_row(&self, change: &Change, start: ValueLocation) -> Option<Row> {
         let ChangeKind::Put { value, .. } = &change.kind else { return None };
         let len = u32::try_from(value.len()).ok().filter(|_| self.0.contains_key(&start.segment))?;
-        let place = layout::history_key(change.at);
-        let value = ValuePointer { place: start, len, checksum: crc32fast::hash(value) };
-        Some((place.to_vec(), layout::pointer_row(&place, &change.key, value)))
+        let row_key = layout::history_key(change.at);
+        let value = ValuePointer { location: start, len, checksum: crc32fast::hash(value) };
+        Some((row_key.to_vec(), layout::pointer_row(&row_key, &change.key, value)))
     }
 
     fn release(&mut self, value: ValuePointer) {
-        if let Some(file) = self.0.get_mut(&value.place.segment) {
+        if let Some(file) = self.0.get_mut(&value.location.segment) {
             file.bytes = file.bytes.saturating_sub(value.len.into());
         }
     }
@@ -216,8 +216,8 @@ impl BaseReader {
 
         // A corrupt row stops no start. A read of it, or the scrub, reports it.
         drop(self.rows_behind(TableId::History, &behind, |key, row| {
-            let value = layout::pointer(key, row).filter(|value| value.place.segment == segment);
-            last = last.max(value.map(|value| value.place.offset));
+            let value = layout::pointer(key, row).filter(|value| value.location.segment == segment);
+            last = last.max(value.map(|value| value.location.offset));
             Ok(layout::read_revision_key(key)?.0.main <= file.newest)
         }));
         last
@@ -229,7 +229,7 @@ impl BaseReader {
         self.each_row(TableId::History, |key, row| {
             let Some(value) = layout::pointer(key, row) else { return Ok(()) };
             let at = layout::read_history_key(key)?.main;
-            let file = left.0.get(&value.place.segment);
+            let file = left.0.get(&value.location.segment);
             if !file.is_some_and(|file| (file.oldest..=file.newest).contains(&at) && file.bytes >= value.len.into()) {
                 return Err(Error::corrupt("meta", format!("the value of revision {at} lies in no listed value file")));
             }

@@ -91,7 +91,7 @@ fn a_key_with_many_readable_versions_costs_a_flush_a_seek() {
     let base = reopen(&disk);
     let mut next = 1 + many;
     // Whether nothing was ever compacted, everything is to be kept, or a little may go.
-    for (compacted, garbage) in [(-1, Garbage::Drop), (3, Garbage::Keep), (3, Garbage::Drop)] {
+    for (compacted, garbage) in [(-1, Garbage::Drop), (3, Garbage::Leave), (3, Garbage::Drop)] {
         next += 1;
         let before = base.bytes_read();
         base.flush(&part(next.unsigned_abs(), compacted, vec![put("k", next, "v")]), garbage).unwrap();

@@ -103,7 +103,7 @@ mod slow {
                     let step = rewrite.step().unwrap();
                     if flushes > 0 && model.rng.below(2) == 0 {
                         let part = model.part_kept();
-                        base.flush(&part, Garbage::Keep).unwrap();
+                        base.flush(&part, Garbage::Leave).unwrap();
                         flushes -= 1;
                         flushes_meanwhile += 1;
                         continue;

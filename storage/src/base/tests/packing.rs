@@ -43,7 +43,7 @@ fn a_copy_of_what_a_sweep_left_is_packed_again() {
         let first = count as i64 + 2;
         let changes = gone.iter().zip(first..).map(|(n, main)| tombstone(&format!("/registry/pods/{n:06}"), main));
         let (last, net) = (first + gone.len() as i64, (count - gone.len()) * (len + 21 + ROW_BYTES));
-        base.flush(&part(1000, -1, changes.collect()), Garbage::Keep).unwrap();
+        base.flush(&part(1000, -1, changes.collect()), Garbage::Leave).unwrap();
         base.flush(&part(1001, last, vec![tombstone("another", last)]), Garbage::Drop).unwrap();
         while !base.sweep(Revision(last), 100).unwrap().done {}
         let (meta, rows) = everything(&base.reader().unwrap());

@@ -51,7 +51,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                             base.scrub_step(300).unwrap();
                         }
                         if model.rng.below(8) == 0 {
-                            base.flush(&model.part_kept(), Garbage::Keep).unwrap();
+                            base.flush(&model.part_kept(), Garbage::Leave).unwrap();
                         } else if step == DefragmentationStep::CaughtUp {
                             break;
                         }

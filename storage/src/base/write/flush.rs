@@ -48,7 +48,7 @@ const RETAIN_ALL: Revision = Revision(-1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Garbage {
     Drop,
-    Keep,
+    Leave,
 }
 
 /// Whether a flush leaves large values in the WAL, or copies them into `history`.
@@ -72,7 +72,7 @@ pub(crate) fn write(
 
     let kept = KeptHistory::store_forgotten(txn.redb, before, &part.forgotten)?;
     let oldest_retained = match (garbage, &kept) {
-        (Garbage::Keep, _) => OldestRetained::even(RETAIN_ALL),
+        (Garbage::Leave, _) => OldestRetained::even(RETAIN_ALL),
         (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),
         (Garbage::Drop, Some(kept)) => kept.oldest_retained_by_key(part.applied.compacted),
     };

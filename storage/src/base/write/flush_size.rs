@@ -46,7 +46,7 @@ const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
 impl Base {
     /// The most disk space that flushing this memtable needs if it drops no version. Reads nothing.
     pub(crate) fn worst_flush_bytes(&self, part: &PartData) -> u64 {
-        worst_flush_bytes(part, Garbage::Keep, self.size_bytes())
+        worst_flush_bytes(part, Garbage::Leave, self.size_bytes())
     }
 
     /// The same, after looking up each key of the memtable. Errors: `Io`, `Corrupt`.

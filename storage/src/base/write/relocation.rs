@@ -40,7 +40,9 @@ impl Base {
                 return Ok(false);
             }
             bytes += match (chunk == 0).then(|| layout::read_history_row(key, row)).transpose()? {
-                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) }) if value.place.segment == segment => {
+                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) })
+                    if value.location.segment == segment =>
+                {
                     history_rows::push_value(at, key, &value_reader.read(value)?, &mut page, &mut step.new)
                 }
                 _ if step.old.is_empty() => return Ok(true),

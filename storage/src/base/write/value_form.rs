@@ -61,7 +61,7 @@ impl PendingChange<'_> {
 
 impl Base {
     /// False if the WAL segments of this memtable cannot become value files, for example because one was deleted.
-    pub(in crate::base) fn may_leave_values(&self, part: &PartData) -> bool {
+    pub(in crate::base) fn can_point_to_values(&self, part: &PartData) -> bool {
         !self.files.is_closed_for(part.segment_lens.keys().copied())
     }
 

@@ -94,7 +94,7 @@ impl DefragmentationRun {
 
     /// Whether a flush drops unreadable versions. They are kept during a defragmentation.
     pub(crate) fn garbage(&self) -> Garbage {
-        if self.is_running() { Garbage::Keep } else { Garbage::Drop }
+        if self.is_running() { Garbage::Leave } else { Garbage::Drop }
     }
 
     /// Records a flush of `changes` changes: the copy falls behind by `ROWS_PER_CHANGE` rows for each.

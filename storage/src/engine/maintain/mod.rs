@@ -54,7 +54,7 @@ use crate::engine::maintain::compression::Backlog;
 use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
 use crate::engine::maintain::scrub::ScrubRun;
-use crate::engine::maintain::value_files::RelocationFailures;
+use crate::engine::maintain::value_files::Relocator;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::engine::{corruption, space};
@@ -77,7 +77,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         sweep_rows,
         rows,
         stuck: false,
-        relocate: RelocationFailures::default(),
+        relocate: Relocator::default(),
         backlog: Backlog::default(),
         flushed_parts: Vec::new(),
     };
@@ -90,7 +90,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
 struct Maintenance<'a> {
     shared: &'a Shared,
     defragmentation: DefragmentationRun,
-    relocate: RelocationFailures,
+    relocate: Relocator,
     backlog: Backlog,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
@@ -244,7 +244,7 @@ impl Maintenance<'_> {
     /// Whether a flush drops the versions that are compacted already. A pin or a running defragmentation keeps them.
     fn garbage(&self) -> Garbage {
         let is_pinned = self.shared.published().retention.is_pinned();
-        if is_pinned { Garbage::Keep } else { self.defragmentation.garbage() }
+        if is_pinned { Garbage::Leave } else { self.defragmentation.garbage() }
     }
 
     /// Whether a flush copies large values into base, or leaves them in their WAL segment, as a value file.

@@ -31,7 +31,7 @@ pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
     base.allocate_nothing_ahead();
-    let report = base.flush(flushed, Garbage::Keep)?;
+    let report = base.flush(flushed, Garbage::Leave)?;
     shared.meters.flushed(flushed.changes.len(), report, shared.clock.monotonic().saturating_sub(begun));
     drop(whole);
 

@@ -21,13 +21,13 @@ const RETRY: Duration = Duration::from_secs(60);
 
 /// The segments whose values could not be relocated and stay where they are, with the time of the attempt.
 #[derive(Debug, Default)]
-pub(super) struct RelocationFailures {
+pub(super) struct Relocator {
     attempts: BTreeMap<Position, Duration>,
     /// The newest segment that was ever a value file. Its predecessor does not inherit its stricter rule.
     last_of_load: Cell<Position>,
 }
 
-impl RelocationFailures {
+impl Relocator {
     /// The segment whose values are relocated next.
     pub(super) fn next(&self, shared: &Shared, head: &Published, defragmentation_begins: bool) -> Option<Position> {
         let all = match spare_copies(head) {

@@ -92,13 +92,13 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 fn decode(bytes: &[u8]) -> Result<SavedCut, String> {
-    let damaged = || "the file is damaged".to_owned();
+    let corrupt = || "the file is damaged".to_owned();
     let (content, sum) = bytes.split_last_chunk().unwrap_or((&[], &[0; 4]));
     let mut body = content.strip_prefix(MAGIC).ok_or("it is not the file of a power cut")?;
 
-    match body.try_get_u64().map_err(|_| damaged())? {
-        FORMAT if crc32fast::hash(content) == u32::from_be_bytes(*sum) => get_cut(&mut body).ok_or_else(damaged),
-        ..=FORMAT => Err(damaged()),
+    match body.try_get_u64().map_err(|_| corrupt())? {
+        FORMAT if crc32fast::hash(content) == u32::from_be_bytes(*sum) => get_cut(&mut body).ok_or_else(corrupt),
+        ..=FORMAT => Err(corrupt()),
         newer => Err(format!("it has format {newer}, and this release reads formats up to {FORMAT}")),
     }
 }

@@ -192,7 +192,7 @@ pub(crate) fn flush_all(shared: &Shared, state: &State) -> Result<(), Error> {
             }
             None => return Ok(()),
         };
-        maintain::flush_part(shared, &part, Garbage::Keep, LargeValues::Copy)?;
+        maintain::flush_part(shared, &part, Garbage::Leave, LargeValues::Copy)?;
     }
 }
 

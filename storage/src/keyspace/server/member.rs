@@ -355,8 +355,8 @@ fn clear_alarms(base: &Base) -> Result<(), Error> {
     if part.alarms.is_empty() {
         return Ok(());
     }
-    base.reserve(&part, Garbage::Keep)?;
-    base.flush(&part, Garbage::Keep).map(drop)
+    base.reserve(&part, Garbage::Leave)?;
+    base.flush(&part, Garbage::Leave).map(drop)
 }
 
 /// The digest of an import covers everything but users and roles.
@@ -369,6 +369,6 @@ fn digest_of_state(base: &Base) -> Result<Digest, Error> {
 pub(crate) fn end_terms(base: &Base) -> Result<(), Error> {
     let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
     part.writers.insert(TERM_WRITER, WriterRow { generation: 0, writer: WriterId(0), number: 0 });
-    base.reserve(&part, Garbage::Keep)?;
-    base.flush(&part, Garbage::Keep).map(drop)
+    base.reserve(&part, Garbage::Leave)?;
+    base.flush(&part, Garbage::Leave).map(drop)
 }

@@ -78,8 +78,8 @@ fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
     }
 
     let tail = classify(&mut buffer, offset, segment.header.log, position)?;
-    let is_damaged = buffer.len < segment.header.len || matches!(tail, Tail::Corrupt { .. });
-    Ok((!is_damaged).then_some(offset))
+    let is_corrupt = buffer.len < segment.header.len || matches!(tail, Tail::Corrupt { .. });
+    Ok((!is_corrupt).then_some(offset))
 }
 
 fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error> {

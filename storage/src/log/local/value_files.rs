@@ -69,7 +69,7 @@ pub(crate) struct ValueFiles {
     closed: AtomicBool,
     open_files: Arc<OpenFiles>,
     /// The first corruption that a read has met since the last `take_corruption`.
-    damage: Mutex<Option<Error>>,
+    corruption: Mutex<Option<Error>>,
 }
 
 impl ValueFiles {
@@ -81,7 +81,7 @@ impl ValueFiles {
             pins: Mutex::default(),
             closed: AtomicBool::new(false),
             open_files: Arc::default(),
-            damage: Mutex::default(),
+            corruption: Mutex::default(),
         })
     }
 
@@ -95,7 +95,7 @@ impl ValueFiles {
     }
 
     pub(crate) fn take_corruption(&self) -> Option<Error> {
-        lock(&self.damage).take()
+        lock(&self.corruption).take()
     }
 
     /// From now on, flushes copy all values.
@@ -333,7 +333,7 @@ impl ValueFiles {
 /// A value in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValuePointer {
-    pub(crate) place: ValueLocation,
+    pub(crate) location: ValueLocation,
     pub(crate) len: u32,
     /// The CRC-32 of the value. Unlike those of the sectors, it also notices a sector in the wrong place.
     pub(crate) checksum: u32,
@@ -358,17 +358,17 @@ impl ValueReader<'_> {
     /// Errors: `Corrupt`, with file and offset; `Io`.
     pub(crate) fn read(&mut self, pointer: ValuePointer) -> Result<Vec<u8>, Error> {
         let value = self.read_checked(pointer);
-        if let Err(damage @ Error::Corrupt { .. }) = &value {
-            lock(&self.files.damage).get_or_insert_with(|| damage.clone());
+        if let Err(corruption @ Error::Corrupt { .. }) = &value {
+            lock(&self.files.corruption).get_or_insert_with(|| corruption.clone());
         }
         value
     }
 
-    fn read_checked(&mut self, ValuePointer { place, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
-        let open = self.open.take().filter(|open| open.segment == place.segment);
-        let open = open.map_or_else(|| (self.opener)(self.files, place.segment), Ok)?;
+    fn read_checked(&mut self, ValuePointer { location, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
+        let open = self.open.take().filter(|open| open.segment == location.segment);
+        let open = open.map_or_else(|| (self.opener)(self.files, location.segment), Ok)?;
         let OpenSegment { path, file, .. } = &**self.open.insert(open);
-        let (offset, stretch) = sectors::stretch_of_data(place.offset, len as usize);
+        let (offset, stretch) = sectors::stretch_of_data(location.offset, len as usize);
         let corrupt = |reason| Err(Error::corrupt(recover::file_location(path, offset), reason));
         self.sectors.resize(stretch, 0);
         match file.read_at(offset, &mut self.sectors) {
@@ -377,7 +377,7 @@ impl ValueReader<'_> {
             }
             read => read.map_err(|error| error_at("reading", path, &error))?,
         }
-        let value = sectors::data_in(&self.sectors, place.offset, len as usize);
+        let value = sectors::data_in(&self.sectors, location.offset, len as usize);
         if crc32fast::hash(&value) == checksum { Ok(value) } else { corrupt("a value does not match its checksum") }
     }
 }

@@ -14,10 +14,10 @@ const ROW_BYTES: u64 = 96;
 /// The size after an import if no value compresses. Takes no lock, so etcd may run.
 /// Errors: `Io`; `Corrupt`, also by chance while etcd writes.
 pub fn estimate_import(fs: &dyn FileSystem, path: &Path) -> Result<DataSize, Error> {
-    let damage = |reason: String| Error::corrupt(path.display().to_string(), reason);
+    let corruption = |reason: String| Error::corrupt(path.display().to_string(), reason);
     let bolt = open_bolt(fs, path)?;
     let mut size = DataSize::default();
-    let Some(keys) = bolt.find(&bolt.root(), b"key").map_err(damage)? else { return Ok(size) };
+    let Some(keys) = bolt.find(&bolt.root(), b"key").map_err(corruption)? else { return Ok(size) };
 
     let add = |record: &[u8]| {
         // The index has the key once more. Pages are not quite full.
@@ -25,6 +25,6 @@ pub fn estimate_import(fs: &dyn FileSystem, path: &Path) -> Result<DataSize, Err
         size.used_bytes += (record.len() + record.len() / 8 + 2 * key_len) as u64 + ROW_BYTES;
         size.versions += 1;
     };
-    bolt.skim(&keys, add).map_err(damage)?;
+    bolt.skim(&keys, add).map_err(corruption)?;
     Ok(size)
 }

@@ -31,20 +31,20 @@ pub(super) struct JsonReplies {
     message: Option<(ObjectWriter, usize)>,
     memory: Arc<MemoryAccount>,
     charged: usize,
-    piece_bytes: usize,
+    chunk_bytes: usize,
 }
 
 impl JsonReplies {
     pub(super) fn new(response: Response, route: &'static JsonRoute, memory: Arc<MemoryAccount>) -> JsonReplies {
         let refusal = status::failure_in(response.headers());
         let body = Some(response.into_body());
-        let piece_bytes = if route.streams_responses { usize::MAX } else { CHUNK_BYTES };
-        JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, piece_bytes }
+        let chunk_bytes = if route.streams_responses { usize::MAX } else { CHUNK_BYTES };
+        JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, chunk_bytes }
     }
 
     /// Makes every chunk a whole message.
     pub(super) fn unsplit(self) -> JsonReplies {
-        JsonReplies { piece_bytes: usize::MAX, ..self }
+        JsonReplies { chunk_bytes: usize::MAX, ..self }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -57,7 +57,7 @@ impl JsonReplies {
         self.refusal.take().map_or(Ok(()), Err)?;
         self.memory.release(std::mem::take(&mut self.charged));
         let mut out = String::new();
-        while !(self.translate(&mut out) && self.route.streams_responses) && out.len() < self.piece_bytes {
+        while !(self.translate(&mut out) && self.route.streams_responses) && out.len() < self.chunk_bytes {
             let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await else {
                 return Ok(Some(out).filter(|out| !out.is_empty()));
             };

@@ -27,7 +27,7 @@ const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct PeerTrust {
     /// `--peer-trusted-ca-file`.
-    pub authorities: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// Without CAs, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
     pub accepts_any: bool,
     /// Certificate and key, each with its flag.
@@ -57,7 +57,7 @@ impl PeerTrust {
         let provider = Arc::new(ring::default_provider());
         let loaded = self.rules.as_ref().map(|rules| Arc::clone(&rules.loaded.borrow()));
 
-        let verifier = match (loaded.as_ref().and_then(|loaded| loaded.verifier.as_ref()), &self.authorities) {
+        let verifier = match (loaded.as_ref().and_then(|loaded| loaded.verifier.as_ref()), &self.ca_file) {
             (Some(of_callers), _) => Arc::new(ServerVerifier::new(of_callers.cas.clone())),
             (None, Some(path)) => Named { flag: "peer-trusted-ca-file", path }.server_verifier()?,
             (None, None) if self.accepts_any => Arc::new(AnyCertificate(provider.signature_verification_algorithms)),

@@ -186,8 +186,8 @@ pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
 pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
         push_head(out, IN_VALUE_FILE, user_key);
-        push_varint(out, value.place.segment.0);
-        push_varint(out, value.place.offset);
+        push_varint(out, value.location.segment.0);
+        push_varint(out, value.location.offset);
         out.extend([value.len, value.checksum].into_iter().flat_map(u32::to_be_bytes));
     })
 }
@@ -246,8 +246,8 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
         INLINE => HistoryValue::InIndex,
         IN_HISTORY => HistoryValue::Here(reader.rest()),
         IN_VALUE_FILE => {
-            let place = ValueLocation { segment: Position(reader.varint()?), offset: reader.varint()? };
-            HistoryValue::InValueFile(ValuePointer { place, len: reader.u32()?, checksum: reader.u32()? })
+            let location = ValueLocation { segment: Position(reader.varint()?), offset: reader.varint()? };
+            HistoryValue::InValueFile(ValuePointer { location, len: reader.u32()?, checksum: reader.u32()? })
         }
         CUT => HistoryValue::Cut { len: reader.varint()?, chunk: reader.rest() },
         COMPRESSED | DELTA => {
