@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use rpc_auth::Credentials;
 use rpc_members::Node;
@@ -11,10 +10,9 @@ use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::lease_server::Lease;
 use rpc_wire::status;
-use storage::{LeaseId, RangeEnd, ReadPermit};
+use storage::LeaseId;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::call::Call;
 use crate::context::{Answered, Context};
 
 /// The service `etcdserverpb.Lease`.
@@ -87,11 +85,7 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let (call, pb::LeaseTimeToLiveRequest { id, keys }) = self.context.begin(request).await?;
         let _reservation = if keys { Some(call.reserve_reply().await) } else { None };
-        let mut lease = self
-            .context
-            .read_blocking(move |context, _| Ok(context.keyspace.lease_time_to_live(LeaseId(id), keys)?))
-            .await?;
-        lease.iter().try_for_each(|lease| check_readable(&call, &lease.keys))?;
+        let mut lease = call.read_lease(LeaseId(id), keys).await?;
 
         if let Some(counted_here) = lease.as_ref().map(|lease| lease.ttl) {
             let ttl = self.context.config.node.time_to_live(LeaseId(id), counted_here).await?;
@@ -130,19 +124,7 @@ impl Lease for LeaseService {
             leases.sort_unstable();
         }
 
-        if call.check_root().is_err() {
-            let leases = leases.clone();
-            self.context
-                .read_blocking(move |context, permit| {
-                    for id in leases {
-                        permit.go_on(0)?;
-                        let keys = context.keyspace.lease_time_to_live(id, true)?.map(|lease| lease.keys);
-                        check_readable(&call, &keys.unwrap_or_default())?;
-                    }
-                    Ok(())
-                })
-                .await?;
-        }
+        call.check_leases(&leases).await?;
         let leases = leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
     }
@@ -170,12 +152,4 @@ async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, i
         context.read_short(check).await?.map_err(status::refused)?;
     }
     Ok(context.config.node.renew(LeaseId(id), context.errors()).await?.unwrap_or(0))
-}
-
-/// Checks that the caller may read all keys of a lease.
-fn check_readable(call: &Call, keys: &[Bytes]) -> Result<(), Status> {
-    if keys.is_empty() || call.check_root().is_ok() {
-        return Ok(());
-    }
-    call.check(|rights| keys.iter().try_for_each(|key| rights.check_readable(key, &RangeEnd::SingleKey)))
 }

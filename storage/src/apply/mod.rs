@@ -316,8 +316,8 @@ impl State {
         Ok(true)
     }
 
-    /// CORRUPT refuses all commands but those that manage alarms, RBAC and the lifetime of leases. NOSPACE refuses the
-    /// commands that add data.
+    /// CORRUPT refuses all commands but changes of alarms and RBAC, and the renewal and expiry of leases. NOSPACE
+    /// refuses the commands that add data.
     fn check_alarms(&self, command: &Command) -> Result<(), Error> {
         let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
         let exempt = matches!(

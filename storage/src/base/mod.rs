@@ -415,7 +415,7 @@ impl BaseReader {
 
 impl std::fmt::Debug for BaseReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").field("meta", &self.meta).finish_non_exhaustive()
+        f.debug_struct("BaseReader").field("meta", &self.meta).finish_non_exhaustive()
     }
 }
 

@@ -71,6 +71,7 @@ fn crash_before_the_flush() -> Vec<Block> {
     let disk = disk.crash(CrashStyle::KeepNone, 1);
     let mut block = vec![format!("meta      flushed revision {}", flushed_revision(&disk))];
     block.extend(index_rows(&disk));
+    block.extend(history_rows(&disk));
 
     let restarted = open(&disk);
     block.push(String::new());

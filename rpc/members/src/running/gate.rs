@@ -148,7 +148,7 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
-            // It could not catch up with the rights.
+            // A stalled member admits a keep-alive as it is, because it could not catch up with users and roles.
             Err(_) if request.uri().path() == KEEP_ALIVE => None,
             Err(stalled) if needs_log(request.uri().path()) || self.would_hang(request) => {
                 let refusal = status::before_start(request, stalled);

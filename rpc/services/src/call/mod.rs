@@ -1,22 +1,26 @@
 //! One call of the API, and the duties that every call has.
 //!
-//! A handler gets its message only from [`Context::begin`], and reads or writes only through the [`Call`] that `begin`
+//! A handler gets its message from [`Context::begin`], and reads or writes keys through the [`Call`] that `begin`
 //! returns. So the duties run in the same order for every call:
 //!
-//! | duty | where | a new call says it by |
+//! | duty | runs in | what a new call writes for it |
 //! |---|---|---|
 //! | count the request for `top` | `begin` | [`ApiRequest::count`] |
 //! | convert it, and refuse what is malformed | `begin` | [`ApiRequest::convert`] |
-//! | describe it to the audit log | `begin`; the revision after the write | [`ApiRequest::audit`] |
+//! | describe it to the audit log | `begin` | [`ApiRequest::audit`] |
 //! | refuse a write above `--max-request-bytes` | `begin` | [`Duties::write`] |
 //! | wait for all acknowledged writes (the barrier) | `begin` | [`Duties::linearizable_read`] |
-//! | check the permissions for its keys | `read.rs`; for a write, the keyspace | the method that it reads or writes with |
-//! | reserve memory for a large reply | `read.rs`, `write.rs` | the same |
+//! | check the permissions for its keys | `read.rs`; for a write, the keyspace | a read or write method of `Call` |
+//! | reserve memory for a large reply | `read.rs`, `write.rs` | a read or write method of `Call` |
 //! | record its duration | `read.rs`, `write.rs` | [`Duties::timed`] |
-//! | report an error that needs an operator | `read.rs`, `write.rs` | nothing |
+//! | report an error that needs an operator | `read.rs`, `write.rs` | a read or write method of `Call` |
 //!
-//! `requests.rs` has each message's [`ApiRequest`]; a message without one does not compile. Before any of this, the
-//! gate in `rpc/auth` has found the caller, and has refused a method that the caller may not use.
+//! Three things catch an omission:
+//!
+//! - `begin` does not compile for a message without an [`ApiRequest`]. The folder `requests/` has one for each message.
+//! - `.ci/check borders` refuses a handler that does not call `begin`. It also lists the files that may read keys
+//!   from the keyspace directly, so a new handler must use `Call`.
+//! - The gate in `rpc/auth` refuses a method for which it has no rule. It runs before `begin`, and finds the caller.
 //!
 //! `Watch` and `LeaseKeepAlive` are streams of requests. They outlive a login, so they check each message with the
 //! stream's credentials instead.
@@ -77,16 +81,16 @@ impl Duties {
     }
 
     fn write_of_size(bytes: usize) -> Duties {
-        Duties { request_bytes: Some(bytes), ..Duties::local() }
+        Duties { request_bytes: Some(bytes), ..Duties::none() }
     }
 
     /// A read that sees every write which was acknowledged before it began.
     pub(crate) fn linearizable_read() -> Duties {
-        Duties { needs_barrier: true, ..Duties::local() }
+        Duties { needs_barrier: true, ..Duties::none() }
     }
 
-    /// A call that uses this member's state as it is, such as a serializable read.
-    pub(crate) fn local() -> Duties {
+    /// A call with neither a size limit nor a barrier, such as a serializable read or a change of members.
+    pub(crate) fn none() -> Duties {
         Duties { request_bytes: None, needs_barrier: false, timed: None }
     }
 

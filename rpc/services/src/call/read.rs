@@ -9,7 +9,7 @@ use rpc_net::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::{raw_reply, status};
 use storage::access::{Access, Caller, Judged, Rights};
-use storage::{KeyRange, RangeReply, RangeRequest, Txn};
+use storage::{KeyRange, LeaseId, LeaseTimeToLive, RangeEnd, RangeReply, RangeRequest, ReadPermit, Txn};
 use tonic::Status;
 
 use super::Call;
@@ -61,6 +61,45 @@ impl Call {
         let reservation = self.reserve_reply().await;
         let chunks = reservation.until_end_of(range::stream::chunks(Arc::clone(&self.context), request));
         Ok(self.while_permitted(may_read(keys), chunks))
+    }
+
+    /// Reads a lease, and its keys if `with_keys` is set. The caller must be allowed to read all of those.
+    pub(crate) async fn read_lease(&self, id: LeaseId, with_keys: bool) -> Result<Option<LeaseTimeToLive>, Status> {
+        let lease = self
+            .context
+            .read_blocking(move |context, _| Ok(context.keyspace.lease_time_to_live(id, with_keys)?))
+            .await?;
+        if let Some(lease) = &lease {
+            self.check_readable(&lease.keys)?;
+        }
+        Ok(lease)
+    }
+
+    /// Checks that the caller may read all keys of these leases.
+    pub(crate) async fn check_leases(&self, leases: &[LeaseId]) -> Result<(), Status> {
+        if self.check_root().is_ok() {
+            return Ok(());
+        }
+
+        let call = self.clone();
+        let leases = leases.to_vec();
+        let check = self.context.read_blocking(move |context, permit| {
+            for id in leases {
+                permit.go_on(0)?;
+                if let Some(lease) = context.keyspace.lease_time_to_live(id, true)? {
+                    call.check_readable(&lease.keys)?;
+                }
+            }
+            Ok(())
+        });
+        check.await
+    }
+
+    fn check_readable(&self, keys: &[Bytes]) -> Result<(), Status> {
+        if keys.is_empty() || self.check_root().is_ok() {
+            return Ok(());
+        }
+        self.check(|rights| keys.iter().try_for_each(|key| rights.check_readable(key, &RangeEnd::SingleKey)))
     }
 
     /// Runs any read, and records its duration.

@@ -61,8 +61,8 @@ impl Call {
         outcome.inspect(|outcome| self.audit(|facts| outcome.audit(facts)))
     }
 
-    /// Like `write`, for a handler that must tell the keyspace's errors apart. It then passes the error to
-    /// [`Call::write_failure`].
+    /// Commits, times and audits a write as `write` does, but returns the keyspace's error as it is. The handler must
+    /// pass that error to [`Call::write_failure`].
     pub(crate) async fn try_write<T: WriteOutcome>(
         &self,
         write: impl FnOnce(OnBehalf<'_>) -> Pending<Judged<T>>,
@@ -87,7 +87,8 @@ impl Call {
         self.context.read_short(move |_| committed.read(&ToTheEnd)).await
     }
 
-    /// Commits a write that only prepares the call's own. It is neither timed nor audited.
+    /// Submits a write, waits for its commit, and turns its error into a status. The methods above time and audit it.
+    /// A handler calls this only for a write on the side, such as the lease of a lock.
     pub(crate) async fn commit<T>(&self, write: impl FnOnce(OnBehalf<'_>) -> Pending<Judged<T>>) -> Result<T, Status> {
         let config = &self.context.config;
         let outcome = config.node.in_time(self.submit(write)).await;

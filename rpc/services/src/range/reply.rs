@@ -336,9 +336,9 @@ fn chunks(context: Arc<Context>, (first, long_reply): ReplyChunk) -> impl Stream
 
 #[cfg(test)]
 mod tests {
-    use super::super::config::ServiceConfig;
-    use super::super::reading::BlockingRead;
     use super::*;
+    use crate::blocking_read::BlockingRead;
+    use crate::config::ServiceConfig;
     use futures_util::FutureExt;
     use rpc_auth::{Passwords, TokenSettings};
     use rpc_members::{Node, SingleNode};
@@ -504,7 +504,8 @@ mod tests {
         let (_, long_reply) = begun(&keyspace, list_all(&keyspace), &memory).await;
         let others = [(); 3].map(|()| memory.open());
         others.iter().for_each(|other| other.take(800 << 10).expect("it has less"));
-        let codes = chunks_in_memory(keyspace, long_reply).map(|chunk| chunk.map(drop).map_err(|status| status.code()));
+        let codes = chunks_in_memory(context(&keyspace), long_reply)
+            .map(|chunk| chunk.map(drop).map_err(|status| status.code()));
         assert_eq!(codes.collect::<Vec<_>>().await, [Err(tonic::Code::ResourceExhausted)]);
     }
 

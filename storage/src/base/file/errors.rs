@@ -45,8 +45,8 @@ pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>
 pub(crate) fn name_file(file: &Path, error: Error) -> Error {
     let file = file.display().to_string();
     match error {
-        Error::Corrupt { location, reason } if !location.starts_with(&file) => {
-            Error::Corrupt { location: format!("{file}, {location}"), reason }
+        Error::Corrupt { place: location, reason } if !location.starts_with(&file) => {
+            Error::Corrupt { place: format!("{file}, {location}"), reason }
         }
         other => other,
     }

@@ -9,7 +9,7 @@
 //! | `writers` | member | the member's last frame, so that no frame is applied twice |
 //! | `marks` | wall-clock time | the revision at that time |
 //! | `access` | kind, then name | users and roles |
-//! | `meta` | name | the format, the WAL position, the current and compacted revisions, the sweep's cursor, and the counts |
+//! | `meta` | name | the format, the flushed WAL position and revision, the compacted revision, the sweep's cursor, and the counts |
 //!
 //! `layout/mod.rs` has the bytes. Every row begins with a checksum.
 //!

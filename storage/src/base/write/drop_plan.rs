@@ -27,10 +27,11 @@ pub(super) struct DropPlan {
 impl DropPlan {
     /// Plans the flush of a key. `in_memtable` has its versions oldest first.
     ///
-    /// A read at `compacted` sees the newest version at or below that revision: the *visible* version. All older
-    /// versions are dropped, except those written exactly at `compacted`, because a watch that starts there must see
-    /// the whole revision. A visible tombstone below `compacted` is dropped too, but only together with all older
-    /// versions. Otherwise an older put would reappear.
+    /// A version below `compacted` is dropped if it is a tombstone, or if the key has a newer version at or below
+    /// `compacted`. The newest such version is the *visible* one, which a read at `compacted` sees.
+    ///
+    /// A flush may know only some of the versions in base. It then keeps a visible tombstone, because an older put
+    /// would otherwise reappear.
     pub(super) fn new(in_memtable: &[VersionSummary], in_base: &KeyVersions, compacted: Revision) -> DropPlan {
         let visible_in_memtable = in_memtable.iter().rev().find(|version| version.at.main <= compacted);
         let Some(visible) = visible_in_memtable.or(in_base.visible.as_ref()).copied() else {
@@ -39,8 +40,8 @@ impl DropPlan {
 
         let drops_visible = visible.tombstone && visible.at.main < compacted && in_base.is_complete;
         let is_garbage = |version: &VersionSummary| {
-            let both_at_compacted = visible.at.main == compacted && version.at.main == compacted;
-            (version.at < visible.at && !both_at_compacted) || (version.at == visible.at && drops_visible)
+            let is_replaced = version.at < visible.at && version.at.main < compacted;
+            is_replaced || (version.at == visible.at && drops_visible)
         };
 
         let mut plan = DropPlan::default();

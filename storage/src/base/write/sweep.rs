@@ -1,11 +1,9 @@
 //! The sweep: the half of an MVCC compaction that deletes rows.
 //!
-//! A compaction at revision C only records C. The sweep follows in the background, and deletes for each key:
+//! A compaction at revision C only records C, and the sweep follows in the background. **It deletes a version below C
+//! if it is a tombstone, or if the key has a newer version at or below C.** Everything else stays: the values that a
+//! read at C sees, and the changes that a watch from C delivers.
 //!
-//! - every version older than its newest version at or below C, and
-//! - that newest version too, if it is a tombstone.
-//!
-//! A version written exactly at C always stays, because a watch that starts at C must see the whole revision.
 //! `is_garbage` is this rule. A deleted version loses its entry in the key's row of `index`, and its rows in `history`.
 //! A row of `index` is deleted with its last entry.
 //!
@@ -22,7 +20,6 @@
 //! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
 //! history is not kept.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use redb::ReadableTable;
@@ -52,16 +49,11 @@ struct Visit {
 }
 
 /// True if a compaction at `compacted` deletes the version at `at`. `visited` is a version of the same key, at or below
-/// `compacted`.
+/// `compacted`. Versions after `visited` are decided when the sweep reaches them.
 fn is_garbage(at: RevisionPair, visited: &Visit, compacted: Revision) -> bool {
-    match at.cmp(&visited.at) {
-        // A newer version is decided when the sweep reaches it.
-        Ordering::Greater => false,
-        // A tombstone hides nothing once the older versions are gone.
-        Ordering::Equal => visited.tombstone && at.main < compacted,
-        // An older version is superseded. It stays only if both were written at the compacted revision.
-        Ordering::Less => at.main < visited.at.main || at.main < compacted,
-    }
+    let is_replaced = at < visited.at;
+    let is_tombstone = at == visited.at && visited.tombstone;
+    at.main < compacted && (is_replaced || is_tombstone)
 }
 
 /// Sweeps about `rows_max` versions without committing. Returns the new `meta`.
@@ -88,12 +80,15 @@ pub(crate) fn step(
     Ok((meta, report))
 }
 
-/// Moves the cursor of `before` towards `compacted` by about `rows_max` versions, and deletes the garbage of their
-/// keys. Each key is compacted at its revision in `oldest_retained`. Only `busy_gap.rs` limits the garbage by
-/// `versions`; all other callers pass `OldVersions::Deleted`, which includes every kind.
+/// Moves the cursor of `before` towards `target` by about `rows_max` versions, and deletes the garbage of their keys.
 ///
-/// Invariant: below the cursor, each key has at most one version, unless its rows of `index` are corrupt. That version
-/// is a put, or was written exactly at the compacted revision.
+/// `oldest_retained` gives each key its revision C of the rule; it is `target` for all keys, unless kept history has
+/// gaps. Only `busy_gap.rs` limits the garbage by `versions`; all other callers pass `OldVersions::Deleted`, which
+/// includes every kind.
+///
+/// Invariant: below the cursor that `step` passes, each key has at most one version, unless its rows of `index` are
+/// corrupt. That version is a put, or was written exactly at C. `gap_sweep.rs` and `busy_gap.rs` pass cursors of their
+/// own, which promise this only for the keys of their gaps.
 ///
 /// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
 /// page that redb's cache has evicted is not read and written again.
@@ -102,7 +97,7 @@ pub(super) fn advance(
     before: &Meta,
     oldest_retained: &OldestRetained,
     versions: OldVersions,
-    compacted: Revision,
+    target: Revision,
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
     let mut meta = *before;
@@ -110,7 +105,7 @@ pub(super) fn advance(
     let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
 
     // Read the next versions from `history`. Revisions that are not flushed yet wait for a later step.
-    let upto = compacted.min(before.applied.revision);
+    let upto = target.min(before.applied.revision);
     let visits = next_visits(&index, &history, meta.cursor, upto, rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
@@ -123,8 +118,8 @@ pub(super) fn advance(
     let mut removed = Vec::new();
     for visit in newest_by_key.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let key_compacted = oldest_retained.of(&visit.key).min(compacted);
-        let (rows, garbage) = find_garbage(&index, &prefix, visit, versions, key_compacted)?;
+        let compacted = oldest_retained.of(&visit.key).min(target);
+        let (rows, garbage) = find_garbage(&index, &prefix, visit, versions, compacted)?;
         for version in &garbage {
             let bytes = visit.key.len() as u64 + version.value_bytes;
             meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);

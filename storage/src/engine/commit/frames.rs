@@ -9,13 +9,13 @@
 //!
 //! | a crash | leaves |
 //! |---|---|
-//! | during 1 | the whole frame or none of it; no caller has a reply |
+//! | during 1 | the whole frame, nothing, or a torn frame that the next start cuts off; no caller has a reply |
 //! | between 1 and 2 | a frame that the next start replays |
 //! | between 2 and 3 | the same: the memtable is lost, but no reader has seen the frame |
 //! | between 3 and 4 | the same: the replay restores what readers have seen; callers do not know the outcome |
 //! | after 4, before a flush | the same: the replay restores the acknowledged write, with the same revision |
 //!
-//! The database file takes no part in this. It receives the changes with a later flush, and until then the WAL is their
+//! The database file is not written on this path. It receives the changes with a later flush, and until then the WAL is their
 //! only durable copy.
 
 use std::sync::atomic::Ordering;
@@ -44,9 +44,8 @@ impl Committer {
     /// Commits a frame that the planner has filled. A single node runs all four steps before this returns. A member
     /// only prepares the proposal to Raft.
     ///
-    /// A logged frame cannot be refused or changed, so three things are settled first. Commands that would read a
-    /// corrupt row are refused. A full store lifts NOSPACE for the put of Kubernetes' compactor. And the frame gets its
-    /// time.
+    /// A logged frame cannot be refused or changed. So before logging it, this refuses the commands that would read a
+    /// corrupt row, lets kube-apiserver's put of its compaction key pass NOSPACE, and gives the frame its timestamp.
     pub(super) fn commit(&mut self, mut frame: OwnFrame) -> Result<(), Error> {
         self.refuse_corrupt(&mut frame)?;
         if frame.is_empty() {
@@ -58,7 +57,7 @@ impl Committer {
         self.encode_and_log(frame, time_ms)
     }
 
-    /// Step 1: encodes the frame and persists it. On a single node, `append` returns after `take_effect`.
+    /// Encodes the frame. A single node then runs steps 1 to 4 inside `append`. A member only queues a proposal.
     pub(super) fn encode_and_log(&mut self, mut frame: OwnFrame, time_ms: u64) -> Result<(), Error> {
         frame.times.decided = self.shared.clock.monotonic();
         self.at_rest = false;

@@ -1,4 +1,13 @@
-//! Decides whether a flush leaves large values in the log, and when they are relocated into base.
+//! Decides whether a flush leaves large values in the WAL, and when they are relocated into base.
+//!
+//! A value stays in its segment, which becomes a *value file*, only if all of these hold:
+//!
+//! | condition | decided in |
+//! |---|---|
+//! | it has 4 KiB or more, and its write to the WAL had 64 KiB or more | `commit/value_spans.rs` |
+//! | no defragmentation is running or pending, and the volume has ample space | `mod.rs`; `may_leave_values` here |
+//! | such values fill 25 % of their part of the segment | `base/schema/value_files.rs` |
+//! | compression is off, or does not shrink the value | `base/write/value_form.rs` |
 //!
 //! | the values of | are relocated when |
 //! |---|---|
@@ -19,11 +28,13 @@ use crate::engine::shared::{Published, Shared};
 /// The pause before a segment is tried again.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// The segments whose values could not be relocated and stay where they are, with the time of the attempt.
+/// Chooses the value files to relocate, and relocates them in steps.
 #[derive(Debug, Default)]
 pub(super) struct Relocator {
+    /// The segments whose relocation has failed, with the time of the attempt.
     attempts: BTreeMap<Position, Duration>,
-    /// The newest segment that was ever a value file. Its predecessor does not inherit its stricter rule.
+    /// The newest segment that was ever a value file. The table's rule for the last segment applies to this one alone,
+    /// so once it is relocated, the rule does not move on to the segment before it.
     last_of_load: Cell<Position>,
 }
 

@@ -142,7 +142,7 @@ fn decoded(log: &dyn Log, stored: StoredFrame) -> Result<DecodedFrame, Error> {
 
 /// Freezes the full memtable, and starts a new one.
 ///
-/// As in normal operation, there are two memtables. So a replay flushes only if it needs a third, which is rare. If the
+/// As in normal operation, there are two memtables. So this flushes only if the replay needs a third, which is rare. If the
 /// disk is too full for that flush, the active memtable keeps growing instead: a start must not need disk space.
 fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.published().sources.clone();

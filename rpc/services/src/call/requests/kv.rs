@@ -154,7 +154,7 @@ impl ApiRequest for pb::CompactionRequest {
 }
 
 fn read_duties(is_serializable: bool) -> Duties {
-    if is_serializable { Duties::local() } else { Duties::linearizable_read() }
+    if is_serializable { Duties::none() } else { Duties::linearizable_read() }
 }
 
 /// True if there are operations, and each is a serializable range.

@@ -22,21 +22,16 @@ use crate::config::ServiceConfig;
 use crate::recipes::contenders_for;
 pub(crate) use kv::{StreamedRange, TxnCall};
 
-/// Implements `ApiRequest` for messages that need no conversion. An entry without `count` names no keys. One without
-/// `audit` has nothing to add to its method's name, or its handler adds that.
+/// Implements `ApiRequest` for messages that need no conversion. Each entry must give all three parts.
 macro_rules! unconverted_requests {
-    ($($message:ty => |$request:pat_param| {
-        duties: $duties:expr
-        $(, count: |$counter:ident| $count:expr)?
-        $(, audit: |$facts:ident| $audit:expr)? $(,)?
-    })*) => {$(
-        #[allow(unused_variables, reason = "each entry uses only some of them")]
+    ($($($message:ty)|+ => |$request:pat_param| { duties: $duties:expr, count: $count:expr, audit: $audit:expr $(,)? })*) => {$($(
+        #[allow(unused_variables, reason = "not every part looks at the message")]
         impl ApiRequest for $message {
             type Converted = Self;
 
             fn count(&self, counter: &CallCounter<'_, Self>) {
                 let $request = self;
-                $(let $counter = counter; $count;)?
+                pass_to(counter, $count);
             }
 
             fn convert(request: Request<Self>, _: &ServiceConfig) -> Result<(Self, Duties), Status> {
@@ -48,95 +43,134 @@ macro_rules! unconverted_requests {
 
             fn audit(message: &Self, facts: &mut CallFacts) {
                 let $request = message;
-                $(let $facts = facts; $audit;)?
+                pass_to(facts, $audit);
             }
         }
-    )*};
+    )+)*};
 }
+
+/// Gives the closure of an entry the type of its argument.
+fn pass_to<T>(argument: T, part: impl FnOnce(T)) {
+    part(argument);
+}
+
+/// The request names no keys, so `top` has nothing to count.
+fn no_keys<R>(_: &CallCounter<'_, R>) {}
+
+/// The method's name says enough, or the handler adds the details once it knows them.
+fn no_details(_: &mut CallFacts) {}
 
 /// The request of `Observe`. It has the message of `Leader`, but `top` does not count it as a read.
 pub(crate) struct ObserveRequest(pub(crate) election::LeaderRequest);
 
 unconverted_requests! {
     // Lease
-    pb::LeaseGrantRequest => |grant| { duties: Duties::write(Envelope::LeaseGrant, grant).timed(Timed::LeaseGrant) }
+    pb::LeaseGrantRequest => |grant| {
+        duties: Duties::write(Envelope::LeaseGrant, grant).timed(Timed::LeaseGrant),
+        count: no_keys,
+        audit: no_details,
+    }
     pb::LeaseRevokeRequest => |revoke| {
         duties: Duties::write(Envelope::LeaseRevoke, revoke).timed(Timed::LeaseRevoke),
+        count: no_keys,
         audit: |facts| facts.lease(revoke.id),
     }
-    pb::LeaseTimeToLiveRequest => |_| { duties: Duties::linearizable_read() }
-    pb::LeaseLeasesRequest => |_| { duties: Duties::linearizable_read() }
+    pb::LeaseTimeToLiveRequest | pb::LeaseLeasesRequest => |_| {
+        duties: Duties::linearizable_read(),
+        count: no_keys,
+        audit: no_details,
+    }
 
     // Auth. The handler of a change describes it to the audit log, once its password is hashed.
-    pb::AuthStatusRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthenticateRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthUserGetRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthUserListRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthRoleGetRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthRoleListRequest => |_| { duties: Duties::linearizable_read() }
-    pb::AuthEnableRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthDisableRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthUserAddRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthUserDeleteRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthUserChangePasswordRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthUserGrantRoleRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthUserRevokeRoleRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthRoleAddRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthRoleDeleteRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthRoleGrantPermissionRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
-    pb::AuthRoleRevokePermissionRequest => |change| { duties: Duties::write(Envelope::Auth, change) }
+    pb::AuthStatusRequest | pb::AuthenticateRequest | pb::AuthUserGetRequest | pb::AuthUserListRequest
+    | pb::AuthRoleGetRequest | pb::AuthRoleListRequest => |_| {
+        duties: Duties::linearizable_read(),
+        count: no_keys,
+        audit: no_details,
+    }
+    pb::AuthEnableRequest | pb::AuthDisableRequest | pb::AuthUserAddRequest | pb::AuthUserDeleteRequest
+    | pb::AuthUserChangePasswordRequest | pb::AuthUserGrantRoleRequest | pb::AuthUserRevokeRoleRequest
+    | pb::AuthRoleAddRequest | pb::AuthRoleDeleteRequest | pb::AuthRoleGrantPermissionRequest
+    | pb::AuthRoleRevokePermissionRequest => |change| {
+        duties: Duties::write(Envelope::Auth, change),
+        count: no_keys,
+        audit: no_details,
+    }
 
     // Cluster. A change of members goes to Raft and not to the keyspace, so no size limit applies.
     pb::MemberListRequest => |list| {
-        duties: if list.linearizable { Duties::linearizable_read() } else { Duties::local() },
+        duties: if list.linearizable { Duties::linearizable_read() } else { Duties::none() },
+        count: no_keys,
+        audit: no_details,
     }
-    pb::MemberAddRequest => |_| { duties: Duties::local() }
-    pb::MemberRemoveRequest => |_| { duties: Duties::local() }
-    pb::MemberUpdateRequest => |_| { duties: Duties::local() }
-    pb::MemberPromoteRequest => |_| { duties: Duties::local() }
+    pb::MemberAddRequest | pb::MemberRemoveRequest | pb::MemberUpdateRequest | pb::MemberPromoteRequest => |_| {
+        duties: Duties::none(),
+        count: no_keys,
+        audit: no_details,
+    }
 
     // Maintenance
-    pb::StatusRequest => |_| { duties: Duties::local() }
-    pb::AlarmRequest => |alarm| { duties: alarm_duties(alarm), audit: |facts| audit_alarm(alarm, facts) }
-    pb::DefragmentRequest => |_| { duties: Duties::local() }
-    pb::HashRequest => |_| { duties: Duties::local() }
-    pb::HashKvRequest => |_| { duties: Duties::local() }
-    pb::SnapshotRequest => |_| { duties: Duties::local() }
-    pb::MoveLeaderRequest => |transfer| { duties: Duties::local(), audit: |facts| facts.member(transfer.target_id) }
-    pb::DowngradeRequest => |_| { duties: Duties::local() }
+    pb::StatusRequest | pb::DefragmentRequest | pb::HashRequest | pb::HashKvRequest
+    | pb::SnapshotRequest | pb::DowngradeRequest => |_| {
+        duties: Duties::none(),
+        count: no_keys,
+        audit: no_details,
+    }
+    pb::AlarmRequest => |alarm| {
+        duties: alarm_duties(alarm),
+        count: no_keys,
+        audit: |facts| audit_alarm(alarm, facts),
+    }
+    pb::MoveLeaderRequest => |transfer| {
+        duties: Duties::none(),
+        count: no_keys,
+        audit: |facts| facts.member(transfer.target_id),
+    }
 
     // Lock and Election. Each transaction of a recipe describes itself to the audit log.
     lock::LockRequest => |lock| {
         duties: recipe_duties(lock),
         count: |counter| count_contender(counter, &lock.name, &[]),
+        audit: no_details,
     }
     lock::UnlockRequest => |unlock| {
         duties: recipe_duties(unlock),
         count: |counter| counter.write(|| KeySpan::key(&unlock.key), 0),
+        audit: no_details,
     }
     election::CampaignRequest => |campaign| {
         duties: recipe_duties(campaign),
         count: |counter| count_contender(counter, &campaign.name, &campaign.value),
+        audit: no_details,
     }
     election::ProclaimRequest => |proclaim| {
         duties: recipe_duties(proclaim),
         count: |counter| count_contender(counter, name_of(proclaim.leader.as_ref()), &proclaim.value),
+        audit: no_details,
     }
     election::ResignRequest => |resign| {
         duties: recipe_duties(resign),
         count: |counter| count_contender(counter, name_of(resign.leader.as_ref()), &[]),
+        audit: no_details,
     }
     election::LeaderRequest => |leader| {
         duties: recipe_duties(leader),
         count: |counter| counter.read(|| KeySpan::of(&contenders_for(&leader.name))),
+        audit: no_details,
     }
-    ObserveRequest => |observe| { duties: recipe_duties(&observe.0) }
+    ObserveRequest => |observe| { duties: recipe_duties(&observe.0), count: no_keys, audit: no_details }
 
     // Sternpost's own services
-    sternpost::LevelRequest => |_| { duties: Duties::linearizable_read() }
-    sternpost::UploadNowRequest => |_| { duties: Duties::linearizable_read() }
-    sternpost::TopRequest => |_| { duties: Duties::local() }
-    sternpost::OverviewRequest => |_| { duties: Duties::local() }
+    sternpost::LevelRequest | sternpost::UploadNowRequest => |_| {
+        duties: Duties::linearizable_read(),
+        count: no_keys,
+        audit: no_details,
+    }
+    sternpost::TopRequest | sternpost::OverviewRequest => |_| {
+        duties: Duties::none(),
+        count: no_keys,
+        audit: no_details,
+    }
 }
 
 /// The handler waits for the barrier of a list itself, because it must first look for a stalled disk.
@@ -145,7 +179,7 @@ fn alarm_duties(request: &pb::AlarmRequest) -> Duties {
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
             Duties::write(Envelope::Alarm, request).timed(Timed::Alarm)
         }
-        Ok(AlarmAction::Get) | Err(_) => Duties::local(),
+        Ok(AlarmAction::Get) | Err(_) => Duties::none(),
     }
 }
 
@@ -159,7 +193,7 @@ fn audit_alarm(request: &pb::AlarmRequest, facts: &mut CallFacts) {
     facts.member(request.member_id);
 }
 
-/// A recipe consists of transactions, so it has their size limit. Each of its reads waits for a barrier of its own.
+/// Every recipe has the size limit of a transaction, also one that only reads. Each read waits for a barrier of its own.
 fn recipe_duties(request: &impl Message) -> Duties {
     Duties::write(Envelope::Txn, request)
 }

@@ -27,8 +27,8 @@
 //! puts the newest row first. So one seek to (key, revision) finds the row with the newest version at or below that
 //! revision. The row repeats the length of a value in `history`, so that bytes are counted without fetching the value.
 //!
-//! The key of a run names its oldest version. An entry's `distance` is the number of revisions to the next newer
-//! version; for the newest entry, to the oldest. Each flag omits a field:
+//! The key of a run names its oldest version. The newest entry's `distance` is its revision minus that of the key.
+//! Any other entry's `distance` is the next newer revision minus its own. Each flag omits a field:
 //!
 //! | flag | meaning |
 //! |---|---|
