@@ -22,7 +22,7 @@ pub struct SharedLog {
 }
 
 impl SharedLog {
-    /// A table repeats the start of its term, which apply passes over.
+    /// An entry with the table of members becomes a copy of its term's opening frame, so `apply` skips it.
     fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
         let mut frame = match entry.is_table || entry.content.is_empty() {
             true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),

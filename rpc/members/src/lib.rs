@@ -31,7 +31,9 @@
 //!   (`running/displacement.rs`).
 //! - **A database file is corrupt.** The member restarts, and fetches a snapshot under the same id
 //!   (`start/restart_order.rs`). If it can still serve, it first waits for the leader, which permits one member at a
-//!   time to leave (`running/leave.rs`).
+//!   time to leave (`running/leave.rs`). A failed read starts this: `RequestErrors` in `rpc/state` records the
+//!   corruption, and `corrupt_row_to_resync` in `server/src/process/life.rs` waits for that record and orders the
+//!   restart. The new process then fetches the snapshot (`start/bootstrap/fetch.rs`).
 //! - **A directory or its WAL is lost.** With `--rejoin`, the leader swaps the member for a learner with a new id
 //!   (`start/rejoin/`).
 //! - **A member cannot log, or lags behind a quorum.** It stalls, which ends its watches. While another member serves,

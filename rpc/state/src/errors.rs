@@ -2,7 +2,7 @@
 //!
 //! `status::of` only converts an error. An error that comes from the keyspace or the disk goes through
 //! [`RequestErrors::report`] instead, which also logs it and records corruption. A member waits for that record, and
-//! then resyncs.
+//! then resyncs: see `corrupt_row_to_resync` in `server/src/process/life.rs`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

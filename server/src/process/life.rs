@@ -114,7 +114,7 @@ impl BoundServer {
                     None => serving.end_after_failure(&error).await,
                 }
             }
-            order = unless_directory_is_lost(&node, corrupt_row_to_heal(&node, &self.state.errors)) => {
+            order = unless_directory_is_lost(&node, corrupt_row_to_resync(&node, &self.state.errors)) => {
                 let_go();
                 serving.end_to_heal(order, &mut self.signals).await
             }
@@ -196,9 +196,9 @@ impl NoStart {
     }
 }
 
-/// Waits until corruption was found, and the leader lets this member step out. Until then it serves its
-/// intact keys.
-async fn corrupt_row_to_heal(node: &Node, errors: &RequestErrors) -> RestartOrder {
+/// Waits until corruption was found, and the leader permits this member to leave for a resync. Until then the member
+/// serves its intact keys.
+async fn corrupt_row_to_resync(node: &Node, errors: &RequestErrors) -> RestartOrder {
     if RestartOrder::of_this_process().is_some_and(|order| order.defect == Defect::CorruptRows) {
         tokio::time::sleep(HEALING_INTERVAL).await;
     }

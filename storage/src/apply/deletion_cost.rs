@@ -79,7 +79,7 @@ impl DeletionCounter<'_> {
     pub(crate) fn of_command(&self, command: &Command, bytes_max: usize) -> Result<DeletionCost, Error> {
         match command.action() {
             Command::LeaseRevoke(lease) => self.of_lease(*lease, bytes_max),
-            Command::LeaseExpire(lease, mark) if self.state.would_expire(*lease, *mark) => {
+            Command::LeaseExpire(lease, renewed_at) if self.state.would_expire(*lease, *renewed_at) => {
                 self.of_lease(*lease, bytes_max)
             }
             _ => self.of_ranges(&command.range_deletions(), bytes_max),
@@ -130,9 +130,9 @@ impl DeletionCounter<'_> {
 }
 
 impl State {
-    /// True if the lease exists, and was not renewed after `mark`.
-    pub(crate) fn would_expire(&self, lease: LeaseId, mark: Position) -> bool {
-        self.leases.get(&lease).is_some_and(|row| row.mark == mark)
+    /// True if the lease exists, and was not renewed after `renewed_at`.
+    pub(crate) fn would_expire(&self, lease: LeaseId, renewed_at: Position) -> bool {
+        self.leases.get(&lease).is_some_and(|row| row.renewed_at == renewed_at)
     }
 }
 

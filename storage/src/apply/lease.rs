@@ -1,4 +1,16 @@
 //! Applies lease commands: grant, renew, revoke, expire. The time comes from the frame headers.
+//!
+//! **A revocation or an expiry deletes all keys of the lease at one new revision.** A lease without keys takes no
+//! revision. `engine/lease_clock.rs` decides when a lease is due. The expiry then passes the WAL as a command that
+//! names the lease's last grant or renewal, by its WAL position. If the lease was renewed since, the expiry is void.
+//!
+//! Three rarer commands share the form of `LeaseExpire`, so that older releases apply them as no-ops:
+//!
+//! | lease | position | means |
+//! |---|---|---|
+//! | any | has the bit `BEGINS_EXPIRY` | the lease has too many keys for one revision, and begins to expire in stages |
+//! | 0 | the leader's term | a checkpoint of the leases' remaining times |
+//! | 0 | 0 | only the frame's time is recorded |
 
 use crate::api::error::Error;
 use crate::api::reply::LeaseGrantReply;
@@ -10,12 +22,11 @@ use crate::apply::{LeaseEvent, Outcome, Reply, State};
 use crate::read::Sources;
 use crate::recent::rows::LeaseRow;
 
-/// No lease has this id. Its expiry, with a term in place of the mark, is a checkpoint: every release applies that as
-/// a no-op.
+/// Lease 0 never exists. `LeaseExpire(CHECKPOINT, term)` encodes a checkpoint, and changes no stored state.
 pub(crate) const CHECKPOINT: LeaseId = LeaseId(0);
 
-/// No position has this bit. With it, the mark of an expiry says that the expiry only begins.
-const BEGINS: u64 = 1 << 63;
+/// Set in the position of `LeaseExpire` to flag the lease as expiring, without deleting keys. No real position has it.
+const BEGINS_EXPIRY: u64 = 1 << 63;
 
 impl Command {
     /// Changes nothing but the time of the last frame. No lease has its id.
@@ -23,9 +34,9 @@ impl Command {
         Command::LeaseExpire(LeaseId(0), Position(0))
     }
 
-    /// Marks a lease as expiring, unless it was renewed after `mark`. Release 0.5.0 applies this as a no-op.
-    pub(crate) fn begin_expiry(id: LeaseId, mark: Position) -> Command {
-        Command::LeaseExpire(id, Position(mark.0 | BEGINS))
+    /// Marks a lease as expiring, unless it was renewed after `renewed_at`. Release 0.5.0 applies this as a no-op.
+    pub(crate) fn begin_expiry(id: LeaseId, renewed_at: Position) -> Command {
+        Command::LeaseExpire(id, Position(renewed_at.0 | BEGINS_EXPIRY))
     }
 }
 
@@ -35,7 +46,7 @@ impl State {
         sources: &Sources,
         id: LeaseId,
         ttl: i64,
-        news: &mut Vec<LeaseEvent>,
+        events: &mut Vec<LeaseEvent>,
     ) -> Outcome {
         // Checked here, not earlier, so that an alarm error takes precedence.
         if ttl > LEASE_TTL_MAX_SECONDS {
@@ -45,17 +56,19 @@ impl State {
             return Err(Error::LeaseExists(id));
         }
         let remaining_ms = ttl.saturating_mul(1000);
-        let mark = self.mark_of_frame();
+        let renewed_at = self.position_of_frame();
         // A shared log records no renewal, so every lease counts as renewed.
         let renewed = self.term() > 0;
-        let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed, is_expiring: false };
+        let row =
+            LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, renewed_at, renewed, is_expiring: false };
         self.store(sources, id, row);
         self.leases_sum += checksum(id, ttl);
-        news.push(LeaseEvent::Granted(id, ttl, mark));
+        events.push(LeaseEvent::Granted(id, ttl, renewed_at));
         Ok(Reply::LeaseGrant(LeaseGrantReply { revision: self.applied.revision, id, ttl }))
     }
 
-    pub(super) fn lease_revoke(&mut self, sources: &Sources, id: LeaseId, news: &mut Vec<LeaseEvent>) -> Outcome {
+    /// Removes a lease, and deletes all its keys at one new revision.
+    pub(super) fn lease_revoke(&mut self, sources: &Sources, id: LeaseId, events: &mut Vec<LeaseEvent>) -> Outcome {
         let row = self.leases.remove(&id).ok_or(Error::LeaseNotFound(id))?;
         self.leases_sum -= checksum(id, row.ttl);
         let mut nothing = Vec::new();
@@ -68,57 +81,60 @@ impl State {
         })?;
         sources.active.write().set_lease(id, None);
         self.applied.revision = writer.revision();
-        news.push(LeaseEvent::Gone(id));
+        events.push(LeaseEvent::Gone(id));
         Ok(Reply::Done(self.applied.revision, true))
     }
 
     /// Renews a lease. A missing lease is not an error; the reply says whether it was found.
     ///
-    /// An expiring lease counts as missing. It still gets the new mark, as on a member that does not know that flag.
-    pub(super) fn lease_renew(&mut self, sources: &Sources, id: LeaseId, news: &mut Vec<LeaseEvent>) -> Reply {
+    /// An expiring lease counts as missing. Its renewal is still recorded, as on a member that does not know that flag.
+    pub(super) fn lease_renew(&mut self, sources: &Sources, id: LeaseId, events: &mut Vec<LeaseEvent>) -> Reply {
         let now = self.applied.time_ms;
         let Some(row) = self.leases.get(&id).copied() else {
             return Reply::Done(self.applied.revision, false);
         };
-        let mark = self.mark_of_frame();
+        let renewed_at = self.position_of_frame();
         let remaining_ms = row.ttl.saturating_mul(1000);
-        self.store(sources, id, LeaseRow { remaining_ms, since_ms: now, mark, renewed: true, ..row });
-        news.push(LeaseEvent::Renewed(id, mark));
+        self.store(sources, id, LeaseRow { remaining_ms, since_ms: now, renewed_at, renewed: true, ..row });
+        events.push(LeaseEvent::Renewed(id, renewed_at));
         Reply::Done(self.applied.revision, !row.is_expiring)
     }
 
-    /// A new leader does not know the renewals that the last one answered. The new marks void that one's expiries.
-    pub(super) fn renew_all_leases(&mut self, sources: &Sources, news: &mut Vec<LeaseEvent>) {
+    /// A new leader does not know the renewals that the last one answered. So this renews every lease, which
+    /// voids the expiries that the last leader has proposed.
+    pub(super) fn renew_all_leases(&mut self, sources: &Sources, events: &mut Vec<LeaseEvent>) {
         for id in self.leases.keys().copied().collect::<Vec<_>>() {
             self.lease_renew(sources, id, &mut Vec::new());
-            news.push(LeaseEvent::Restarted(id, self.mark_of_frame()));
+            events.push(LeaseEvent::Restarted(id, self.position_of_frame()));
         }
-        news.push(LeaseEvent::TermBegun);
+        events.push(LeaseEvent::TermBegun);
     }
 
+    /// Revokes a lease, unless it was renewed after `renewed_at`. The table above lists the command's rarer meanings.
     pub(super) fn lease_expire(
         &mut self,
         sources: &Sources,
         id: LeaseId,
-        mark: Position,
-        news: &mut Vec<LeaseEvent>,
+        renewed_at: Position,
+        events: &mut Vec<LeaseEvent>,
     ) -> Outcome {
-        if let Some(row) = self.leases.get(&id).filter(|row| row.mark.0 | BEGINS == mark.0) {
-            self.store(sources, id, LeaseRow { is_expiring: true, ..*row });
-            news.push(LeaseEvent::Expiring(id));
-            return Ok(Reply::Done(self.applied.revision, false));
-        }
-
         match self.leases.get(&id) {
-            Some(row) if row.mark == mark => self.lease_revoke(sources, id, news),
+            Some(row) if row.renewed_at == renewed_at => self.lease_revoke(sources, id, events),
+            Some(row) if row.renewed_at.0 | BEGINS_EXPIRY == renewed_at.0 => {
+                self.store(sources, id, LeaseRow { is_expiring: true, ..*row });
+                events.push(LeaseEvent::Expiring(id));
+                Ok(Reply::Done(self.applied.revision, false))
+            }
             Some(_) => {
-                news.push(LeaseEvent::ExpiryIgnored(id));
+                events.push(LeaseEvent::ExpiryIgnored(id));
                 Ok(Reply::Done(self.applied.revision, false))
             }
             None => {
                 // A single node has no term, and logs its time in the same way.
-                let is_checkpoint = id == CHECKPOINT && mark.0 > 0 && mark.0 == self.term();
-                news.extend(is_checkpoint.then_some(LeaseEvent::Checkpoint));
+                let is_checkpoint = id == CHECKPOINT && renewed_at.0 > 0 && renewed_at.0 == self.term();
+                if is_checkpoint {
+                    events.push(LeaseEvent::Checkpoint);
+                }
                 Ok(Reply::Done(self.applied.revision, false))
             }
         }
@@ -148,7 +164,7 @@ impl State {
     /// The position of the frame being applied, which identifies a grant or renewal. Two of them in one frame may share
     /// it, because an expiry is proposed only after that frame was applied. A timestamp would not work: two frames can
     /// have the same one.
-    fn mark_of_frame(&self) -> Position {
+    fn position_of_frame(&self) -> Position {
         self.applied.position.next()
     }
 

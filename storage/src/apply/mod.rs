@@ -76,15 +76,15 @@ pub(crate) enum Reply {
 /// A command's reply or refusal. Both are deterministic, so every replica agrees on them.
 pub(crate) type Outcome = Result<Reply, Error>;
 
-/// A change to a lease, reported to the lease clock. A lease's *mark* is the log position of its last grant, logged
-/// renewal or restart.
+/// A change to a lease, reported to the lease clock. A lease's `renewed_at` is the WAL position of its last grant,
+/// logged renewal or restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseEvent {
-    /// Granted, with its TTL in seconds and its mark.
+    /// Granted, with its TTL in seconds and its `renewed_at`.
     Granted(LeaseId, i64, Position),
-    /// A renewal was logged, with its mark.
+    /// A renewal was logged, with its `renewed_at`.
     Renewed(LeaseId, Position),
-    /// A new term has given it a new mark.
+    /// A new term has given it a new `renewed_at`.
     Restarted(LeaseId, Position),
     /// A new term has restarted all leases.
     TermBegun,

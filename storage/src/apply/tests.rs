@@ -142,25 +142,31 @@ fn a_gap_and_another_history_are_faults() {
 fn an_expiry_takes_the_lease_that_it_was_judged_by() {
     let mut bench = Bench::new();
     bench.go_on(0, &[Command::LeaseGrant(LeaseId(7), 10)]);
-    let granted = bench.state.leases[&LeaseId(7)].mark;
+    let granted = bench.state.leases[&LeaseId(7)].renewed_at;
     assert_eq!(granted, Position(1));
     bench.go_on(0, &[Command::LeaseRenew(LeaseId(7))]);
     let renewed = bench.state.leases[&LeaseId(7)];
-    assert_eq!((renewed.mark, renewed.renewed, renewed.left_ms(u64::MAX)), (Position(2), true, 10_000));
+    assert_eq!((renewed.renewed_at, renewed.renewed, renewed.left_ms(u64::MAX)), (Position(2), true, 10_000));
     let late = bench.go_on(0, &[Command::LeaseExpire(LeaseId(7), granted)]);
     assert_eq!(late, [Ok(Reply::Done(Revision(1), false))]);
-    let due = bench.go_on(0, &[Command::LeaseExpire(LeaseId(7), renewed.mark)]);
+    let due = bench.go_on(0, &[Command::LeaseExpire(LeaseId(7), renewed.renewed_at)]);
     assert_eq!(due, [Ok(Reply::Done(Revision(1), true))]);
     assert_eq!(
-        bench.go_on(0, &[Command::LeaseExpire(LeaseId(7), renewed.mark)]),
+        bench.go_on(0, &[Command::LeaseExpire(LeaseId(7), renewed.renewed_at)]),
         [Ok(Reply::Done(Revision(1), false))]
     );
 }
 
 #[test]
 fn a_lease_has_left_what_it_had_less_the_time_that_the_log_saw() {
-    let row =
-        LeaseRow { ttl: 10, remaining_ms: 7000, since_ms: 1000, mark: Position(1), renewed: false, is_expiring: false };
+    let row = LeaseRow {
+        ttl: 10,
+        remaining_ms: 7000,
+        since_ms: 1000,
+        renewed_at: Position(1),
+        renewed: false,
+        is_expiring: false,
+    };
     assert_eq!([0, 1000, 3500, 8000, 9000].map(|now| row.left_ms(now)), [7000, 7000, 4500, 0, 0]);
     let mut bench = Bench::new();
     bench.go_on(0, &[Command::LeaseGrant(LeaseId(7), 10)]);
@@ -192,7 +198,7 @@ const MEMBER: MemberId = MemberId(1);
 fn under_the_alarm_for_damage_only_time_goes_on_and_the_alarm_can_be_cleared() {
     let mut bench = Bench::new();
     bench.go_on(0, &[Command::LeaseGrant(LeaseId(7), 10), Command::LeaseGrant(LeaseId(8), 10)]);
-    let granted = bench.state.leases[&LeaseId(7)].mark;
+    let granted = bench.state.leases[&LeaseId(7)].renewed_at;
     bench.go_on(0, &[Command::SetAlarm(MEMBER, AlarmKind::Corrupt, true)]);
     assert_eq!(bench.go_on(0, &[put("a"), Command::Compact(1)]), [Err(Error::CorruptAlarm), Err(Error::CorruptAlarm)]);
     assert_eq!(bench.go_on(0, &[Command::LeaseGrant(LeaseId(9), 10)]), [Err(Error::CorruptAlarm)]);

@@ -155,6 +155,7 @@ pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -
 
 fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branches: &mut Branches) -> Result<(), Error> {
     let mut succeeded = true;
+    // Stays `None` outside a salvage.
     let mut undecidable = None;
     for compare in &txn.compares {
         if !holds(reader, compare, effort, &mut undecidable)? {

@@ -43,7 +43,7 @@ pub(crate) type ExpiryOutcome = Result<bool, Error>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     pub(crate) id: LeaseId,
-    pub(crate) mark: Position,
+    pub(crate) renewed_at: Position,
 }
 
 /// Deadlines of all leases. Its methods take and give monotonic times, but the deadlines leave out the pauses.
@@ -78,7 +78,7 @@ struct Timer {
     deadline: Duration,
     /// The latest deadline that the last leader may have promised. A renewal here sets no earlier one.
     promised: Duration,
-    mark: Position,
+    renewed_at: Position,
     renewed: CheckpointCount,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
     logged: bool,
@@ -99,7 +99,7 @@ impl LeaseClock {
         for (id, row) in leases {
             let left = Duration::from_millis(u64::try_from(row.left_ms(last_ms)).unwrap_or(0));
             // This process's first frame restarts all leases in the state, so no renewal counts as logged.
-            inner.insert(*id, row.ttl, now + left, row.mark);
+            inner.insert(*id, row.ttl, now + left, row.renewed_at);
             if row.is_expiring {
                 inner.make_final(*id);
             }
@@ -155,9 +155,9 @@ impl LeaseClock {
         let mut inner = self.lock();
         for news in news {
             match *news {
-                LeaseEvent::Granted(id, ttl, mark) => inner.insert(id, ttl, now + seconds(ttl), mark),
-                LeaseEvent::Renewed(id, mark) => inner.renewed(id, mark, now),
-                LeaseEvent::Restarted(id, mark) => inner.restarted(id, mark, now, grace),
+                LeaseEvent::Granted(id, ttl, renewed_at) => inner.insert(id, ttl, now + seconds(ttl), renewed_at),
+                LeaseEvent::Renewed(id, renewed_at) => inner.renewed(id, renewed_at, now),
+                LeaseEvent::Restarted(id, renewed_at) => inner.restarted(id, renewed_at, now, grace),
                 LeaseEvent::TermBegun => inner.checkpoints.begin_term(),
                 LeaseEvent::Checkpoint => inner.checkpoints.add_one(),
                 LeaseEvent::Expiring(id) => inner.make_final(id),
@@ -228,7 +228,7 @@ impl LeaseClock {
             inner.by_deadline.remove(&(deadline, id));
             if let Some(timer) = inner.leases.get_mut(&id) {
                 timer.expiring.get_or_insert_default();
-                due.push(Due { id, mark: timer.mark });
+                due.push(Due { id, renewed_at: timer.renewed_at });
             }
         }
         due
@@ -266,8 +266,8 @@ impl LeaseClock {
     pub(crate) fn renew_all(&self, now: Duration) {
         let now = self.pauses.running(now);
         let mut inner = self.lock();
-        let marks: Vec<_> = inner.leases.iter().map(|(id, timer)| (*id, timer.mark)).collect();
-        marks.into_iter().for_each(|(id, mark)| inner.renewed(id, mark, now));
+        let renewals: Vec<_> = inner.leases.iter().map(|(id, timer)| (*id, timer.renewed_at)).collect();
+        renewals.into_iter().for_each(|(id, renewed_at)| inner.renewed(id, renewed_at, now));
     }
 
     /// Stops the clock and releases all waiting keep-alives.
@@ -326,13 +326,13 @@ impl LeaseClock {
 }
 
 impl LeaseClockInner {
-    fn insert(&mut self, id: LeaseId, ttl: i64, deadline: Duration, mark: Position) {
+    fn insert(&mut self, id: LeaseId, ttl: i64, deadline: Duration, renewed_at: Position) {
         let renewed = self.checkpoints.count();
         let timer = Timer {
             ttl,
             deadline,
             promised: Duration::ZERO,
-            mark,
+            renewed_at,
             renewed,
             logged: false,
             is_final: false,
@@ -373,10 +373,10 @@ impl LeaseClockInner {
 
     /// Handles a logged renewal. Keep-alives that found the lease overdue meanwhile may retry: apply ignores a pending
     /// expiry, and no new one is proposed.
-    fn renewed(&mut self, id: LeaseId, mark: Position, now: Duration) {
+    fn renewed(&mut self, id: LeaseId, renewed_at: Position, now: Duration) {
         if let Some(timer) = self.leases.get_mut(&id) {
             timer.logged = true;
-            timer.mark = mark;
+            timer.renewed_at = renewed_at;
             timer.renewed = self.checkpoints.count();
             let ttl = timer.ttl;
             self.set_deadline(id, now + seconds(ttl));
@@ -387,7 +387,7 @@ impl LeaseClockInner {
     /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL and the grace.
     ///
     /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
-    fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration, grace: Duration) {
+    fn restarted(&mut self, id: LeaseId, renewed_at: Position, now: Duration, grace: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
         if timer.is_final {
             self.by_deadline.remove(&(timer.deadline, id));
@@ -396,11 +396,11 @@ impl LeaseClockInner {
 
         let Some(remaining) = self.checkpoints.remaining(seconds(timer.ttl), timer.renewed) else {
             timer.promised = now + grace + seconds(timer.ttl);
-            return self.renewed(id, mark, now);
+            return self.renewed(id, renewed_at, now);
         };
 
         timer.promised = Duration::ZERO;
-        timer.mark = mark;
+        timer.renewed_at = renewed_at;
         self.set_deadline(id, now + remaining);
         self.settle(id, now);
     }

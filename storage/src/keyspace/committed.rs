@@ -20,7 +20,7 @@ use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 
 /// A request that is durable and applied. Its reply may lack ranges and previous versions, which `read` adds.
 ///
-/// Until it is read or dropped, it pins old pages of the database file.
+/// Until it is read or dropped, it keeps old pages of the database file in use.
 #[must_use = "the answer is still to be read"]
 pub struct Committed<T> {
     reply: Reply,

@@ -253,7 +253,7 @@ impl Import {
                 ttl,
                 remaining_ms: remaining * 1000,
                 since_ms: now_ms,
-                mark: POSITION,
+                renewed_at: POSITION,
                 renewed: false,
                 is_expiring: remaining == 0,
             };

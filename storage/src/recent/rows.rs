@@ -13,8 +13,8 @@ pub(crate) struct LeaseRow {
     /// Frame time of the grant, of the last logged renewal, or of the last start.
     pub(crate) since_ms: u64,
     /// The frame of the grant or last logged renewal. An expiry applies only if it names this position. A later lease
-    /// with the same id never has the same mark.
-    pub(crate) mark: Position,
+    /// with the same id never has the same position.
+    pub(crate) renewed_at: Position,
     /// A renewal was logged since the last start.
     pub(crate) renewed: bool,
     /// Its expiry has begun, so it may have lost keys. No replicated state depends on this: release 0.5.0 lacks it.

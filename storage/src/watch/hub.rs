@@ -12,6 +12,9 @@
 //!   becomes synced only under the hub's lock, and only if `next > reached`. A new watch follows the same rule
 //!   (`stream.rs`).
 //!
+//! A compaction waits until the hub has reached its revision (`keyspace/compaction.rs`), so it cancels no synced watch.
+//! `skip_to` is only the safeguard behind that rule.
+//!
 //! The hub's thread runs `run`. For a small step, a server's committer calls `deliver_if_small` instead of waking it.
 //! Locks are taken in this order: `viewing`, `inner`, a mailbox.
 
@@ -38,7 +41,7 @@ use crate::watch::{STEP_BYTES, small_step};
 /// All watches of a keyspace.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    /// Locked for the whole of a step, which is as long as the hub has a view. So two steps never overlap.
+    /// Held from taking a step's view until the step ends, so that steps never overlap. So two steps never overlap.
     pub(crate) viewing: Mutex<()>,
     /// True if the committer may wake clients. Only a server sets it: the waker of a library's caller may wait for a
     /// write, which would deadlock on the committer's thread.

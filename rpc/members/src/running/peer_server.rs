@@ -26,7 +26,7 @@ use crate::protocol::{
 };
 use crate::transport::listener::PeerHandler;
 
-/// Snapshots that are being sent. Each pins pages of the database file.
+/// Snapshots that are being sent. Each keeps pages of the database file in use.
 static SENDING: Semaphore = Semaphore::const_new(2);
 static HASHING: Semaphore = Semaphore::const_new(1);
 /// A request that takes no chunk of a snapshot is ended after this time.

@@ -1,4 +1,4 @@
-//! What a member with a defect tells the process that replaces it, and which ends lead to such a restart.
+//! What a member with a defect tells the process that replaces it, and which failures lead to such a restart.
 
 use std::path::Path;
 use std::time::Duration;

@@ -135,7 +135,7 @@ impl Part {
         self.rest.is_none() && self.listing.as_ref().is_none_or(Listing::is_in_memory)
     }
 
-    /// Unpins the data that the part was read from.
+    /// Gives up the view that the part was read from.
     fn release(&mut self) {
         self.listing.iter_mut().for_each(Listing::release);
         self.rest.iter_mut().for_each(ListingRest::release);

@@ -1,8 +1,8 @@
 //! A defragmentation: copies base to a new file without its unused pages, in steps, while flushes continue.
 //!
 //! During a defragmentation neither the sweep nor flushes drop versions. Versions are only added, so those up to a
-//! revision R never change. Each step can therefore take a new reader, and no reader pins pages for long. There are
-//! three passes:
+//! revision R never change. Each step can therefore take a new reader, and no reader keeps pages in use for long. There
+//! are three passes:
 //!
 //! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the defragmentation
 //!    began. Values that lie in the WAL enter the copy here; flushes leave no further ones there meanwhile.

@@ -167,7 +167,7 @@ fn lease_row(key: &[u8], lease: &LeaseRow) -> Vec<u8> {
         out.extend(lease.ttl.to_be_bytes());
         out.extend(lease.remaining_ms.to_be_bytes());
         out.extend(lease.since_ms.to_be_bytes());
-        out.extend(lease.mark.0.to_be_bytes());
+        out.extend(lease.renewed_at.0.to_be_bytes());
         out.push(u8::from(lease.renewed) * RENEWED + u8::from(lease.is_expiring) * EXPIRING);
     })
 }
@@ -235,12 +235,12 @@ pub(crate) fn read_lease(key: &[u8], row: &[u8]) -> Result<(LeaseId, LeaseRow), 
     let ttl = reader.i64()?;
     let remaining_ms = reader.i64()?;
     let since_ms = reader.u64()?;
-    let mark = Position(reader.u64()?);
+    let renewed_at = Position(reader.u64()?);
     let flags = reader.u8()?;
     reader.end()?;
 
     let renewed = flags & RENEWED != 0;
-    Ok((id, LeaseRow { ttl, remaining_ms, since_ms, mark, renewed, is_expiring: flags & EXPIRING != 0 }))
+    Ok((id, LeaseRow { ttl, remaining_ms, since_ms, renewed_at, renewed, is_expiring: flags & EXPIRING != 0 }))
 }
 
 pub(crate) fn read_alarm(key: &[u8], row: &[u8]) -> Result<(MemberId, AlarmRow), Error> {

@@ -46,8 +46,14 @@ fn original(disk: &MemoryDisk) -> Base {
         let key = attached.key.clone();
         changes.push(attached);
         let mut part = part(round as u64 + 1, -1, changes);
-        let lease =
-            LeaseRow { ttl: 10, remaining_ms: 9, since_ms: 7, mark: Position(1), renewed: false, is_expiring: false };
+        let lease = LeaseRow {
+            ttl: 10,
+            remaining_ms: 9,
+            since_ms: 7,
+            renewed_at: Position(1),
+            renewed: false,
+            is_expiring: false,
+        };
         part.leases.insert(LeaseId(7), Some(lease));
         part.lease_keys.insert((LeaseId(7), key), true);
         part.writers

@@ -18,7 +18,8 @@
 //! sweep finds all other keys: it reads `history` in revision order, from a cursor that is stored in `meta`.
 //!
 //! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
-//! history is not kept.
+//! history is not kept. A pin, such as a running snapshot's, lowers C too: the caller passes the lowest pin as
+//! `compacted`.
 
 use std::collections::BTreeMap;
 

@@ -63,7 +63,8 @@ impl Committer {
         self.at_rest = false;
 
         let header = self.planner.window.next_header(&self.state.applied, time_ms);
-        let expiries: Vec<Command> = frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
+        let expiries: Vec<Command> =
+            frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.renewed_at)).collect();
         let len = frame.commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
         let mut buffer = FrameBuffer::with_capacity(&header, len);
         let commands = frame.commands.iter().map(|queued| &queued.command);

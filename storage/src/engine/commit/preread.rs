@@ -75,7 +75,7 @@ impl Committer {
         }
 
         for expiry in std::mem::take(&mut frame.expiries) {
-            let expires = self.state.would_expire(expiry.id, expiry.mark);
+            let expires = self.state.would_expire(expiry.id, expiry.renewed_at);
             match if expires { reader.lease(expiry.id) } else { Ok(()) } {
                 Ok(()) => frame.expiries.push(expiry),
                 Err(error @ Error::Corrupt { .. }) => {

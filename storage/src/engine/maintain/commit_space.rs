@@ -13,8 +13,8 @@ use crate::engine::shared::Shared;
 const READER_PAUSE: Duration = Duration::from_millis(5);
 const READER_PAUSES_MAX: usize = 200;
 
-/// The bytes that commits may take now. While a reader pins old pages, each commit enlarges the file, so they leave
-/// the sweep's share for the time after that reader. Errors: `Io`.
+/// The bytes that commits may take now. While a reader keeps old pages in use, each commit enlarges the file, so they
+/// leave the sweep's share for the time after that reader. Errors: `Io`.
 pub(super) fn usable_bytes(shared: &Shared) -> Result<u64, Error> {
     let kept = shared.published().disk.limits().for_sweep;
     if shared.base().free_bytes()? < 2 * kept {

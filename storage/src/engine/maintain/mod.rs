@@ -135,8 +135,8 @@ impl Maintenance<'_> {
         self.remove_value_files()?;
         match next {
             Next::Flush => self.flush()?,
-            Next::Sweep(compacted) => {
-                sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
+            Next::Sweep(droppable) => {
+                sweep(self.shared, droppable, self.sweep_rows, &mut self.rows)?;
                 self.stuck = false;
             }
             Next::Retention => oldest_retained::follow(self.shared)?,
@@ -357,19 +357,20 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values:
     Ok(())
 }
 
-/// Deletes one batch of compacted versions in one commit, and then rests.
+/// Deletes one batch of compacted versions in one commit, and then rests. `droppable` is the compacted revision, or
+/// the lowest pin below it.
 ///
 /// The sweep's cursor is part of that commit, so a crash leaves all of the step or none of it. The database file may
 /// then be swept beyond the compacted revision that it records, until the replay reaches the compaction in the WAL.
 /// That is safe, because the state never depends on a swept version.
-fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
+fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
     let base = shared.base();
     let begun = shared.clock.monotonic();
     failpoint!(Sweep, Err);
     // If space is scarce, a smaller step may fit.
     *rows = commit_space::reserve_sweep(shared, *rows)?;
-    let report = base.sweep(compacted, *rows)?;
-    shared.meters.swept(compacted, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
+    let report = base.sweep(droppable, *rows)?;
+    shared.meters.swept(droppable, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;
 
     *rows = next_rows(*rows, within, shared.published().sources.frozen.is_some());

@@ -20,7 +20,7 @@ use crate::read::{FoundVersion, Sources};
 /// The keys that are read under one lock of a part.
 const STEP_KEYS: usize = 1024;
 
-/// The kept history at one moment. It pins pages of the database file: take a new view for each task.
+/// The kept history at one moment. It keeps pages of the database file in use: take a new view for each task.
 ///
 /// Its reads block on the disk, and may fail with `Io` or `Corrupt`. They fail with `Stopped` once the keyspace is
 /// closed; a view does not keep it open.

@@ -18,7 +18,7 @@ use crate::read::range::Selected;
 
 /// The keys of a range. `take` reads their values.
 ///
-/// It pins old pages of the database file until `release`. Call that before a long pause.
+/// It keeps old pages of the database file in use until `release`. Call that before a long pause.
 pub struct Listing {
     /// The store's revision at the time of the read.
     pub revision: Revision,

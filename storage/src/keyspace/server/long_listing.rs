@@ -21,8 +21,8 @@ const LATER_BYTES_MAX: usize = 4 << 20;
 /// The keys of a range that follow its first [`Listing`]. They are not in memory: `next` reads a few MiB of them at a
 /// time.
 ///
-/// It pins old pages of the database file, and the memtables of its view, until `release`. Call that before a long
-/// pause.
+/// It keeps old pages of the database file and the memtables of its view in use until `release`. Call that before a
+/// long pause.
 pub struct ListingRest {
     /// The keys that are not read yet; `None` after the last.
     range: Option<KeyRange>,

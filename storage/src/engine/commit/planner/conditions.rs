@@ -22,7 +22,7 @@ use crate::apply::txn::Effort;
 use crate::engine::commit::planner::Store;
 use crate::engine::queue::Queued;
 
-/// The most branches that are logged for one command. So many still fit into a frame beside the largest command.
+/// The most branches that are logged for one command. This many fit into a frame even beside the largest command.
 const BRANCHES_MAX: usize = 512;
 
 /// The evaluation of one command's conditions.

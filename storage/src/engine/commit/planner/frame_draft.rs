@@ -108,7 +108,7 @@ impl FrameDraft {
             if self.deletion_budget != DeletionBudget::Ample && staged.has_keys_left(expiry) {
                 next_stage.get_or_insert(expiry);
             } else if !is_full {
-                match self.count_deletions(store, &Command::LeaseExpire(expiry.id, expiry.mark)) {
+                match self.count_deletions(store, &Command::LeaseExpire(expiry.id, expiry.renewed_at)) {
                     Ok(DeletionCost::Fits(bytes)) => {
                         self.deletion_bytes += bytes;
                         self.frame.expiries.push(expiry);

@@ -24,20 +24,20 @@ pub(super) struct StagedExpiries(BTreeMap<LeaseId, Progress>);
 
 #[derive(Debug)]
 struct Progress {
-    /// The mark of the expiry. A lease with another mark was renewed, or granted again.
-    mark: Position,
+    /// The renewal that the expiry names. A lease with another one was renewed, or granted again.
+    renewed_at: Position,
     /// The key at which the next stage begins; `None` after the last stage.
     next: Option<Bytes>,
 }
 
 impl StagedExpiries {
     pub(super) fn begin(&mut self, expiry: Due) {
-        self.0.insert(expiry.id, Progress { mark: expiry.mark, next: Some(Bytes::new()) });
+        self.0.insert(expiry.id, Progress { renewed_at: expiry.renewed_at, next: Some(Bytes::new()) });
     }
 
-    /// Forgets the leases that are gone, or have a new mark.
+    /// Forgets the leases that are gone, or were renewed.
     pub(super) fn retain_current(&mut self, state: &State) {
-        self.0.retain(|lease, progress| state.would_expire(*lease, progress.mark));
+        self.0.retain(|lease, progress| state.would_expire(*lease, progress.renewed_at));
     }
 
     /// True if the expiry has begun, and needs another stage.
@@ -46,11 +46,12 @@ impl StagedExpiries {
     }
 
     fn next_key(&self, expiry: Due) -> Option<Bytes> {
-        self.0.get(&expiry.id).filter(|progress| progress.mark == expiry.mark)?.next.clone()
+        self.0.get(&expiry.id).filter(|progress| progress.renewed_at == expiry.renewed_at)?.next.clone()
     }
 
-    /// The command for the next frame of this expiry: first the mark, then a stage. No stage shares the mark's frame: it
-    /// would delete keys even if the lease was renewed first. Errors: `Io`.
+    /// The command for the next frame of this expiry: first `begin_expiry`, then one stage of deletions per frame. No
+    /// stage shares the first frame, because it would delete keys even if the lease was renewed just before. Errors:
+    /// `Io`.
     pub(super) fn next_command(
         &mut self,
         store: &impl Store,
@@ -61,11 +62,11 @@ impl StagedExpiries {
         let Some(start) = self.next_key(expiry) else { return Ok(None) };
         // Under the alarm, `apply` would refuse the transaction.
         let is_corrupt = applied.alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
-        if is_corrupt || state.next_expiry.is_none() || !applied.would_expire(expiry.id, expiry.mark) {
+        if is_corrupt || state.next_expiry.is_none() || !applied.would_expire(expiry.id, expiry.renewed_at) {
             return Ok(None);
         }
         if !applied.leases.get(&expiry.id).is_some_and(|row| row.is_expiring) {
-            return unawaited(Command::begin_expiry(expiry.id, expiry.mark)).map(Some);
+            return unawaited(Command::begin_expiry(expiry.id, expiry.renewed_at)).map(Some);
         }
 
         let stage = store.stage(expiry.id, &start);
@@ -76,7 +77,7 @@ impl StagedExpiries {
 
         // After the last stage the expiry counts the keys again, and so finds those of a stage that has failed.
         let stage = stage?;
-        self.0.insert(expiry.id, Progress { mark: expiry.mark, next: stage.next });
+        self.0.insert(expiry.id, Progress { renewed_at: expiry.renewed_at, next: stage.next });
         if stage.keys.is_empty() {
             return Ok(None);
         }

@@ -266,7 +266,7 @@ impl Bench {
     }
 
     fn commit(&mut self, mut frame: OwnFrame) {
-        let expiries: Vec<_> = frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
+        let expiries: Vec<_> = frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.renewed_at)).collect();
         let commands = || frame.commands.iter().map(|queued| &queued.command).chain(&expiries);
         self.store.record(|| format!("[{}]", commands().map(name).collect::<Vec<_>>().join(" ")));
 
