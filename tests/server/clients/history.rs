@@ -87,6 +87,25 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
 }
 
 #[tokio::test]
+async fn a_version_that_is_no_longer_kept_does_not_read_as_no_value() {
+    let (mut server, mut client) = connected().await;
+    write_and_compact(&mut client, &["/a=x", "/a=y", "/b=x", "/b=1\n2", "/secrets/c=x", "/secrets/c=y", "/d=x"]).await;
+    server.kill();
+    server.give(&["--history-retention=0"]);
+    server.start_again().await;
+
+    for (key, expected) in [
+        ("/a", "3  changed|(not kept) -> y"),
+        ("/b", "5  changed|(not kept) ->|"),
+        ("/secrets/c", "7  changed|value: changed (--show-secrets prints it)"),
+        ("/d", "8  created|(none) -> x"),
+    ] {
+        let listed = told(&server, &format!("history {key}"));
+        assert!(listed.contains(expected), "{key}: {listed}");
+    }
+}
+
+#[tokio::test]
 async fn a_long_history_has_every_version_once_in_both_directions() {
     let (server, mut client) = connected().await;
     for round in 0..170 {

@@ -48,6 +48,11 @@ impl ChangeStory {
         self.change.moment.unwrap_or_default().revision
     }
 
+    /// True if the key had a value before this change, but that version is no longer kept.
+    pub fn lacks_previous_version(&self) -> bool {
+        self.verb == "changed" && self.change.before.is_none()
+    }
+
     /// False if a value stayed the same, or only its status or the bookkeeping of controllers changed.
     pub fn is_edit(&self) -> bool {
         let (Some(before), Some(after)) = (&self.change.before, &self.change.after) else { return false };

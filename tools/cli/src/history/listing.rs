@@ -1,7 +1,7 @@
 //! `sternpost history` lists changes, and `sternpost diff` compares two moments.
 
 use clap::{ArgGroup, Args, value_parser};
-use objects::{ReadableValue, escaped_json, escaped_line};
+use objects::{FieldChange, ReadableValue, escaped_json, escaped_line};
 use tools_history_client::when::{self, When};
 use tools_history_client::{
     BatchEntry, ChangeBatches, ChangeStory, HistoryExtent, LastChangeKind, RevisionSet, UndoTarget, is_secret, pb,
@@ -360,9 +360,31 @@ impl HistoryRun<'_> {
         } else {
             print(format_args!("{}   {key}", story.verb))?;
         }
-        self.print_fields(&story.changes.fields, || {
+
+        let is_of_secret = || {
             let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
             [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
-        })
+        };
+        if story.lacks_previous_version()
+            && let [value] = story.changes.fields.as_slice()
+        {
+            let is_hidden = !self.question.view.show_secrets && is_of_secret();
+            return print_over_unknown_value(value, is_hidden);
+        }
+        self.print_fields(&story.changes.fields, is_of_secret)
     }
+}
+
+/// Prints a new value whose predecessor is no longer kept. `(none)` would say that the key had had no value.
+fn print_over_unknown_value(value: &FieldChange, is_hidden: bool) -> Result<(), CommandError> {
+    if is_hidden {
+        return print(format_args!("          value: changed (--show-secrets prints it)"));
+    }
+
+    let Some(lines) = value.text_diff() else {
+        let [_, new] = value.sides();
+        return print(format_args!("          (not kept) -> {new}"));
+    };
+    print(format_args!("          (not kept) ->"))?;
+    lines.iter().try_for_each(|line| print(format_args!("            {line}")))
 }
