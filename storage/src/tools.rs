@@ -6,7 +6,7 @@ pub use crate::api::reply::{OpenReport, Shrunk};
 pub use crate::base::Lost;
 pub use crate::keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
 #[doc(hidden)]
-pub use crate::offline::downgrade::downgrade;
+pub use crate::offline::downgrade::{downgrade, merge_kept_index};
 pub use crate::offline::import::{Import, ImportReport, ImportedLease};
 pub use crate::offline::salvage::{SalvageReport, salvage};
 pub use crate::offline::verify::{VerifyReport, verify};

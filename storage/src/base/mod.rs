@@ -6,6 +6,8 @@
 //! - `index` is sorted by key, and answers reads. It has the version triple, the lease and a small value.
 //! - `history` is sorted by revision, and answers watches of the past. It has the key and a large value.
 //!
+//! The rows of `index` that only kept history needs move to a partition of their own (`schema/kept_index.rs`).
+//!
 //! Three calls do the main work:
 //!
 //! - `Base::flush` writes a memtable and its WAL position in one commit. So after a crash, base contains the memtable
@@ -76,6 +78,7 @@ pub(crate) use open::{has_newer_format, pin_value_files, reached, stored_format}
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
+pub(crate) use read::scan::Tombstones;
 pub use salvage::Lost;
 pub(crate) use salvage::corrupt_file::CorruptBase;
 pub(crate) use salvage::hollow_versions::Hollow;
@@ -91,6 +94,7 @@ use tally::{CountBasis, KeptHistoryTally};
 pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
+pub(crate) use write::move_rows::merge_kept_index;
 
 /// The open database file.
 #[derive(Debug)]
@@ -120,6 +124,8 @@ pub(crate) struct Base {
 /// lives.
 pub(crate) struct BaseReader {
     index: read::scan::ScannedRows,
+    /// `None` if the table has no rows.
+    kept_index: Option<read::scan::ScannedRows>,
     history: read::scan::ScannedRows,
     lease_keys: read::scan::ScannedRows,
     txn: ReadTransaction,
@@ -174,12 +180,15 @@ impl Base {
     }
 
     /// Runs one step of the sweep, in one durable commit. It visits the next `rows_max` or so versions up to
-    /// `compacted`, and deletes those that can no longer be read. With compression, it also stores versions of the kept
-    /// history as deltas. Errors, all fatal: `Io`, `Corrupt`.
+    /// `compacted`, and deletes those that can no longer be read. It moves the rows of kept history out of `index`,
+    /// and with compression stores their values as deltas. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let rows_max = rows_max.max(1);
         match self.plan_deltas(compacted, rows_max)? {
-            None => self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max)),
+            None => {
+                let spare = self.spare_space(usage::worst_sweep_bytes(rows_max, self.size_bytes()))?;
+                self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max, spare))
+            }
             Some(deltas) => self.sweep_with_deltas(deltas, compacted, rows_max),
         }
     }
@@ -361,8 +370,10 @@ impl BaseReader {
         meta: Meta,
     ) -> Result<BaseReader, Error> {
         let open = |id: TableId| txn.open_table(id.definition()).in_table(id.name());
+        let kept_index = meta.features.has(Feature::KeptIndex).then(|| txn.open_table(schema::tables::KEPT_INDEX));
         Ok(BaseReader {
             index: open(TableId::Index)?,
+            kept_index: kept_index.transpose().in_table("index")?,
             history: open(TableId::History)?,
             lease_keys: open(TableId::LeaseKeys)?,
             meta,
@@ -400,6 +411,18 @@ impl BaseReader {
     /// The revision at which the sweep resumes.
     pub(crate) fn swept(&self) -> Revision {
         self.meta.cursor.main
+    }
+
+    /// The revision at which the sweep resumes moving rows to `kept_index`.
+    pub(crate) fn moved_upto(&self) -> Revision {
+        self.meta.moved_upto
+    }
+
+    /// The rows in `index` and in `kept_index`.
+    #[cfg(test)]
+    pub(crate) fn partition_rows(&self) -> (u64, u64) {
+        let rows = |table| redb::ReadableTableMetadata::len(table).expect("redb stores the length");
+        (rows(&self.index), self.kept_index.as_ref().map_or(0, rows))
     }
 
     /// The bounds of the kept history; `None` if base keeps none.

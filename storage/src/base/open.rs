@@ -16,7 +16,7 @@ use crate::base::file::verdict::CorruptionVerdict;
 use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::{layout, tables};
-use crate::base::{Base, BaseReader};
+use crate::base::{Base, BaseReader, Features};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;
@@ -297,6 +297,11 @@ pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc
 /// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
     Ok(closed_reader(fs, path)?.stored_format()?.number)
+}
+
+/// The features of a base that no process has open. Errors: `Corrupt`; `Io`, also for an unknown feature.
+pub(super) fn stored_features(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Features, Error> {
+    Ok(read_only(fs, path, 1 << 20)?.meta.all_features())
 }
 
 /// True if the file has a format or a feature that this release does not know. False if it cannot be read.

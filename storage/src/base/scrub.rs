@@ -27,6 +27,7 @@ use crate::base::open::beside;
 use crate::base::read::scan;
 use crate::base::read::scan::ScannedRows;
 use crate::base::schema::chunk_check::ChunkCheck;
+use crate::base::schema::kept_index;
 use crate::base::schema::layout;
 use crate::base::schema::layout::{HistoryValue, Indexed, Quoted, Stored, VersionAt};
 use crate::base::schema::tables::{Sum, TableId};
@@ -113,7 +114,11 @@ impl Scrub {
                 return Err(layout::out_of_order(table.name(), key));
             }
             // Iteration ignores the keys in branch pages, but lookups depend on them.
-            if rows.get(key).in_table(table.name())?.is_none_or(|found| found.value() != row) {
+            let mut found = rows.get(key).in_table(table.name())?;
+            if let (None, Some(kept)) = (&found, reader.kept_partition(table)) {
+                found = kept.get(key).in_table(table.name())?;
+            }
+            if found.is_none_or(|found| found.value() != row) {
                 return Err(layout::not_found(table.name(), key));
             }
             if let Err(error) = check_row(reader, &leases, table, key, row) {
@@ -438,6 +443,7 @@ impl BaseReader {
         }
         self.verify_value_files()?;
         self.verify_encoded()?;
+        self.verify_kept_index()?;
         let (versions, totals) = self.count_versions()?;
         let stored = self.changes_stored();
         if stored != versions {
@@ -445,6 +451,31 @@ impl BaseReader {
         }
         if totals != self.meta.totals {
             return Err(Error::corrupt("index", format!("it has totals of {totals} instead of {}", self.meta.totals)));
+        }
+        Ok(())
+    }
+
+    /// Checks that reads of the present lose nothing by leaving `kept_index` alone.
+    fn verify_kept_index(&self) -> Result<(), Error> {
+        let Some(kept) = &self.kept_index else { return Ok(()) };
+        for row in kept.iter().in_table("index")? {
+            let (key, row) = row.in_table("index")?;
+            let (prefix, oldest) = layout::split_index_key(key.value())?;
+            let user_key = layout::unescape(prefix)?;
+
+            let end = layout::after_key(prefix);
+            let has_older_row =
+                self.index.range::<&[u8]>(key.value()..end.as_slice()).in_table("index")?.next().is_some();
+            let has_newer_row = || {
+                let newest = self.get(&user_key, RevisionPair::MAX)?;
+                let own = layout::read_index_row(key.value(), row.value())?.newest(RevisionPair::MAX)?;
+                Ok::<bool, Error>(newest.is_some_and(|(at, _)| at > own.0))
+            };
+            let is_deleted = kept_index::is_deleted_by(key.value(), row.value(), self.meta.moved_upto);
+            if has_older_row || oldest.main > self.meta.moved_upto || !(is_deleted || has_newer_row()?) {
+                let name = layout::row_name("index", key.value());
+                return Err(Error::corrupt("index", format!("{name} lies in kept_index, but has not ended")));
+            }
         }
         Ok(())
     }

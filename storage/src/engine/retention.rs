@@ -49,6 +49,8 @@ struct StoredVersions {
     /// The revision that base has reached.
     flushed: Revision,
     swept: Revision,
+    /// How far the rows of kept history have left `index`.
+    moved_upto: Revision,
     kept: Option<KeptHistory>,
     current_bytes: u64,
     encodings: Encodings,
@@ -97,6 +99,7 @@ impl StoredVersions {
         StoredVersions {
             flushed: base.applied().revision,
             swept: base.swept(),
+            moved_upto: base.moved_upto(),
             kept: base.kept().cloned(),
             current_bytes: base.current_bytes(),
             encodings: Encodings::of(base),
@@ -196,9 +199,9 @@ impl Retention {
     }
 
     /// How far the sweep has got with either of its cursors. The second cursor deletes only versions of keys without
-    /// kept history.
+    /// kept history, and moves the rows of the others.
     pub(crate) fn visited(&self) -> Revision {
-        self.kept().map_or(self.swept(), |kept| kept.gaps_swept.max(self.swept()))
+        self.kept().map_or(self.swept(), |kept| kept.gaps_swept.min(self.stored.moved_upto).max(self.swept()))
     }
 
     /// Asks for a policy to be stored, unless base has it already.

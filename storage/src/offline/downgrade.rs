@@ -1,4 +1,4 @@
-//! Gives a closed data directory the names that 0.5.0 and earlier releases know.
+//! Prepares a closed data directory for an earlier release.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,16 +10,27 @@ use crate::fs::FileSystem;
 use crate::keyspace::lifecycle::open::check_log;
 use crate::offline::verify::open_read_only;
 
-/// Returns false if the directory had those names already. After an interruption, this release opens the directory and
+/// Prepares a directory for 0.7.0 or 0.6.0: moves the rows of the table `kept_index` back to `index`. Returns their
+/// number. After an interruption, this release opens the directory and earlier ones refuse it.
+///
+/// Errors: `NoSpace`; `Corrupt`; `Io`, also if a process has the directory open.
+#[doc(hidden)]
+pub fn merge_kept_index(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<u64, Error> {
+    let directory = Directory::lock_complete(fs, dir)?;
+    base::merge_kept_index(fs, &directory.base())
+}
+
+/// Prepares a directory for 0.5.0 or earlier: does what [`merge_kept_index`] does, and gives the files their former
+/// names. Returns false if they had those names already. After an interruption, this release opens the directory and
 /// earlier ones refuse it.
 ///
 /// Errors: `Corrupt` or `LogMismatch`, with nothing changed, if the WAL is not whole, because an earlier release
-/// might not notice; `Io`, also if a process has the directory open.
+/// might not notice; `NoSpace`; `Io`, also if a process has the directory open.
 #[doc(hidden)]
 pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     let mut directory = Directory::lock_complete(fs, dir)?;
     if directory.end_file().is_none() {
-        return Ok(false);
+        return base::merge_kept_index(fs, &directory.base()).map(|_| false);
     }
 
     let flushed = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
@@ -29,5 +40,6 @@ pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     }
     drop(log);
 
+    base::merge_kept_index(fs, &directory.base())?;
     directory.take_former_names().map(|()| true)
 }

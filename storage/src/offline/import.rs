@@ -15,7 +15,7 @@ use crate::api::options::{Environment, Options};
 use crate::api::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::apply::command::LARGE_COMMAND_BYTES_MAX;
-use crate::base::{Base, Version};
+use crate::base::{Base, Tombstones, Version};
 use crate::data_dir::Directory;
 use crate::log::LocalLog;
 use crate::recent::PartData;
@@ -271,7 +271,7 @@ impl Import {
         let known: std::collections::HashSet<i64> = leases.iter().map(|lease| lease.id.0).collect();
         let snapshot = self.writer.settled()?.reader()?;
         let mut failure = None;
-        snapshot.scan(b"", None, RevisionPair::MAX, &mut |key, _, version| {
+        snapshot.scan(b"", None, RevisionPair::MAX, Tombstones::Uncompacted, &mut |key, _, version| {
             failure = self.attach(&key, &version, &known, applied).err();
             failure.is_none()
         })?;

@@ -120,7 +120,7 @@ impl SalvageWork<'_> {
         let id = directory.identity.log;
         LocalLog::create_at(fs.clone(), &directory.log(), id, self.options.segment_bytes, position.next(), digest)?;
         let mut keys = 0;
-        snapshot.scan(b"", None, RevisionPair::MAX, &mut |_, _, version| {
+        snapshot.scan(b"", None, RevisionPair::MAX, base::Tombstones::Uncompacted, &mut |_, _, version| {
             keys += u64::from(version != base::Version::Tombstone);
             true
         })?;

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::{BaseReader, Hollow};
+use crate::base::{BaseReader, Hollow, Tombstones};
 use crate::recent::{Part, Scanned};
 
 mod changes;
@@ -74,28 +74,48 @@ pub(crate) struct Chunk {
 impl Sources {
     /// The newest version of `key` at or below `at`, which may be a tombstone. The first source that has one wins.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
-        for part in self.parts() {
-            if let Some(change) = part.get(key, at) {
-                return Ok(Some(FoundVersion::Recent(change)));
-            }
+        if let Some(change) = self.get_recent(key, at) {
+            return Ok(Some(FoundVersion::Recent(change)));
         }
 
-        let Some((written_at, version)) = self.get_in_base(key, at)? else { return Ok(None) };
+        let Some((written_at, version)) = self.base.get(key, at)? else { return Ok(None) };
         Ok(Some(FoundVersion::in_base(Bytes::copy_from_slice(key), written_at, version)))
     }
 
-    /// The version of `key` that a client sees at `at`; `None` if the key does not exist then.
+    /// The version of `key` that a client sees at `at`; `None` if the key does not exist then. Unlike `get`, it does
+    /// not search the kept history for a tombstone.
     pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
-        Ok(self.get(key, at)?.filter(|found| !found.is_tombstone()))
+        if let Some(change) = self.get_recent(key, at) {
+            return Ok(if change.is_tombstone() { None } else { Some(FoundVersion::Recent(change)) });
+        }
+
+        let Some((written_at, version)) = self.get_live_in_base(key, at)? else { return Ok(None) };
+        Ok(Some(FoundVersion::in_base(Bytes::copy_from_slice(key), written_at, version)))
     }
 
-    /// The newest version at or below `at` of each key in [start, end), tombstones included. Reads about `limit` keys
-    /// of each source, so a long range takes several calls.
+    fn get_recent(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
+        self.parts().find_map(|part| part.get(key, at))
+    }
+
+    /// The newest version at or below `at` of each key in [start, end). It may be a tombstone, but compacted ones may
+    /// be missing. Reads about `limit` keys of each source, so a long range takes several calls.
     pub(crate) fn scan(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
         at: RevisionPair,
+        limit: usize,
+    ) -> Result<Chunk, Error> {
+        self.scan_with(start, end, at, Tombstones::Uncompacted, limit)
+    }
+
+    /// Like `scan`, with a choice of the tombstones.
+    pub(crate) fn scan_with(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        at: RevisionPair,
+        tombstones: Tombstones,
         limit: usize,
     ) -> Result<Chunk, Error> {
         // Scan the memtables. If both have a key, the active one wins.
@@ -114,7 +134,7 @@ impl Sources {
         let mut base_horizon = None;
         let mut recent = recent.into_iter().peekable();
         let mut found: Vec<FoundVersion> = Vec::with_capacity(recent.len());
-        self.base.scan(start, end, at, &mut |key, written_at, version| {
+        self.base.scan(start, end, at, tombstones, &mut |key, written_at, version| {
             if visited == limit {
                 base_horizon = Some(key);
                 return false;

@@ -12,18 +12,22 @@ use crate::api::types::RevisionPair;
 use crate::base::Version;
 use crate::read::Sources;
 
-/// Keys that were looked up in advance, each with its newest version in base; `None` if base lacks the key.
+/// Keys that were looked up in advance, each with its newest version in base; `None` if the key does not exist there.
 pub(crate) type PrereadVersions = HashMap<Bytes, Option<(RevisionPair, Version)>>;
 
 impl Sources {
-    /// The newest version of `key` at or below `at` in base. Reads the file unless the answer was read in advance.
-    pub(super) fn get_in_base(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
+    /// The put of `key` that is current at `at` in base. Reads the file unless the answer was read in advance.
+    pub(super) fn get_live_in_base(
+        &self,
+        key: &[u8],
+        at: RevisionPair,
+    ) -> Result<Option<(RevisionPair, Version)>, Error> {
         if at == RevisionPair::MAX
             && let Some(known) = &self.known
             && let Some(newest) = known.get(key)
         {
             return Ok(newest.clone());
         }
-        self.base.get(key, at)
+        self.base.get_live(key, at)
     }
 }

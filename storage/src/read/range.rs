@@ -121,11 +121,11 @@ impl RangeReader<'_> {
         self.visit_in_chunks(range, small!(STEP, 2), visit)
     }
 
-    /// Like `visit`, in chunks of `step` keys.
+    /// Like `visit`, with a first chunk of `step` keys. Later chunks grow, because deleted keys may fill many.
     pub(crate) fn visit_in_chunks(
         &self,
         range: &KeyRange,
-        step: usize,
+        mut step: usize,
         visit: &mut dyn FnMut(FoundVersion) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         let Some((mut start, end)) = bounds(range) else {
@@ -146,6 +146,9 @@ impl RangeReader<'_> {
             match chunk.next {
                 Some(next) => start = next,
                 None => return Ok(()),
+            }
+            if step < small!(STEP, 2) {
+                step *= 2;
             }
             self.permit.go_on(0)?;
         }

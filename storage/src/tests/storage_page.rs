@@ -91,7 +91,11 @@ fn kept_history() -> Vec<Block> {
     let view = keyspace.history();
     let past = view.get(b"a", RevisionPair { main: Revision(3), sub: 0 }).unwrap().unwrap();
     let past = format!("history of a at 3 →  {}", key_value(&view.fetch(&past).unwrap()));
-    vec![vec![stored_versions(&disk, 5), get_at(&keyspace, 3), past]]
+    let partitions = ["index", "kept_index"].map(|name| {
+        let rows = index_rows_of(&disk, name).into_iter().enumerate();
+        rows.map(|(number, line)| format!("{:12}{line}", if number == 0 { name } else { "" })).collect::<Block>()
+    });
+    vec![vec![stored_versions(&disk, 5), get_at(&keyspace, 3), past], partitions.concat()]
 }
 
 fn open(disk: &SimFs) -> Keyspace {
@@ -188,8 +192,12 @@ fn labelled(name: &str, lines: Block) -> Block {
 }
 
 fn index_rows(disk: &SimFs) -> Block {
+    labelled("index", index_rows_of(disk, "index"))
+}
+
+fn index_rows_of(disk: &SimFs, partition: &str) -> Block {
     let mut lines = Vec::new();
-    for (key, payload) in table(disk, "index") {
+    for (key, payload) in table(disk, partition) {
         let (name, revision_pair) = key.split_at(key.len() - 16);
         let name = name.strip_suffix(&[0, 1]).unwrap().escape_ascii();
         let mut inverted = RowBytes(revision_pair);
@@ -201,7 +209,7 @@ fn index_rows(disk: &SimFs) -> Block {
             row_key.clear();
         }
     }
-    labelled("index", lines)
+    lines
 }
 
 /// The versions in a row of `index`, newest first. Each is the only change of its revision.

@@ -22,6 +22,8 @@ pub(super) struct Ledger {
     past: (i64, Keys),
     /// The key of each revision after that one.
     changed: Vec<Bytes>,
+    /// A revision that only kept history can read, with its keys.
+    kept: Option<(Revision, Keys)>,
     /// The state if the last write, whose outcome is unknown, has taken effect.
     unsure: Option<Box<Ledger>>,
     pub(super) refusals: usize,
@@ -46,8 +48,8 @@ impl Ledger {
     pub(super) fn new(store: &Store) -> Ledger {
         store.keyspace.compress_values(true).unwrap();
         store.wait(store.keyspace.lease_grant(Some(LEASE), 1_000_000)).unwrap();
-        let (keys, past) = Default::default();
-        Ledger { keys, revision: 1, past, changed: Vec::new(), unsure: None, refusals: 0, last_refusal: None }
+        let (keys, past, kept) = Default::default();
+        Ledger { keys, revision: 1, past, changed: Vec::new(), kept, unsure: None, refusals: 0, last_refusal: None }
     }
 
     /// Puts values that stay in their segments, which become value files.
@@ -68,6 +70,10 @@ impl Ledger {
     pub(super) fn remember_revision(&mut self) {
         self.past = (self.revision, self.keys.clone());
         self.changed.clear();
+    }
+
+    pub(super) fn remember_kept_revision(&mut self) {
+        self.kept = Some((self.revision(), self.keys.clone()));
     }
 
     /// The answer; `None` if the store refuses as a corrupt store may.
@@ -175,6 +181,10 @@ impl Ledger {
             self.past.1.values().cloned().collect(),
         )?;
 
+        if let Some((revision, keys)) = self.kept.clone() {
+            self.expect("the kept history", kept_at(store, revision), keys.into_values().collect())?;
+        }
+
         let attached = keyspace.lease_time_to_live(LEASE, true).map(|lease| lease.map(|lease| lease.keys));
         let leased = self.keys.values().filter(|kv| kv.lease == LEASE.0).map(|kv| kv.key.clone());
         self.expect("the keys of a lease", attached, Some(leased.collect()))?;
@@ -191,6 +201,12 @@ impl Ledger {
             keys.extend(changes.iter().map(|change| change.key.clone()));
         }
     }
+}
+
+fn kept_at(store: &Store, revision: Revision) -> Result<Vec<KeyValue>, Error> {
+    let view = store.keyspace.history();
+    let (found, _) = view.scan(&KeyRange::all(), revision, usize::MAX)?;
+    found.iter().filter(|version| !version.is_deletion()).map(|version| view.fetch(version)).collect()
 }
 
 /// True for a contained panic: one of the store, or one of redb, whose text no user sees.

@@ -10,10 +10,11 @@ mod store;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit::Rng;
 use storage::fs::SimFs;
-use storage::{AlarmKind, Error};
+use storage::{AlarmKind, Error, HistoryPolicy};
 
 use faults::{Fault, Images};
 use ledger::Ledger;
@@ -93,10 +94,18 @@ fn live(role: Role, rng: &mut Rng, is_killed: bool) -> (Images, Ledger) {
     let mut ledger = Ledger::new(&store);
     let mut images = Vec::new();
 
+    let keeps_history = rng.chance(60);
+    store.keyspace.keep_history(keeps_history.then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
+
     for round in 0..6 {
         ledger.write(&store, rng, 70).unwrap();
         match round {
-            1 => store.keyspace.wait_swept(store.wait(store.keyspace.compact(40)).unwrap()).unwrap(),
+            0 if keeps_history => ledger.remember_kept_revision(),
+            1 => {
+                // With kept history, a later revision leaves enough rows in `kept_index`.
+                let revision = if keeps_history { store.keyspace.revision().0 } else { 40 };
+                store.keyspace.wait_swept(store.wait(store.keyspace.compact(revision)).unwrap()).unwrap();
+            }
             2 => ledger.remember_revision(),
             _ => {}
         }

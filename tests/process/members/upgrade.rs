@@ -126,7 +126,9 @@ impl Upgrade {
 
     async fn start_as(&mut self, nth: usize, release: Release) {
         if matches!(release, Release::Older) {
-            sternpost("downgrade").arg(self.fleet.servers[nth].data()).run().printed();
+            let knows_the_names = is_release(&self.older, "0.6") || is_release(&self.older, "0.7");
+            let command = if knows_the_names { "downgrade --to 0.7.0" } else { "downgrade" };
+            print!("{}", sternpost(command).arg(self.fleet.servers[nth].data()).run().printed());
         }
         self.fleet.servers[nth].program = match release {
             Release::Older => self.older.clone(),

@@ -25,6 +25,7 @@ check_writes
 # To 0.5.0 or 0.4.0
 for name in a b c; do
     stop $name
+    if [ $name = a ]; then block merge DIR=$name.data; fi
     block rename DIR=$name.data
     start old $name
     healthy $name

@@ -120,7 +120,7 @@ enum ParsedCommand {
     HandBack(hand_back::HandBackArgs),
     /// Check a data directory for corruption, or salvage its data
     Verify(verify::VerifyArgs),
-    /// Prepare a data directory for 0.5.0 or earlier
+    /// Prepare a data directory for an earlier release
     Downgrade(downgrade::DowngradeArgs),
     /// Add and remove members of a cluster that runs with --rejoin
     Resize(resize::ResizeArgs),

@@ -11,6 +11,7 @@ use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::backend::Backend;
 use crate::base::schema::compression::Compression;
+use crate::base::schema::kept_index;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
@@ -46,9 +47,13 @@ pub(crate) struct Builder {
     pub(crate) compression: Compression,
     table: TableId,
     waiting: Vec<Row>,
+    /// The waiting rows of the index that go to `kept_index`.
+    waiting_kept: Vec<Row>,
     waiting_bytes: usize,
     /// The key that the last row of `index` belongs to, escaped: the first row of a key is its newest version.
     last_prefix: Vec<u8>,
+    /// The revision at which that row begins.
+    last_begins: Revision,
 }
 
 impl Builder {
@@ -69,9 +74,16 @@ impl Builder {
             compression: Compression::UNUSED,
             table: TableId::Index,
             waiting: Vec::new(),
+            waiting_kept: Vec::new(),
             waiting_bytes: 0,
             last_prefix: Vec::new(),
+            last_begins: Revision(0),
         })
+    }
+
+    /// Writes the rows of the index that have ended at this revision to `kept_index`. Call it before the first row.
+    pub(crate) fn move_rows_upto(&mut self, revision: Revision) {
+        self.meta.moved_upto = revision;
     }
 
     /// Appends a row in the format of `schema::layout`, checksum included. Errors: `Corrupt` if the row fails its
@@ -81,6 +93,7 @@ impl Builder {
             self.commit_rows()?;
             self.table = table;
         }
+        let has_ended = table == TableId::Index && self.has_ended(key, row);
         if table == TableId::Index {
             self.count(key, row)?;
         } else if table == TableId::History && layout::pointer(key, row).is_some() {
@@ -91,7 +104,8 @@ impl Builder {
         if table == TableId::History {
             self.meta.compression.bytes.changed(key, None, Some(row));
         }
-        self.waiting.push((key.to_vec(), row.to_vec()));
+        let waiting = if has_ended { &mut self.waiting_kept } else { &mut self.waiting };
+        waiting.push((key.to_vec(), row.to_vec()));
         self.waiting_bytes += key.len() + row.len();
         if self.waiting_bytes >= commit_bytes(self.cache_bytes) { self.commit_rows() } else { Ok(()) }
     }
@@ -122,6 +136,7 @@ impl Builder {
             .features
             .with(Feature::Access, false)
             .with(Feature::KeptHistory, self.kept.is_some())
+            .with(Feature::KeptIndex, self.meta.features.has(Feature::KeptIndex))
             .without_value_files()
             .with(Feature::CompressedValues, false);
         let compression = self.compression.with_bytes(self.meta.compression.bytes);
@@ -164,7 +179,7 @@ impl Builder {
     }
 
     fn commit_rows(&mut self) -> Result<(), Error> {
-        if self.waiting.is_empty() {
+        if self.waiting.is_empty() && self.waiting_kept.is_empty() {
             return Ok(());
         }
         // A row slightly larger than half a page occupies a whole page.
@@ -172,11 +187,19 @@ impl Builder {
         let id = self.table;
         let mut sums = self.meta.sums;
         let rows = std::mem::take(&mut self.waiting);
+        let kept_rows = std::mem::take(&mut self.waiting_kept);
         self.meta.sums = transaction::unfinished(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             let mut table = Rows::open(txn, id, &sums)?;
             table.append(&rows)?;
             table.close(&mut sums);
+
+            if !kept_rows.is_empty() {
+                let mut table = Rows::open_kept_index(txn)?;
+                table.append(&kept_rows)?;
+                table.close_kept_index(&mut sums);
+                self.meta.features = self.meta.features.with(Feature::KeptIndex, true);
+            }
             self.space.add(txn.count.take());
             Ok(sums)
         })?;
@@ -184,9 +207,17 @@ impl Builder {
         Ok(())
     }
 
+    /// True if the next row of the index has ended at `moved_upto`.
+    fn has_ended(&self, key: &[u8], row: &[u8]) -> bool {
+        let upto = self.meta.moved_upto;
+        let follows_newer_row = !self.last_prefix.is_empty() && key.starts_with(&self.last_prefix);
+        (follows_newer_row && self.last_begins <= upto) || kept_index::is_deleted_by(key, row, upto)
+    }
+
     /// Adds an index row to the totals. A version is live if it is the newest of its key and a put.
     fn count(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
-        let (prefix, _) = layout::split_index_key(key)?;
+        let (prefix, oldest) = layout::split_index_key(key)?;
+        self.last_begins = oldest.main;
         let mut newest = self.last_prefix != prefix;
         if newest {
             prefix.clone_into(&mut self.last_prefix);

@@ -30,7 +30,7 @@ use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::usage::{SMALL, copy_bytes};
 use crate::base::write::commit_size::commit_bytes;
-use crate::base::{Base, BaseReader, open};
+use crate::base::{Base, BaseReader, Feature, open};
 use crate::fs::FileSystem;
 use crate::recent::PartData;
 
@@ -87,7 +87,8 @@ impl Defragmentation {
         remove(&base.fs, &file).map_err(concerns_the_copy)?;
         let builder =
             Builder::create(&base.fs, &file, base.cache_bytes.min(COPY_CACHE_BYTES)).map_err(concerns_the_copy);
-        let builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
+        let mut builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
+        builder.move_rows_upto(base.meta().moved_upto);
         let pass = Pass::Rows(TableId::Index, Vec::new());
         let upto = base.meta().applied.revision;
         Ok(Defragmentation { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
@@ -285,7 +286,9 @@ fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
     let found = *copy.meta();
     // The copy's count of encoded bytes is the exact one.
     let compression = original.compression.with_bytes(found.compression.bytes);
-    if found == (Meta { compression, ..*original }) {
+    // The copy has moved every ended row to `kept_index`, which the original may not have.
+    let features = original.features.with(Feature::KeptIndex, found.features.has(Feature::KeptIndex));
+    if found == (Meta { compression, features, ..*original }) {
         return Ok(copy);
     }
     copy.halt();

@@ -49,9 +49,7 @@ impl Inlining {
     /// The `meta` that the copy must have once all rows of the original have passed.
     pub(super) fn meta_of_copy(&self, original: Meta) -> Meta {
         let mut sums = original.sums;
-        let Sum { rows, checksums } = sums.of(TableId::History);
-        let rows = rows.wrapping_add(self.delta.rows);
-        sums.set(TableId::History, Sum { rows, checksums: checksums.wrapping_add(self.delta.checksums) });
+        sums.set(TableId::History, sums.of(TableId::History).plus(self.delta));
         Meta { sums, features: original.features.without_value_files(), ..original }
     }
 }

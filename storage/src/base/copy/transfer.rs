@@ -1,5 +1,6 @@
 //! Base as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same rows, but
 //! with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
+//! The rows of `kept_index` travel as rows of `index`, so every release can take them. The receiver's sweep moves them.
 //!
 //! ```text
 //! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
@@ -22,7 +23,7 @@ use crate::base::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::base::schema::layout;
 use crate::base::schema::meta::{Meta, push_applied, read_applied};
 use crate::base::schema::tables::{Sum, TableId};
-use crate::base::{BaseReader, KeptHistory};
+use crate::base::{BaseReader, Feature, KeptHistory};
 use crate::fs::FileSystem;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -50,7 +51,8 @@ pub struct StatePieces {
 impl StatePieces {
     pub(crate) fn new(reader: Arc<BaseReader>) -> StatePieces {
         let inlining = Inlining::new();
-        let meta = inlining.meta_of_copy(reader.meta);
+        let features = reader.meta.features.with(Feature::KeptIndex, false);
+        let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
         let next = Some((0, Vec::new()));
         StatePieces { reader, meta, inlining, is_decoded: false, first: first_chunk(&meta), next }
     }

@@ -15,6 +15,7 @@ pub(super) mod history_count;
 pub(super) mod index_extract;
 mod key_from_end;
 mod lease_keys;
+pub(super) mod merged_rows;
 pub(super) mod old_versions;
 mod raw_rows;
 mod retention_target;

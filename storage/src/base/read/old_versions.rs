@@ -85,7 +85,7 @@ impl BaseReader {
             if layout::is_chunk(row_key.value()) {
                 continue;
             }
-            let key = RowOwner::of(&self.index, row_key.value(), row.value())?.key;
+            let key = RowOwner::of(self.index_tables(), row_key.value(), row.value())?.key;
             if !visit(layout::read_history_key(row_key.value())?, &key) {
                 return Ok(false);
             }

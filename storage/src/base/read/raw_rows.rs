@@ -1,9 +1,9 @@
-//! Walks the rows of any table as bytes, for checks and copies.
+//! Walks the rows of any table as bytes, for checks and copies. The index includes the rows of `kept_index`.
 
 use std::ops::Bound;
 
-use redb::ReadableTable;
-
+use super::merged_rows::MergedRows;
+use super::scan::ScannedRows;
 use crate::api::error::Error;
 use crate::base::BaseReader;
 use crate::base::file::errors::InTable;
@@ -16,16 +16,9 @@ impl BaseReader {
         &self,
         table: TableId,
         behind: &[u8],
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
+        visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let bounds = (Bound::Excluded(behind), Bound::Unbounded);
-        for row in self.open_table(table)?.range::<&[u8]>(bounds).in_table(table.name())? {
-            let (key, row) = row.in_table(table.name())?;
-            if !visit(key.value(), row.value())? {
-                return Ok(Some(key.value().to_vec()));
-            }
-        }
-        Ok(None)
+        self.rows_from(table, Bound::Excluded(behind), visit)
     }
 
     /// Every row of a table, in key order, stopping at the first error.
@@ -37,10 +30,27 @@ impl BaseReader {
         if !self.meta.sums.has(table) {
             return Ok(());
         }
-        for row in self.open_table(table)?.iter().in_table(table.name())? {
-            let (key, row) = row.in_table(table.name())?;
-            visit(key.value(), row.value())?;
+        self.rows_from(table, Bound::Unbounded, |key, row| visit(key, row).map(|()| true)).map(drop)
+    }
+
+    fn rows_from(
+        &self,
+        table: TableId,
+        start: Bound<&[u8]>,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let opened = self.open_table(table)?;
+        let mut rows = MergedRows::new(&opened, self.kept_partition(table), start).in_table(table.name())?;
+        while let Some((key, row)) = rows.next().in_table(table.name())? {
+            if !visit(key.value(), row.value())? {
+                return Ok(Some(key.value().to_vec()));
+            }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// The further rows of a table: for the index, `kept_index`.
+    pub(in crate::base) fn kept_partition(&self, table: TableId) -> Option<&ScannedRows> {
+        self.kept_index.as_ref().filter(|_| table == TableId::Index)
     }
 }

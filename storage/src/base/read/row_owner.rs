@@ -17,8 +17,8 @@ pub(crate) struct RowOwner<'r> {
 impl<'r> RowOwner<'r> {
     /// A row that fails its checksum counts if `index` has a version of its key at its revision pair. Errors:
     /// `Corrupt`, `Io`.
-    pub(crate) fn of(
-        index: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    pub(crate) fn of<'t>(
+        index_tables: impl Iterator<Item = &'t (impl ReadableTable<&'static [u8], &'static [u8]> + 't)>,
         row_key: &[u8],
         row: &'r [u8],
     ) -> Result<RowOwner<'r>, Error> {
@@ -31,8 +31,12 @@ impl<'r> RowOwner<'r> {
 
         let written = layout::as_written(row_key, row);
         let Ok(HistoryRow { key, .. }) = layout::checked_history_row(&written) else { return Err(corruption) };
-        let is_tombstone = is_tombstone_in(index, key, row_key)?.ok_or(corruption)?;
-        Ok(RowOwner { key: key.to_vec().into(), is_tombstone })
+        for index in index_tables {
+            if let Some(is_tombstone) = is_tombstone_in(index, key, row_key)? {
+                return Ok(RowOwner { key: key.to_vec().into(), is_tombstone });
+            }
+        }
+        Err(corruption)
     }
 }
 

@@ -3,12 +3,15 @@
 //! A key's rows are adjacent and sorted newest first, and each row's key names its oldest version. So the first row
 //! whose oldest version is at or below the revision contains the answer. That answer may be a tombstone; the caller
 //! skips those.
+//!
+//! A read that needs no tombstones leaves `kept_index` alone, unless its revision is compacted.
 
 use std::ops::Bound;
 
 use bytes::Bytes;
-use redb::{Cursor, ReadOnlyTable, ReadableTable};
+use redb::{ReadOnlyTable, ReadableTable};
 
+use super::merged_rows::MergedRows;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::InTable;
@@ -23,43 +26,83 @@ pub(crate) const SEEK_AFTER_ROWS: usize = 8;
 /// A table that is open for reading.
 pub(crate) type ScannedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
+/// The tombstones that a read must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tombstones {
+    /// All that are stored, as a read of kept history needs them.
+    All,
+    /// A key with a compacted tombstone may count as one without any version. That is all the same to a caller who only
+    /// asks which keys exist.
+    Uncompacted,
+}
+
 impl BaseReader {
     /// The newest version of `key` at or below `at`, with its revision pair. Errors: `Io`, `Corrupt`.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
-        let prefix = layout::key_prefix(key);
-        let mut rows = self.index_from(&layout::index_key(&prefix, at))?;
-        let Some((key, row)) = rows.next().in_table("index")? else { return Ok(None) };
-        let (found, _) = layout::split_index_key(key.value())?;
-        if found != prefix {
-            return Ok(None);
-        }
-
-        let (at, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-        Ok(Some((at, version.to_version())))
+        self.find(key, at, Tombstones::All, |at, version| Ok((at, version.to_version())))
     }
 
-    /// Visits the newest version at or below `at` of each key in [start, end), in key order, tombstones included.
+    /// Like `get`, but `None` for a key that does not exist at `at`.
+    pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
+        let found = self.find(key, at, Tombstones::Uncompacted, |at, version| Ok((at, version.to_version())))?;
+        Ok(found.filter(|(_, version)| *version != Version::Tombstone))
+    }
+
+    /// Calls `read` with the newest version of `key` at or below `at`, borrowed from its page.
+    fn find<T>(
+        &self,
+        key: &[u8],
+        at: RevisionPair,
+        tombstones: Tombstones,
+        read: impl FnOnce(RevisionPair, Indexed<'_>) -> Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        let prefix = layout::key_prefix(key);
+        let start = layout::index_key(&prefix, at);
+
+        // A key's rows in `kept_index` are its older ones, so the first table with a row has the answer.
+        for table in std::iter::once(&self.index).chain(self.kept_index_for(at, tombstones)) {
+            let mut rows = table.lower_bound(Bound::Included(start.as_slice())).in_table("index")?;
+            if let Some((key, row)) = rows.next().in_table("index")?
+                && layout::split_index_key(key.value())?.0 == prefix
+            {
+                let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
+                return read(found, version).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// `kept_index`, if a read at `at` may need one of its rows.
+    fn kept_index_for(&self, at: RevisionPair, tombstones: Tombstones) -> Option<&ScannedRows> {
+        let is_needed = tombstones == Tombstones::All || at < RevisionPair::last_of(self.meta.moved_upto);
+        self.kept_index.as_ref().filter(|_| is_needed)
+    }
+
+    /// Visits the newest version at or below `at` of each key in [start, end), in key order, with `tombstones`.
     /// `visit` returns false to stop. Errors: `Io`; `Corrupt` when the scan reaches a corrupt row that it needs.
     pub(crate) fn scan(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
         at: RevisionPair,
+        tombstones: Tombstones,
         visit: &mut dyn FnMut(Bytes, RevisionPair, Version) -> bool,
     ) -> Result<(), Error> {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
         }
 
+        let kept_index = self.kept_index_for(at, tombstones);
+        let seek = |start: &[u8]| MergedRows::new(&self.index, kept_index, Bound::Included(start)).in_table("index");
         let end = end.map(layout::key_prefix);
-        let mut rows = self.index_from(&layout::key_prefix(start))?;
+        let mut rows = seek(&layout::key_prefix(start))?;
         let mut current = CurrentKey::default();
 
         while let Some((key, row)) = rows.next().in_table("index")? {
-            // Skip the older rows of a visited key. This test comes first: with kept history, it applies to most rows.
+            // Skip the older rows of a visited key. This test comes first: it may apply to most rows.
             if current.is_visited && key.value().starts_with(&current.prefix) {
                 if current.skip_row() {
-                    rows = self.index_from(&layout::after_key(&current.prefix))?;
+                    rows = seek(&layout::after_key(&current.prefix))?;
                 }
                 continue;
             }
@@ -77,15 +120,20 @@ impl BaseReader {
                 }
             } else if current.skip_row() {
                 // The key has many rows that are too new.
-                rows = self.index_from(&layout::index_key(prefix, at))?;
+                rows = seek(&layout::index_key(prefix, at))?;
             }
         }
         Ok(())
     }
 
-    /// A cursor in `index` at the row key `start`. It is cheaper than a range, which also looks up its end.
-    pub(crate) fn index_from(&self, start: &[u8]) -> Result<Cursor<'_, &'static [u8], &'static [u8]>, Error> {
-        self.index.lower_bound(Bound::Included(start)).in_table("index")
+    /// A cursor over both partitions of the index, at the row key `start`.
+    pub(crate) fn index_from(&self, start: &[u8]) -> Result<MergedRows<'_>, Error> {
+        MergedRows::new(&self.index, self.kept_index.as_ref(), Bound::Included(start)).in_table("index")
+    }
+
+    /// The partitions of the index, in the order of a key's rows.
+    pub(crate) fn index_tables(&self) -> impl Iterator<Item = &ScannedRows> {
+        std::iter::once(&self.index).chain(&self.kept_index)
     }
 
     /// Calls `read` with the version of `key` that was written exactly at `at`, borrowed from its page. Errors: `Io`;
@@ -96,17 +144,9 @@ impl BaseReader {
         at: RevisionPair,
         read: impl FnOnce(Indexed<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let prefix = layout::key_prefix(key);
-        let row_key = layout::index_key(&prefix, at);
-        let missing = || layout::missing("index", &row_key);
-
-        let (key, row) = self.index_from(&row_key)?.next().in_table("index")?.ok_or_else(missing)?;
-        if layout::split_index_key(key.value())?.0 != prefix {
-            return Err(missing());
-        }
-
-        let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-        if found == at { read(version) } else { Err(missing()) }
+        let missing = || layout::missing("index", &layout::index_key(&layout::key_prefix(key), at));
+        let read_exact = |found, version: Indexed<'_>| if found == at { read(version) } else { Err(missing()) };
+        self.find(key, at, Tombstones::All, read_exact)?.ok_or_else(missing)
     }
 }
 

@@ -4,6 +4,7 @@
 //! from there to the corruption, and continues forwards. So a corrupt page loses only its own rows. Each batch reopens
 //! the file on its own thread, because redb may panic.
 
+use std::collections::VecDeque;
 use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -11,9 +12,11 @@ use std::sync::{Arc, Mutex};
 use crate::api::error::Error;
 use crate::base::file::errors::InTable;
 use crate::base::file::panics::catch_redb_panic;
+use crate::base::read::scan::ScannedRows;
+use crate::base::schema::kept_index::Partition;
 use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
-use crate::base::schema::tables::TableId;
+use crate::base::schema::tables::{Definition, KEPT_INDEX, TableId};
 use crate::base::usage::PAGE_BYTES;
 use crate::base::{BaseReader, Features, open};
 use crate::fs::FileSystem;
@@ -39,6 +42,93 @@ pub(crate) enum Met {
     Altered(Vec<u8>, Vec<u8>, Error),
     /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
     Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
+}
+
+impl Met {
+    /// The key by which the item sorts. A gap follows the row before it.
+    fn key(&self) -> Option<&[u8]> {
+        match self {
+            Met::Row(key, _) | Met::Altered(key, ..) => Some(key),
+            Met::Gap(after, ..) => after.as_deref(),
+        }
+    }
+}
+
+/// A table of redb, and the table of base that its rows belong to.
+#[derive(Clone, Copy)]
+struct StoredTable {
+    id: TableId,
+    definition: Definition,
+}
+
+impl StoredTable {
+    fn name(self) -> &'static str {
+        self.id.name()
+    }
+
+    fn open(self, reader: &BaseReader) -> Result<ScannedRows, Error> {
+        reader.txn.open_table(self.definition).in_table(self.name())
+    }
+}
+
+/// The rows and gaps of one table of redb. It verifies no row.
+struct Walk<'a> {
+    base: &'a CorruptBase,
+    table: StoredTable,
+    /// Where the next batch begins; `None` at the end.
+    from: Option<Bound<Vec<u8>>>,
+    /// The key of the last row that was read.
+    last: Option<Vec<u8>>,
+    gaps: usize,
+    ready: VecDeque<Met>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(base: &'a CorruptBase, table: StoredTable) -> Walk<'a> {
+        Walk { base, table, from: Some(Bound::Unbounded), last: None, gaps: 0, ready: VecDeque::new() }
+    }
+
+    fn read_batch(&mut self, from: Bound<Vec<u8>>) {
+        let (rows, end) = self.base.forward(self.table, from, self.last.clone());
+        self.push(rows);
+
+        match end {
+            ReadEnd::More => self.from = Some(self.last.clone().map_or(Bound::Unbounded, Bound::Excluded)),
+            ReadEnd::Over => {}
+            ReadEnd::Broken(error) => self.pass_gap(error),
+        }
+    }
+
+    /// Finds the first readable row behind corruption, and goes on there.
+    fn pass_gap(&mut self, error: Error) {
+        let on = if self.gaps < GAPS_MAX { self.base.readable_behind(self.table, self.last.as_deref()) } else { None };
+        let near = self.base.back(self.table, self.last.clone(), on.clone());
+        let before = near.first().map(|(key, _)| key.clone()).or_else(|| on.clone());
+
+        self.gaps += 1;
+        self.ready.push_back(Met::Gap(self.last.clone(), before, error));
+        self.push(near);
+        self.from = on.map(Bound::Included);
+    }
+
+    fn push(&mut self, rows: Vec<CorruptRow>) {
+        if let Some((key, _)) = rows.last() {
+            self.last = Some(key.clone());
+        }
+        self.ready.extend(rows.into_iter().map(|(key, row)| Met::Row(key, row)));
+    }
+}
+
+impl Iterator for Walk<'_> {
+    type Item = Met;
+
+    fn next(&mut self) -> Option<Met> {
+        while self.ready.is_empty() {
+            let from = self.from.take()?;
+            self.read_batch(from);
+        }
+        self.ready.pop_front()
+    }
 }
 
 /// A database file that no process has open.
@@ -82,8 +172,12 @@ impl CorruptBase {
 
     /// True if the file is known to lack the table.
     pub(crate) fn lacks(&self, table: TableId) -> bool {
+        self.lacks_table(table.definition())
+    }
+
+    fn lacks_table(&self, definition: Definition) -> bool {
         let missing = move |reader: &BaseReader| {
-            Ok(matches!(reader.txn.open_table(table.definition()), Err(redb::TableError::TableDoesNotExist(_))))
+            Ok(matches!(reader.txn.open_table(definition), Err(redb::TableError::TableDoesNotExist(_))))
         };
         self.read(missing).unwrap_or(false)
     }
@@ -103,6 +197,15 @@ impl CorruptBase {
 
     /// Visits every row and gap of a table. Errors: those of `visit`.
     pub(crate) fn walk(&self, table: TableId, mut visit: impl FnMut(Met) -> Result<(), Error>) -> Result<(), Error> {
+        self.walk_partitions(table, |met, _| visit(met))
+    }
+
+    /// Like `walk`, and tells where each item lies. For the index, it merges `index` and `kept_index`.
+    pub(crate) fn walk_partitions(
+        &self,
+        table: TableId,
+        mut visit: impl FnMut(Met, Partition) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let files = self.value_files();
         let mut reader = files.reader();
         let mut judged = |key: Vec<u8>, row: Vec<u8>| {
@@ -115,45 +218,41 @@ impl CorruptBase {
                 Err(error) => Met::Altered(key, row, error),
             }
         };
-        let mut last: Option<Vec<u8>> = None;
-        let mut from = Bound::Unbounded;
-        for gaps in 0.. {
-            let broken = loop {
-                let (rows, end) = self.forward(table, from.clone(), last.clone());
-                for (key, row) in rows {
-                    last = Some(key.clone());
-                    visit(judged(key, row))?;
-                }
-                from = last.clone().map_or(Bound::Unbounded, Bound::Excluded);
-                match end {
-                    ReadEnd::More => {}
-                    ReadEnd::Over => return Ok(()),
-                    ReadEnd::Broken(error) => break error,
-                }
+
+        let has_kept_index = table == TableId::Index && !self.lacks_table(KEPT_INDEX);
+        let mut present = Walk::new(self, StoredTable { id: table, definition: table.definition() }).peekable();
+        let kept = has_kept_index.then(|| Walk::new(self, StoredTable { id: table, definition: KEPT_INDEX }));
+        let mut kept = kept.into_iter().flatten().peekable();
+        loop {
+            let next_kept = kept.next_if(|kept| present.peek().is_none_or(|present| kept.key() <= present.key()));
+            let (met, partition) = match next_kept {
+                Some(met) => (met, Partition::Kept),
+                None => match present.next() {
+                    Some(met) => (met, Partition::Present),
+                    None => return Ok(()),
+                },
             };
-            let on = if gaps < GAPS_MAX { self.readable_behind(table, last.as_deref()) } else { None };
-            let near = self.back(table, last.clone(), on.clone());
-            let before = near.first().map(|(key, _)| key.clone()).or_else(|| on.clone());
-            visit(Met::Gap(last.clone(), before, broken))?;
-            for (key, row) in near {
-                last = Some(key.clone());
-                visit(judged(key, row))?;
+
+            match met {
+                Met::Row(key, row) => {
+                    // A stale page of `index` may still have a row that has moved.
+                    present.next_if(|stale| matches!(stale, Met::Row(other, _) if *other == key));
+                    visit(judged(key, row), partition)?;
+                }
+                gap => visit(gap, partition)?,
             }
-            let Some(on) = on else { return Ok(()) };
-            from = Bound::Included(on);
         }
-        Ok(())
     }
 
     /// Reads one batch of rows starting at `from`. Stops at a row that is out of order.
-    fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<CorruptRow>, ReadEnd) {
+    fn forward(&self, table: StoredTable, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<CorruptRow>, ReadEnd) {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         let read = self.read(move |reader| {
             let mut last = last;
             let mut bytes = 0;
             let from = from.as_ref().map(Vec::as_slice);
-            for row in reader.open_table(table)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
+            for row in table.open(reader)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -182,7 +281,7 @@ impl CorruptBase {
     }
 
     /// Reads backwards from `below` until `above` or corruption. Returns the rows in ascending order.
-    fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<CorruptRow> {
+    fn back(&self, table: StoredTable, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<CorruptRow> {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         // The error is ignored: rows that were not reached count as missing.
@@ -190,7 +289,7 @@ impl CorruptBase {
             let above = above.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let upto = below.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut last: Option<Vec<u8>> = None;
-            for row in reader.open_table(table)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
+            for row in table.open(reader)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -209,7 +308,7 @@ impl CorruptBase {
     }
 
     /// Finds a readable key after `last` by probing at growing distances.
-    fn readable_behind(&self, table: TableId, last: Option<&[u8]>) -> Option<Vec<u8>> {
+    fn readable_behind(&self, table: StoredTable, last: Option<&[u8]>) -> Option<Vec<u8>> {
         let last = last.unwrap_or_default();
         let within = (0..last.len()).rev().flat_map(|at| {
             let head = last.get(..at).unwrap_or_default();
@@ -224,7 +323,7 @@ impl CorruptBase {
             let found = self.read({
                 let candidate = candidate.clone();
                 move |reader| {
-                    let rows = reader.open_table(table)?;
+                    let rows = table.open(reader)?;
                     let mut range = rows.range::<&[u8]>(candidate.as_slice()..).in_table(table.name())?;
                     let first = range.next().transpose().in_table(table.name())?;
                     Ok(first.map(|(key, _)| key.value().to_vec()))

@@ -7,6 +7,7 @@ use super::sort::{SortRecord, Sorted};
 use super::*;
 use crate::api::change::{Change, ChangeKind};
 use crate::base::schema::chunk_check::ChunkCheck;
+use crate::base::schema::kept_index::Partition;
 use crate::base::schema::layout::{HistoryValue, Stored};
 
 /// The result of joining `index` and `history`. Uses memory only for corrupt versions and for sorting.
@@ -51,6 +52,8 @@ struct Index {
     /// Unreadable ranges; a bound of `None` is the start or end of the table.
     gaps: Vec<Gap>,
     altered: BTreeSet<Vec<u8>>,
+    /// The keys whose newest row may have lain in a gap.
+    behind_gaps: BTreeSet<Bytes>,
     /// True if the table has exactly the expected rows.
     exact: bool,
 }
@@ -93,11 +96,20 @@ impl Join {
     }
 
     fn walk_index(&mut self, source: &CorruptBase, sorter: &mut Sorter) -> Result<(), Error> {
-        source.walk(TableId::Index, |met| {
+        let mut last_prefix = Vec::new();
+        source.walk_partitions(TableId::Index, |met, partition| {
             match met {
                 Met::Row(key, row) => {
                     self.index.sum.add(TableId::Index, &key, &row);
                     let (prefix, _) = layout::split_index_key(&key)?;
+                    if last_prefix != prefix {
+                        prefix.clone_into(&mut last_prefix);
+                        // A put in `kept_index` was replaced, so a newer row of its key is missing.
+                        if partition == Partition::Kept && layout::ends_in_put(&row) {
+                            self.index.behind_gaps.extend(user_key(&key));
+                        }
+                    }
+
                     // Each version as if it had a row of its own.
                     for version in layout::versions_of(&key, &row)? {
                         let key = layout::index_key(prefix, version.0);
@@ -111,6 +123,10 @@ impl Join {
                     let keys = || Some((user_key(after.as_deref()?)?, user_key(before.as_deref()?)?));
                     let what = format!("rows cannot be read: {error}");
                     self.lost.push(Lost { table: "index", keys: keys(), revisions: None, what });
+                    // A key's newest version sorts first, so the first key after a gap may have lost it in the gap.
+                    if partition == Partition::Present {
+                        self.index.behind_gaps.extend(before.as_deref().and_then(user_key));
+                    }
                     self.index.gaps.push((after, before));
                 }
             }
@@ -291,9 +307,7 @@ impl Join {
         let vanished = expected.map_or(u64::from(!self.index.gaps.is_empty()), |rows| rows.saturating_sub(known));
         self.whole = self.bad.is_empty() && vanished == 0 && expected == Some(self.good);
         if vanished > 0 {
-            // A key's newest version sorts first, so the first key after a gap may have lost it in the gap.
-            let behind = self.index.gaps.iter().filter_map(|(_, before)| user_key(before.as_deref()?));
-            self.doubtful = behind.collect();
+            self.doubtful = std::mem::take(&mut self.index.behind_gaps);
             let what = match expected {
                 Some(_) => format!("{vanished} versions are in neither table; keys that may be concerned are left out"),
                 None => {

@@ -3,7 +3,7 @@
 use super::hollow_versions::{Hollow, Unknown};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::{BaseReader, IndexValue, Version};
+use crate::base::{BaseReader, IndexValue, Tombstones, Version};
 
 impl BaseReader {
     /// Records those versions as hollow, so that their keys are left out. Errors: `Io`, `Corrupt`.
@@ -12,7 +12,7 @@ impl BaseReader {
             return Ok(());
         }
         let mut outcome = Ok(());
-        self.scan(b"", None, RevisionPair::MAX, &mut |key, at, version| {
+        self.scan(b"", None, RevisionPair::MAX, Tombstones::Uncompacted, &mut |key, at, version| {
             if let Version::Put { value: IndexValue::History(_), .. } = version {
                 outcome = self.encoding_at(at).map(|encoding| {
                     if let Some(next) = encoding.and_then(|encoding| encoding.next) {

@@ -51,6 +51,8 @@ pub(crate) enum Feature {
     CompressedValues,
     /// Rows that point to values in a member's Raft log. A release without them would reuse those segments.
     MemberValueFiles,
+    /// Rows of the index in the table `kept_index`. A release without it would miss those versions.
+    KeptIndex,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -63,6 +65,7 @@ impl Feature {
         Feature::ValueFiles,
         Feature::CompressedValues,
         Feature::MemberValueFiles,
+        Feature::KeptIndex,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -75,6 +78,7 @@ impl Feature {
             Feature::ValueFiles => "value-files",
             Feature::CompressedValues => "compressed-values",
             Feature::MemberValueFiles => "member-value-files",
+            Feature::KeptIndex => "kept-index",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -86,7 +90,7 @@ impl Feature {
             Feature::Access => ACCESS_FORMAT,
             Feature::KeptHistory => KEPT_HISTORY_FORMAT,
             Feature::ValueFiles => VALUE_FILES_FORMAT,
-            Feature::CompressedValues | Feature::MemberValueFiles => NAMED_FORMAT,
+            Feature::CompressedValues | Feature::MemberValueFiles | Feature::KeptIndex => NAMED_FORMAT,
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }

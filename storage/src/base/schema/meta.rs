@@ -8,6 +8,7 @@ use redb::{ReadableTable, WriteTransaction};
 
 use super::compression::Compression;
 use super::features::{Feature, Features, StoredFormat};
+use super::kept_index;
 use super::meta_rows::{read_row, write_row};
 use super::tables::{META, Sum, Sums, TableId};
 use crate::api::error::Error;
@@ -25,6 +26,8 @@ pub(crate) struct Meta {
     pub(crate) totals: Totals,
     /// Where the sweep resumes.
     pub(crate) cursor: RevisionPair,
+    /// Where the sweep resumes moving rows to `kept_index`. A read at this revision or above needs none of its rows.
+    pub(crate) moved_upto: Revision,
     pub(crate) sums: Sums,
     /// The features in use, except those that follow from `sums` and `compression`. `all_features` adds those.
     pub(crate) features: Features,
@@ -43,6 +46,7 @@ impl Meta {
         },
         totals: Totals { live_bytes: 0, dead_bytes: 0 },
         cursor: RevisionPair { main: Revision(0), sub: 0 },
+        moved_upto: Revision(0),
         sums: Sums([Sum { rows: 0, checksums: 0 }; TableId::ALL.len()]),
         features: Features::NONE,
         compression: Compression::UNUSED,
@@ -59,6 +63,7 @@ impl Meta {
             cursor: read_row(table, "cursor", |reader| {
                 Ok(RevisionPair { main: Revision(reader.i64()?), sub: reader.i64()? })
             })?,
+            moved_upto: kept_index::read_moved(table, features.has(Feature::KeptIndex))?,
             sums: read_row(table, "sums", read_sums)?,
             features: features.with(Feature::Access, false).with(Feature::CompressedValues, false),
             compression: if features.has(Feature::CompressedValues) {
@@ -87,6 +92,7 @@ impl Meta {
         write_row(table, "cursor", |out| {
             push_u64s(out, [self.cursor.main.0, self.cursor.sub].map(i64::cast_unsigned))
         })?;
+        kept_index::write_moved(table, self.moved_upto)?;
         write_row(table, "sums", |out| {
             for sum in self.sums.tables().map(|table| self.sums.of(table)) {
                 push_u64s(out, [sum.rows, sum.checksums]);
@@ -106,7 +112,7 @@ impl Meta {
 
     /// Each field's name and value.
     fn described(&self) -> Vec<(String, String)> {
-        let Meta { applied, totals, cursor, sums, features, compression } = self;
+        let Meta { applied, totals, cursor, moved_upto, sums, features, compression } = self;
         let Applied { position, digest, revision, compacted, time_ms } = applied;
         let fields = [
             ("position", position.to_string()),
@@ -116,6 +122,7 @@ impl Meta {
             ("time", format!("{time_ms} ms")),
             ("totals of", totals.to_string()),
             ("sweep cursor", format!("{}.{}", cursor.main, cursor.sub)),
+            ("rows moved up to", moved_upto.to_string()),
             ("features", features.to_string()),
             ("compression", compression.to_string()),
         ];

@@ -3,6 +3,7 @@
 //! | table | key | contains |
 //! |---|---|---|
 //! | `index` | user key, then revision, newest first | a run of the key's versions, each a tombstone or a put with its version triple, lease and small value |
+//! | `kept_index` | the same | the rows of `index` that only kept history needs (`kept_index.rs`) |
 //! | `history` | revision | the key of each version, and its large value |
 //! | `leases`, `lease_keys` | lease; lease, then user key | the leases, and the keys attached to each |
 //! | `alarms` | member, then kind | the raised alarms |
@@ -23,6 +24,7 @@ pub(super) mod chunk_check;
 pub(super) mod compression;
 pub(super) mod features;
 pub(super) mod kept_history;
+pub(super) mod kept_index;
 pub(super) mod layout;
 pub(super) mod meta;
 pub(super) mod meta_rows;

@@ -15,10 +15,13 @@ pub(crate) type Definition = TableDefinition<'static, &'static [u8], &'static [u
 
 pub(crate) const META: Definition = TableDefinition::new("meta");
 
+/// The second partition of `TableId::Index`. It has no sum of its own; see `kept_index.rs`.
+pub(crate) const KEPT_INDEX: Definition = TableDefinition::new("kept_index");
+
 /// Every table except `meta`. The numbers are the order in which `meta` stores the tables' sums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableId {
-    /// The versions of all keys, sorted by key.
+    /// The versions of all keys, sorted by key. Some of its rows may lie in `KEPT_INDEX`.
     Index = 0,
     /// The same versions, sorted by revision.
     History = 1,
@@ -78,6 +81,11 @@ impl Sum {
     pub(crate) fn add(&mut self, table: TableId, key: &[u8], row: &[u8]) {
         self.rows = self.rows.wrapping_add(counted(table, key));
         self.checksums = self.checksums.wrapping_add(layout::stored_checksum(row));
+    }
+
+    /// The sum of the rows of both.
+    pub(crate) fn plus(self, other: Sum) -> Sum {
+        Sum { rows: self.rows.wrapping_add(other.rows), checksums: self.checksums.wrapping_add(other.checksums) }
     }
 
     pub(crate) fn subtract(&mut self, table: TableId, key: &[u8], row: &[u8]) {

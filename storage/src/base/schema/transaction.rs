@@ -14,7 +14,7 @@ use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::row_count::RowCount;
-use crate::base::schema::tables::{Sum, Sums, TableId};
+use crate::base::schema::tables::{KEPT_INDEX, Sum, Sums, TableId};
 use crate::base::schema::value_files::UsedValueFiles;
 use crate::log::ValueFiles;
 
@@ -31,6 +31,12 @@ impl<'t> Rows<'t> {
     pub(crate) fn open(txn: &'t BaseTxn<'t>, id: TableId, sums: &Sums) -> Result<Rows<'t>, Error> {
         let table = txn.redb.open_table(id.definition()).in_table(id.name())?;
         Ok(Rows { id, table, sum: sums.of(id), txn })
+    }
+
+    /// Opens `kept_index`, creating it if it is missing. It counts only its changes, for `close_kept_index`.
+    pub(crate) fn open_kept_index(txn: &'t BaseTxn<'t>) -> Result<Rows<'t>, Error> {
+        let table = txn.redb.open_table(KEPT_INDEX).in_table("index")?;
+        Ok(Rows { id: TableId::Index, table, sum: Sum::default(), txn })
     }
 
     /// Writes a sealed row, over an older one if there is one.
@@ -108,6 +114,11 @@ impl<'t> Rows<'t> {
     /// Stores the new count and sum in `sums`.
     pub(crate) fn close(self, sums: &mut Sums) {
         sums.set(self.id, self.sum);
+    }
+
+    /// Adds the changes of `kept_index` to the sum of the index. Close `index` first.
+    pub(crate) fn close_kept_index(self, sums: &mut Sums) {
+        sums.set(self.id, sums.of(self.id).plus(self.sum));
     }
 }
 

@@ -107,7 +107,7 @@ fn a_key_with_many_readable_versions_costs_a_flush_a_seek() {
             found.push(at.main.0);
             true
         };
-        reader.scan(b"", None, at(main, 0), &mut visit).unwrap();
+        reader.scan(b"", None, at(main, 0), Tombstones::All, &mut visit).unwrap();
         assert_eq!(found, Vec::from_iter(newest), "at {main}");
     }
     let read = base.bytes_read() - before;

@@ -182,7 +182,7 @@ impl Model {
             found.push((key, at, version));
             found.len() < limit
         };
-        reader.scan(start, end, at, &mut visit).unwrap();
+        reader.scan(start, end, at, Tombstones::All, &mut visit).unwrap();
         let mut expected = Vec::new();
         for key in self.all.keys() {
             let wanted = self.newest(key, at);

@@ -1,6 +1,6 @@
 //! Drops the oldest kept history of a busy range of keys, and records the gap, in one commit.
 
-use super::sweep;
+use super::sweep::{self, Advanced};
 use crate::api::error::Error;
 use crate::api::history::{HistoryGap, OldVersions, OldestRetained};
 use crate::api::request::KeyRange;
@@ -28,7 +28,7 @@ impl Base {
 
             let oldest_retained =
                 OldestRetained { of_all_keys: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
-            let (swept, report) =
+            let Advanced { meta: swept, report, .. } =
                 sweep::advance(txn, &Meta { cursor, ..*before }, &oldest_retained, versions, target, rows_max)?;
             let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };
 

@@ -36,6 +36,8 @@ pub(crate) struct Deltas {
     is_cut_short: bool,
     rows: Vec<(RevisionPair, Vec<Row>)>,
     read_bytes: u64,
+    /// The most disk space that the step takes with these rows.
+    worst_bytes: u64,
     /// The kept history of the visited revisions, once the rows are written.
     counted: Vec<CountedStretch>,
 }
@@ -51,10 +53,11 @@ impl Base {
     ) -> Result<SweepReport, Error> {
         let counted = std::mem::take(&mut deltas.counted);
         let early_end = deltas.early_end();
+        let spare = self.spare_space(deltas.worst_bytes)?;
 
         let report = self.commit_with_tally(|txn, before, _| {
             let meta = deltas.write(txn, before)?;
-            let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)?;
+            let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max, spare)?;
             Ok((after, counted, report))
         })?;
         Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
@@ -75,13 +78,19 @@ impl Base {
         if behind >= upto {
             return Ok(None);
         }
-        let mut plan =
-            Deltas { reached: behind, is_cut_short: false, rows: Vec::new(), read_bytes: 0, counted: Vec::new() };
+        let mut plan = Deltas {
+            reached: behind,
+            is_cut_short: false,
+            rows: Vec::new(),
+            read_bytes: 0,
+            worst_bytes: 0,
+            counted: Vec::new(),
+        };
         plan.walk(&reader, &oldest_by_key, upto, changes_max)?;
         // On a full disk the sweep must go on, so these versions stay whole.
         let new_bytes: usize = plan.rows.iter().flat_map(|(_, rows)| rows).map(|(_, row)| row.len()).sum();
-        let worst = worst_sweep_bytes(changes_max + plan.rows.len(), self.size_bytes()) + 2 * new_bytes as u64;
-        match self.free_bytes()?.checked_sub(worst) {
+        plan.worst_bytes = worst_sweep_bytes(changes_max + plan.rows.len(), self.size_bytes()) + 2 * new_bytes as u64;
+        match self.free_bytes()?.checked_sub(plan.worst_bytes) {
             Some(spare) => self.backend.allow_ahead(spare),
             None => {
                 plan.rows.clear();

@@ -30,15 +30,21 @@ impl DropPlan {
     /// A version below `compacted` is dropped if it is a tombstone, or if the key has a newer version at or below
     /// `compacted`. The newest such version is the *visible* one, which a read at `compacted` sees.
     ///
-    /// A flush may know only some of the versions in base. It then keeps a visible tombstone, because an older put
-    /// would otherwise reappear.
-    pub(super) fn new(in_memtable: &[VersionSummary], in_base: &KeyVersions, compacted: Revision) -> DropPlan {
+    /// A flush may know only some of the versions in base, and leaves those in `kept_index` to the sweep. It then keeps
+    /// a visible tombstone, because an older put would otherwise reappear. Errors: those of `has_kept_rows`.
+    pub(super) fn new(
+        in_memtable: &[VersionSummary],
+        in_base: &KeyVersions,
+        compacted: Revision,
+        has_kept_rows: impl FnOnce() -> Result<bool, Error>,
+    ) -> Result<DropPlan, Error> {
         let visible_in_memtable = in_memtable.iter().rev().find(|version| version.at.main <= compacted);
         let Some(visible) = visible_in_memtable.or(in_base.visible.as_ref()).copied() else {
-            return DropPlan { write: in_memtable.to_vec(), ..DropPlan::default() };
+            return Ok(DropPlan { write: in_memtable.to_vec(), ..DropPlan::default() });
         };
 
-        let drops_visible = visible.tombstone && visible.at.main < compacted && in_base.is_complete;
+        let drops_visible =
+            visible.tombstone && visible.at.main < compacted && in_base.is_complete && !has_kept_rows()?;
         let is_garbage = |version: &VersionSummary| {
             let is_replaced = version.at < visible.at && version.at.main < compacted;
             is_replaced || (version.at == visible.at && drops_visible)
@@ -53,7 +59,7 @@ impl DropPlan {
             }
         }
         plan.remove.extend(in_base.visible.iter().chain(&in_base.older).filter(|version| is_garbage(version)));
-        plan
+        Ok(plan)
     }
 }
 

@@ -23,6 +23,7 @@ use crate::api::error::Error;
 use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::read::old_versions::VersionSummary;
+use crate::base::schema::kept_index::IndexTables;
 use crate::base::schema::layout::{self, Row};
 use crate::base::schema::meta::Meta;
 use crate::base::schema::row_count::RowCount;
@@ -107,7 +108,7 @@ fn write_index(
     oldest_retained: &OldestRetained,
 ) -> Result<(DroppedVersions, FlushReport), Error> {
     let mut writer = IndexWriter {
-        index: Rows::open(txn, TableId::Index, &meta.sums)?,
+        index: IndexTables::open(txn, meta)?,
         totals: meta.totals,
         living: RowCount::default(),
         drops_left: drops_max(part),
@@ -122,7 +123,7 @@ fn write_index(
     let IndexWriter { index, totals, living, dropped, report, .. } = writer;
     txn.count.borrow_mut().add(living);
     meta.totals = totals;
-    index.close(&mut meta.sums);
+    index.close(meta)?;
     Ok((dropped, report))
 }
 
@@ -166,7 +167,7 @@ fn write_history(
 
 /// Writes `index` key by key, and adds up the effects.
 struct IndexWriter<'t> {
-    index: Rows<'t>,
+    index: IndexTables<'t>,
     totals: Totals,
     /// The space reserved for deleting the keys that were created, less that for the keys that were deleted.
     living: RowCount,
@@ -180,9 +181,9 @@ impl IndexWriter<'_> {
     /// Adds the `changes` of a key to its rows, and drops what a compaction at `compacted` deletes.
     fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], compacted: Revision) -> Result<(), Error> {
         let prefix = layout::key_prefix(key);
-        let in_base = KeyVersions::find(&self.index.table, &prefix, compacted, self.drops_left)?;
+        let in_base = KeyVersions::find(&self.index.present.table, &prefix, compacted, self.drops_left)?;
         let in_memtable: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
-        let plan = DropPlan::new(&in_memtable, &in_base, compacted);
+        let plan = DropPlan::new(&in_memtable, &in_base, compacted, || self.index.has_kept_rows(&prefix))?;
 
         let newest = in_memtable.last().copied();
         self.count_bytes(key, in_base.newest, newest, &plan);
@@ -192,7 +193,7 @@ impl IndexWriter<'_> {
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
         let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
-        index_rows::change(&mut self.index, &prefix, in_base.rows, &gone, added)?;
+        index_rows::change(&mut self.index.present, &prefix, in_base.rows, &gone, added)?;
 
         self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
         self.dropped.removed.extend(gone);

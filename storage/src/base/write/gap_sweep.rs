@@ -2,30 +2,38 @@
 //!
 //! The first cursor stops at the oldest retained revision. But skipped and forgotten keys have a gap in their kept
 //! history, so their old versions must go sooner. The second cursor runs ahead to the compacted revision, and deletes
-//! only the versions in those gaps.
+//! only the versions in those gaps. The other keys that it visits keep their old rows, which move to `kept_index`.
 
-use super::sweep;
+use super::move_rows::{self, SpareSpace};
+use super::sweep::{self, Advanced};
 use crate::api::error::Error;
 use crate::api::history::OldVersions;
 use crate::api::types::{Revision, RevisionPair};
+use crate::base::KeptHistory;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::transaction::BaseTxn;
-use crate::base::{KeptHistory, SweepReport};
 
-/// Moves the second cursor by about `rows_max` versions. Returns the new `meta`, which is not written yet.
+/// Moves the second cursor by about `rows_max` versions.
 pub(super) fn step(
     txn: &BaseTxn<'_>,
     before: &Meta,
     mut kept: KeptHistory,
     compacted: Revision,
     rows_max: usize,
-) -> Result<(Meta, SweepReport), Error> {
-    let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
+    spare: SpareSpace,
+) -> Result<Advanced, Error> {
+    // A new gap sends `gaps_swept` back. `moved_upto` is behind in a file from an earlier release or another member.
+    let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept.min(before.moved_upto), sub: 0 });
     let oldest_retained = kept.oldest_retained_by_key(compacted);
-    let (swept, report) =
+    let mut step =
         sweep::advance(txn, &Meta { cursor, ..*before }, &oldest_retained, OldVersions::Deleted, compacted, rows_max)?;
+    let reached = std::mem::replace(&mut step.meta.cursor, before.cursor).main;
 
-    kept.gaps_swept = swept.cursor.main;
+    kept.gaps_swept = kept.gaps_swept.max(reached);
     kept.write(txn.redb)?;
-    Ok((Meta { cursor: before.cursor, ..swept }, report))
+
+    step.meta.moved_upto = before.moved_upto.max(reached);
+    let keys = step.visits.iter().map(|visit| visit.key.as_slice());
+    move_rows::move_ended(txn, &mut step.meta, keys, reached, spare)?;
+    Ok(step)
 }

@@ -44,6 +44,20 @@ pub(crate) fn change(
     new_rows.into_iter().rev().chain(rows).try_for_each(|row| row.write(index, prefix))
 }
 
+/// Removes those of the versions `gone` (ascending) that lie in `rows`. Errors: `Corrupt`, `Io`.
+pub(crate) fn remove(
+    index: &mut Rows<'_>,
+    prefix: &[u8],
+    rows: Vec<KeyRow>,
+    gone: &[RevisionPair],
+) -> Result<(), Error> {
+    for mut row in rows {
+        row.remove(gone);
+        row.write(index, prefix)?;
+    }
+    Ok(())
+}
+
 /// A decoded row of `index`, stored or about to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyRow {

@@ -6,6 +6,7 @@
 //! | `sweep.rs` | deletes the versions that a compaction has made unreadable |
 //! | `index_rows.rs`, `history_rows.rs` | build the rows of the two main tables |
 //! | `gap_sweep.rs`, `busy_gap.rs` | drop the kept history of some keys early |
+//! | `move_rows.rs` | moves the rows of kept history from `index` to `kept_index`, and back for a downgrade |
 //! | `deltas.rs`, `recode.rs`, `encoded_value.rs` | store values as deltas or compressed, or decode them again |
 //! | `relocation.rs` | copies the values of a value file into `history` |
 
@@ -19,6 +20,7 @@ pub(super) mod flush_size;
 mod gap_sweep;
 pub(super) mod history_rows;
 pub(super) mod index_rows;
+pub(super) mod move_rows;
 pub(super) mod recode;
 pub(super) mod relocation;
 pub(super) mod sweep;

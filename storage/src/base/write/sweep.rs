@@ -18,7 +18,7 @@
 //! sweep finds all other keys: it reads `history` in revision order, from a cursor that is stored in `meta`.
 //!
 //! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
-//! history is not kept. A pin, such as a running snapshot's, lowers C too: the caller passes the lowest pin as
+//! history is not kept, and moves the old rows of all others out of `index`. A pin, such as a running snapshot's, lowers C too: the caller passes the lowest pin as
 //! `compacted`.
 
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
+use super::move_rows::SpareSpace;
 use super::{busy_gap, gap_sweep};
 use crate::api::error::Error;
 use crate::api::history::{OldVersions, OldestRetained};
@@ -33,6 +34,7 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::read::row_owner::RowOwner;
+use crate::base::schema::kept_index::IndexTables;
 use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
@@ -43,10 +45,27 @@ use crate::base::{KeptHistory, SweepReport};
 const KEY_BYTES_MAX: usize = 16 << 20;
 
 /// A version that the sweep has read from `history`.
-struct Visit {
+pub(super) struct Visit {
     at: RevisionPair,
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     tombstone: bool,
+}
+
+/// The outcome of `advance`.
+pub(super) struct Advanced {
+    /// The new `meta`, which is not written yet.
+    pub(super) meta: Meta,
+    pub(super) report: SweepReport,
+    pub(super) visits: Vec<Visit>,
+}
+
+/// The garbage of one key.
+#[derive(Default)]
+struct KeyGarbage {
+    /// Newest first.
+    versions: Vec<VersionSummary>,
+    /// The rows that contain these versions, newest first: those of `index`, and those of `kept_index`.
+    rows: [Vec<KeyRow>; 2],
 }
 
 /// True if a compaction at `compacted` deletes the version at `at`. `visited` is a version of the same key, at or below
@@ -66,13 +85,14 @@ pub(crate) fn step(
     before: &Meta,
     compacted: Revision,
     rows_max: usize,
+    spare: SpareSpace,
 ) -> Result<(Meta, SweepReport), Error> {
     let kept = KeptHistory::read_in(txn.redb, before)?;
     let upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
     let has_caught_up = before.cursor.main >= upto.min(before.applied.revision);
 
-    let (meta, report) = match kept {
-        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max)?,
+    let Advanced { meta, report, .. } = match kept {
+        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max, spare)?,
         _ => advance(txn, before, &OldestRetained::even(upto), OldVersions::Deleted, upto, rows_max)?,
     };
 
@@ -100,9 +120,9 @@ pub(super) fn advance(
     versions: OldVersions,
     target: Revision,
     rows_max: usize,
-) -> Result<(Meta, SweepReport), Error> {
+) -> Result<Advanced, Error> {
     let mut meta = *before;
-    let mut index = Rows::open(txn, TableId::Index, &meta.sums)?;
+    let mut index = IndexTables::open(txn, &meta)?;
     let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
 
     // Read the next versions from `history`. Revisions that are not flushed yet wait for a later step.
@@ -120,15 +140,17 @@ pub(super) fn advance(
     for visit in newest_by_key.into_values() {
         let prefix = layout::key_prefix(&visit.key);
         let compacted = oldest_retained.of(&visit.key).min(target);
-        let (rows, garbage) = find_garbage(&index, &prefix, visit, versions, compacted)?;
-        for version in &garbage {
+        let garbage = find_garbage(&index, &prefix, visit, versions, compacted)?;
+        for version in &garbage.versions {
             let bytes = visit.key.len() as u64 + version.value_bytes;
             meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);
         }
 
-        let mut gone: Vec<RevisionPair> = garbage.iter().map(|version| version.at).collect();
+        let mut gone: Vec<RevisionPair> = garbage.versions.iter().map(|version| version.at).collect();
         gone.sort_unstable();
-        index_rows::change(&mut index, &prefix, rows, &gone, std::iter::empty())?;
+        for (table, rows) in std::iter::once(&mut index.present).chain(&mut index.kept).zip(garbage.rows) {
+            index_rows::remove(table, &prefix, rows, &gone)?;
+        }
         removed.extend(gone);
     }
 
@@ -139,13 +161,13 @@ pub(super) fn advance(
     }
 
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
-    index.close(&mut meta.sums);
+    index.close(&mut meta)?;
     history.close(&mut meta.sums);
 
     // A tombstone exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
     meta.cursor = meta.cursor.max(RevisionPair { main: next, sub: 0 });
-    Ok((meta, report))
+    Ok(Advanced { meta, report, visits })
 }
 
 /// Reads about `rows_max` versions from `history`, from the cursor up to the revision `upto`.
@@ -153,7 +175,7 @@ pub(super) fn advance(
 /// It never splits a revision, so the cursor is always at the start of one. It never stops just before `upto` either,
 /// because a cursor at `upto` means that `upto` was visited.
 fn next_visits(
-    index: &Rows<'_>,
+    index: &IndexTables<'_>,
     history: &Rows<'_>,
     cursor: RevisionPair,
     upto: Revision,
@@ -179,47 +201,48 @@ fn next_visits(
             break;
         }
 
-        let owner = RowOwner::of(&index.table, row_key.value(), row.value())?;
+        let owner = RowOwner::of(index.tables(), row_key.value(), row.value())?;
         key_bytes += owner.key.len();
         visits.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
     }
     Ok(visits)
 }
 
-/// Applies `is_garbage` to the visited version and to the older versions of its key. Returns the rows of `index` that
-/// contain garbage, and the garbage itself, both newest first.
+/// Applies `is_garbage` to the visited version and to the older versions of its key.
 fn find_garbage(
-    index: &Rows<'_>,
+    index: &IndexTables<'_>,
     prefix: &[u8],
     visit: &Visit,
     versions: OldVersions,
     compacted: Revision,
-) -> Result<(Vec<KeyRow>, Vec<VersionSummary>), Error> {
+) -> Result<KeyGarbage, Error> {
     let start = layout::index_key(prefix, visit.at);
     let end = layout::after_key(prefix);
-    let mut rows = Vec::new();
-    let mut garbage: Vec<VersionSummary> = Vec::new();
+    let mut garbage = KeyGarbage::default();
     let mut newer_is_tombstone = false;
 
-    for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
-        let (row_key, row) = row.in_table("index")?;
-        let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
-            // The corrupt row stays, and so do the older rows; the scrub reports it. A visited tombstone must then
-            // stay too, or their puts would reappear.
-            garbage.retain(|version| version.at != visit.at);
-            break;
-        };
+    for (table, rows) in index.tables().zip(&mut garbage.rows) {
+        for row in table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
+            let (row_key, row) = row.in_table("index")?;
+            let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
+                // The corrupt row stays, and so do the older rows; the scrub reports it. A visited tombstone must then
+                // stay too, or their puts would reappear.
+                garbage.versions.retain(|version| version.at != visit.at);
+                return Ok(garbage);
+            };
 
-        let found_before = garbage.len();
-        for version in row.versions.iter().rev().map(VersionSummary::of_version) {
-            if is_garbage(version.at, visit, compacted) && !busy_gap::spares(versions, version, newer_is_tombstone) {
-                garbage.push(version);
+            let found_before = garbage.versions.len();
+            for version in row.versions.iter().rev().map(VersionSummary::of_version) {
+                let is_spared = busy_gap::spares(versions, version, newer_is_tombstone);
+                if is_garbage(version.at, visit, compacted) && !is_spared {
+                    garbage.versions.push(version);
+                }
+                newer_is_tombstone = version.tombstone;
             }
-            newer_is_tombstone = version.tombstone;
-        }
-        if garbage.len() > found_before {
-            rows.push(row);
+            if garbage.versions.len() > found_before {
+                rows.push(row);
+            }
         }
     }
-    Ok((rows, garbage))
+    Ok(garbage)
 }

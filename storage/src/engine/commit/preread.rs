@@ -182,7 +182,7 @@ impl RowReader<'_> {
             return Ok(());
         }
 
-        let stored = self.sources.base.get(key, RevisionPair::MAX)?;
+        let stored = self.sources.base.get_live(key, RevisionPair::MAX)?;
         if self.known.is_empty() {
             self.known.reserve(self.keys_hint);
         }

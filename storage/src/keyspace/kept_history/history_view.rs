@@ -14,6 +14,7 @@ use crate::api::request::{At, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::time::StoreTime;
 use crate::apply::txn::check_at;
+use crate::base::Tombstones;
 use crate::keyspace::Keyspace;
 use crate::read::{FoundVersion, Sources};
 
@@ -199,8 +200,9 @@ impl HistoryView {
         let end = end_of(range);
 
         self.keyspace.while_open(|| {
+            let last = RevisionPair::last_of(at);
             let chunk =
-                self.sources.scan(range.start.bytes(), end.as_deref(), RevisionPair::last_of(at), limit.max(1))?;
+                self.sources.scan_with(range.start.bytes(), end.as_deref(), last, Tombstones::All, limit.max(1))?;
             let readable = chunk.found.into_iter().filter_map(|found| self.readable(found, at).transpose());
             Ok((readable.collect::<Result<_, _>>()?, chunk.next))
         })
@@ -338,8 +340,8 @@ impl HistoryView {
             let mut last = None;
             while let Some(start) = next {
                 permit.go_on(0)?;
-                let chunk =
-                    self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
+                let current = RevisionPair::last_of(self.current);
+                let chunk = self.sources.scan_with(&start, end.as_deref(), current, Tombstones::All, STEP_KEYS)?;
                 for found in chunk.found {
                     let main = found.revision_pair().main;
                     let before = Revision(main.0 - 1);

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::api::error::Error;
-use crate::api::types::{LogId, Position};
+use crate::api::types::{LogId, Position, Revision};
 use crate::apply::command::Command;
 use crate::data_dir::{Directory, Entry, write_atomic};
 use crate::engine::queue::Queued;
@@ -35,6 +35,8 @@ const CLOCK_CHECKS: u32 = 8;
 /// A store is quiet if it writes fewer frames than this within so many checks, which are a minute.
 const QUIET_FRAMES: u64 = 600;
 pub(crate) const QUIET_CHECKS: u32 = 120;
+/// Every range passes the tombstones of the memtable. So many compacted ones are worth a flush.
+const COMPACTED_TOMBSTONES_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct Monitor {
@@ -55,6 +57,8 @@ pub(crate) struct Monitor {
     checks: u32,
     /// The position when `checks` was 0.
     counted_from: Position,
+    /// The compacted revision at the last check.
+    compacted: Revision,
 }
 
 /// A file that is kept open only to see whether it keeps its name.
@@ -98,6 +102,7 @@ impl Monitor {
             checks_at_wrong_time: 0,
             checks: 0,
             counted_from: shared.published().position,
+            compacted: Revision(0),
         })
     }
 
@@ -330,9 +335,23 @@ impl Monitor {
         // A request that finds nothing to flush has the log release its files.
         let has_outgrown_segment = self.checks == 0 && self.files().has_outgrown_segment();
         let shortens_log = has_outgrown_segment || (is_quiet && self.files().grown_len() > 0);
-        if shortens_log || (flushed < position && (is_quiet || self.files().is_cut())) {
+        let is_due = is_quiet || self.files().is_cut() || self.has_compacted_tombstones(shared);
+        if shortens_log || (flushed < position && is_due) {
             shared.request_flush();
         }
+    }
+
+    /// True if a new compaction has passed many deletions in the active memtable. The sweep sees them only after a
+    /// flush.
+    fn has_compacted_tombstones(&mut self, shared: &Shared) -> bool {
+        let view = shared.view();
+        if std::mem::replace(&mut self.compacted, view.compacted) == view.compacted {
+            return false;
+        }
+
+        let active = view.sources.active.read();
+        let compacted = active.changes.iter().take_while(|change| change.at.main <= view.compacted);
+        compacted.filter(|change| change.is_tombstone()).nth(COMPACTED_TOMBSTONES_MAX).is_some()
     }
 }
 

@@ -256,7 +256,7 @@ fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Prere
     keys.dedup();
 
     let known_of = |keys: &[&Bytes]| -> Result<Vec<_>, Error> {
-        keys.iter().map(|key| Ok((Bytes::clone(key), base.get(key, RevisionPair::MAX)?))).collect()
+        keys.iter().map(|key| Ok((Bytes::clone(key), base.get_live(key, RevisionPair::MAX)?))).collect()
     };
     let mut chunks = keys.chunks(keys.len().div_ceil(PREFETCH_THREADS_MAX).max(KEYS_PER_THREAD_MIN));
     let first = chunks.next().unwrap_or_default();

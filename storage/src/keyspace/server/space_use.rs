@@ -84,8 +84,8 @@ impl Keyspace {
     /// Blocks on the disk. Errors: `Io`, `Corrupt`.
     #[doc(hidden)]
     pub fn has_apiserver_compactor(&self) -> Result<bool, Error> {
-        let newest = self.inner.shared.view().sources.get(COMPACTOR_KEY, RevisionPair::MAX)?;
-        Ok(newest.is_some_and(|newest| !newest.is_tombstone()) || self.inner.hub.is_watched(COMPACTOR_KEY))
+        let newest = self.inner.shared.view().sources.get_live(COMPACTOR_KEY, RevisionPair::MAX)?;
+        Ok(newest.is_some() || self.inner.hub.is_watched(COMPACTOR_KEY))
     }
 
     /// The lowest revision from `from` on that a watch has yet to read from stored data.

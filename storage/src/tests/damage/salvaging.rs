@@ -34,6 +34,7 @@ impl Original {
         let machine = Machine::new(seed);
         let keyspace = Keyspace::open(&dir(), roomy(), machine.environment()).unwrap();
         keyspace.compress_values(seed % 4 == 1).unwrap();
+        keyspace.keep_history((seed == 2).then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
         let mut rng = Prng::new(seed);
         for id in 1..4 {
             keyspace.lease_grant(Some(LeaseId(id)), 5000).wait().unwrap();

@@ -122,6 +122,7 @@ struct Coverage {
     kept_revisions: i64,
     /// The steps after which base had such things.
     deltas: u64,
+    kept_rows: u64,
     busy_gaps: u64,
     gaps_without_deletions: u64,
     /// The stretches of the count that a start has taken from the file.
@@ -218,6 +219,7 @@ impl KeptLife<'_> {
             let keyspace = open(&Machine { disk, ..self.machine.clone() });
             self.seen.stored_counts += check_stretches(&keyspace);
             self.model.check(&keyspace);
+            keyspace.verify().unwrap();
         }
     }
 
@@ -236,6 +238,7 @@ impl KeptLife<'_> {
         self.model.retained.1 = self.model.retained.1.max(allowed);
         let base = self.keyspace.inner.shared.view().sources.base;
         self.seen.deltas += u64::from(base.compression().bytes.deltas.decoded > 0);
+        self.seen.kept_rows += u64::from(base.partition_rows().1 > 0);
         self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
         let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
         self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
@@ -299,7 +302,7 @@ mod slow {
         }
         println!("{seen:?}");
         assert!(seen.kept_revisions > 100 && seen.deltas > 300 && seen.busy_gaps > 100);
-        assert!(seen.gaps_without_deletions > 20 && seen.stored_counts > 100);
+        assert!(seen.gaps_without_deletions > 20 && seen.stored_counts > 100 && seen.kept_rows > 300);
     }
 
     #[test]

@@ -6,5 +6,6 @@ mod busy_keys;
 mod change_holds;
 mod clock_steps;
 mod compaction;
+mod kept_index;
 mod kept_model;
 mod oldest_retained;

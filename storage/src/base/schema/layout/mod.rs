@@ -12,7 +12,7 @@
 //! row      crc u32 · payload
 //! ```
 //!
-//! # `index`
+//! # `index` and `kept_index`
 //!
 //! ```text
 //! key      user key with 0x00 → 0x00 0xFF · 0x00 0x01 · !main i64 · !sub i64
@@ -66,7 +66,7 @@
 //! marks       milliseconds u64      → revision i64
 //! access      a kind · a name       → see `access_rows.rs`
 //! meta        a name                → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs`,
-//!                                     `row_count.rs`, `value_files.rs` and `tally/rows.rs`
+//!                                     `kept_index.rs`, `row_count.rs`, `value_files.rs` and `tally/rows.rs`
 //! ```
 
 use crate::api::change::{Change, ChangeKind};
