@@ -3,6 +3,7 @@
 use redb::ReadableTable;
 
 use super::access_rows;
+use super::kept_history::KeptHistory;
 use super::layout;
 use super::tables::{Sums, TableId};
 use super::transaction::{BaseTxn, Rows};
@@ -11,12 +12,14 @@ use crate::api::fields::Fields;
 use crate::api::request::AlarmKind;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
 use crate::base::file::errors::InTable;
-use crate::base::{BaseReader, SmallTables};
+use crate::base::{Base, BaseReader, SmallTables};
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, LeaseRow, WriterRow};
 
-/// Marks below the compacted revision that one flush removes at most.
-pub(crate) const MARKS_REMOVED_MAX: usize = 1000;
+/// A flush removes up to so many outdated marks more than it adds. `maintain/old_marks.rs` removes a larger backlog.
+const MARKS_LEFT_MAX: usize = 1000;
+/// The marks in a page that is half full, rounded down.
+pub(crate) const MARKS_PER_PAGE: usize = 64;
 
 const NO_SPACE: u8 = 1;
 const CORRUPT: u8 = 2;
@@ -94,8 +97,12 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
     Ok(())
 }
 
-/// Adds marks and removes those below the oldest retained revision, except the newest. `apply` writes at most one mark
-/// per second, measured from the newest; removing that mark would change its behaviour after a restart.
+/// The most outdated marks that the flush of this memtable removes.
+pub(crate) fn marks_removed_max(part: &PartData) -> usize {
+    part.marks.len() + MARKS_LEFT_MAX
+}
+
+/// Adds the marks of a memtable, and removes outdated ones.
 fn write_marks(
     txn: &BaseTxn<'_>,
     sums: &mut Sums,
@@ -110,7 +117,22 @@ fn write_marks(
         let key = time_ms.to_be_bytes();
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
-    let mut outdated = outdated_marks(&table, oldest_retained.unwrap_or(part.applied.compacted))?;
+    remove_outdated_marks(&mut table, oldest_retained, part.applied.compacted, marks_removed_max(part))?;
+    table.close(sums);
+    Ok(())
+}
+
+/// Removes up to `max` marks below the oldest retained revision, or without kept history below the compacted one.
+///
+/// The newest mark stays. `apply` writes at most one mark per second, measured from the newest; removing that mark would
+/// change its behaviour after a restart.
+fn remove_outdated_marks(
+    table: &mut Rows<'_>,
+    oldest_retained: Option<Revision>,
+    compacted: Revision,
+    max: usize,
+) -> Result<(), Error> {
+    let mut outdated = outdated_marks(table, oldest_retained.unwrap_or(compacted), max)?;
     // The last mark below the oldest retained revision tells the time of that revision.
     if oldest_retained.is_some() {
         outdated.pop();
@@ -129,7 +151,6 @@ fn write_marks(
     for (time_ms, _) in outdated {
         table.remove(&time_ms.to_be_bytes())?;
     }
-    table.close(sums);
     Ok(())
 }
 
@@ -144,10 +165,10 @@ fn remove_marks_from(table: &mut Rows<'_>, first_ms: u64) -> Result<(), Error> {
     }
 }
 
-fn outdated_marks(table: &Rows<'_>, compacted: Revision) -> Result<Vec<(u64, Revision)>, Error> {
+fn outdated_marks(table: &Rows<'_>, compacted: Revision, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
     let newest = table.table.last().in_table("marks")?.map(|(key, _)| key.value().to_vec());
     let mut outdated = Vec::new();
-    for row in table.table.iter().in_table("marks")?.take(MARKS_REMOVED_MAX) {
+    for row in table.table.iter().in_table("marks")?.take(max) {
         let (key, row) = row.in_table("marks")?;
         let (time_ms, revision) = read_mark(key.value(), row.value())?;
         if revision >= compacted || newest.as_deref() == Some(key.value()) {
@@ -214,7 +235,37 @@ impl BaseReader {
     }
 }
 
+impl Base {
+    /// Removes the outdated marks of up to so many pages, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn remove_outdated_marks(&self, pages: usize) -> Result<(), Error> {
+        self.commit(|txn, before| {
+            let oldest_retained = KeptHistory::read_in(txn.redb, before)?.map(|kept| kept.oldest_retained);
+            let mut meta = *before;
+            let mut table = Rows::open(txn, TableId::Marks, &meta.sums)?;
+            remove_outdated_marks(&mut table, oldest_retained, before.applied.compacted, pages * MARKS_PER_PAGE)?;
+            table.close(&mut meta.sums);
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
+    }
+}
+
 impl BaseReader {
+    /// The marks below this revision are outdated.
+    pub(crate) fn marks_needed_from(&self) -> Revision {
+        self.kept().map_or(self.applied().compacted, |kept| kept.oldest_retained)
+    }
+
+    /// False if `has_backlog_of_marks` is certainly false. Reads nothing.
+    pub(crate) fn may_have_backlog_of_marks(&self) -> bool {
+        self.marks_stored() > MARKS_LEFT_MAX as u64
+    }
+
+    /// True if more than `MARKS_LEFT_MAX` marks are outdated. Errors: `Io`, `Corrupt`.
+    pub(crate) fn has_backlog_of_marks(&self) -> Result<bool, Error> {
+        let oldest = self.marks(None, MARKS_LEFT_MAX + 1)?;
+        Ok(oldest.get(MARKS_LEFT_MAX).is_some_and(|(_, revision)| *revision < self.marks_needed_from()))
+    }
+
     /// Up to `max` marks after the time `behind`, oldest first. Errors: `Io`, `Corrupt`.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
         let mut marks = Vec::new();

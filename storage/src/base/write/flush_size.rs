@@ -37,11 +37,13 @@ fn bytes_with_leaves(part: &PartData, leaves: usize, in_use: u64) -> u64 {
 /// anywhere in `history` and shares its first and last page with other rows.
 fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
     let drops = if garbage == Garbage::Drop { drops_max(part) } else { 0 };
-    part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + MARK_PAGES_MAX
+    part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + mark_pages_max(part)
 }
 
 /// The most pages of `marks` that a flush changes. Marks are sorted by time, added at one end and removed at the other.
-const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
+fn mark_pages_max(part: &PartData) -> usize {
+    2 + (part.marks.len() + small_tables::marks_removed_max(part)) / small_tables::MARKS_PER_PAGE
+}
 
 impl Base {
     /// The most disk space that flushing this memtable needs if it drops no version. Reads nothing.
@@ -59,7 +61,7 @@ impl Base {
         let leaves = reader.leaves_max(TableId::Index, keys)?
             + reader.leaves_max(TableId::Leases, leases)?
             + reader.leaves_max(TableId::LeaseKeys, lease_keys)?;
-        Ok(bytes_with_leaves(part, leaves + MARK_PAGES_MAX, self.size_bytes()))
+        Ok(bytes_with_leaves(part, leaves + mark_pages_max(part), self.size_bytes()))
     }
 
     /// Lets the next commit take only the blocks that it writes.

@@ -26,12 +26,13 @@
 //!
 //! A sweep frees pages within the file. Only a defragmentation (`defragmentation.rs`) returns them to the volume.
 //! Before a requested one, `compression.rs` *recodes* older values to match the setting for compression. A scrub
-//! (`scrub.rs`) rereads the files to find corruption.
+//! (`scrub.rs`) rereads the files to find corruption. `old_marks.rs` removes the marks that flushes have left.
 
 mod commit_space;
 mod compression;
 pub(crate) mod defragmentation;
 mod next_task;
+mod old_marks;
 mod oldest_retained;
 mod partial_flush;
 pub(crate) mod requests;
@@ -53,6 +54,7 @@ use crate::base::{Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
 use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
+use crate::engine::maintain::old_marks::OldMarks;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::maintain::value_files::Relocator;
 use crate::engine::shared::{Published, Shared};
@@ -79,6 +81,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         stuck: false,
         relocate: Relocator::default(),
         backlog: Backlog::default(),
+        old_marks: OldMarks::default(),
         flushed_parts: Vec::new(),
     };
     if let Err(error) = thread.serve(ended) {
@@ -92,6 +95,7 @@ struct Maintenance<'a> {
     defragmentation: DefragmentationRun,
     relocate: Relocator,
     backlog: Backlog,
+    old_marks: OldMarks,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
     /// The number of rows for the next sweep step.
@@ -143,6 +147,7 @@ impl Maintenance<'_> {
             // The update below does that.
             Next::Measure => {}
             Next::Compression => compression::store_setting(self.shared)?,
+            Next::OldMarks => self.step_in_place(|thread| thread.old_marks.step(thread.shared))?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
             Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
             Next::BeginDefragmentation => {
@@ -234,6 +239,7 @@ impl Maintenance<'_> {
             let begins = is_asked || (old_base_is_gone && self.defragmentation.saves_space(head, self.stuck));
             IdleWork {
                 relocate: self.relocate.next(self.shared, head, begins),
+                old_marks: self.old_marks.is_due(head),
                 recode: is_asked && self.backlog.is_due(head),
                 new_defragmentation: begins,
                 has_replaced_base: !old_base_is_gone,
@@ -268,7 +274,8 @@ impl Maintenance<'_> {
         Ok(!self.defragmentation.saves_space(&self.shared.published(), true))
     }
 
-    /// Runs one step that relocates or recodes values, and then rests. `step` returns true if it has changed base.
+    /// Runs one step that relocates or recodes values or removes marks, and then rests. `step` returns true if it has
+    /// changed base.
     fn step_in_place(&mut self, step: impl FnOnce(&mut Self) -> Result<bool, Error>) -> Result<(), Error> {
         let begun = self.shared.clock.monotonic();
         self.defragmentation.record_size(self.shared);

@@ -18,6 +18,8 @@ pub(super) enum Next {
     Compression,
     /// Compress or decompress a batch of stored values, to match the setting for compression.
     Recode,
+    /// Remove a batch of outdated marks.
+    OldMarks,
     /// Measure the volume, for a parked put.
     Measure,
     /// Copy a batch of values from this value file into base.
@@ -56,6 +58,7 @@ pub(super) struct DueWork {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct IdleWork {
     pub(super) relocate: Option<Position>,
+    pub(super) old_marks: bool,
     pub(super) recode: bool,
     pub(super) new_defragmentation: bool,
     pub(super) has_replaced_base: bool,
@@ -78,6 +81,7 @@ pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Ne
         DueWork { compression: true, .. } => Next::Compression,
         _ => match idle() {
             IdleWork { relocate: Some(segment), .. } => Next::Relocate(segment),
+            IdleWork { old_marks: true, .. } => Next::OldMarks,
             IdleWork { recode: true, .. } => Next::Recode,
             IdleWork { new_defragmentation: true, .. } => Next::BeginDefragmentation,
             IdleWork { has_replaced_base: true, .. } => Next::CheckOldReaders,
@@ -95,6 +99,7 @@ impl Next {
             Next::Retention => Some("floor"),
             Next::Compression => Some("compression"),
             Next::Recode => Some("recode"),
+            Next::OldMarks => Some("marks"),
             Next::Measure => Some("measure"),
             Next::Relocate(_) => Some("carry"),
             Next::BeginDefragmentation | Next::Defragmentation => Some("rewrite"),
@@ -123,7 +128,8 @@ mod tests {
             ("blocked policy compression", Some(Next::Retention)),
             ("blocked compression carry", Some(Next::Compression)),
             ("floor carry", Some(Next::Retention)),
-            ("carry recode begin", Some(Next::Relocate(Position(3)))),
+            ("carry marks recode begin", Some(Next::Relocate(Position(3)))),
+            ("marks recode begin", Some(Next::OldMarks)),
             ("recode begin", Some(Next::Recode)),
             ("begin", Some(Next::BeginDefragmentation)),
             ("replaced", Some(Next::CheckOldReaders)),
@@ -144,6 +150,7 @@ mod tests {
             };
             let idle = || IdleWork {
                 relocate: has("carry").then_some(Position(3)),
+                old_marks: has("marks"),
                 recode: has("recode"),
                 new_defragmentation: has("begin"),
                 has_replaced_base: has("replaced"),

@@ -8,4 +8,5 @@ mod clock_steps;
 mod compaction;
 mod kept_index;
 mod kept_model;
+mod old_marks;
 mod oldest_retained;
