@@ -4,13 +4,14 @@
 //! revision. `engine/lease_clock.rs` decides when a lease is due. The expiry then passes the WAL as a command that
 //! names the lease's last grant or renewal, by its WAL position. If the lease was renewed since, the expiry is void.
 //!
-//! Three rarer commands share the form of `LeaseExpire`, so that older releases apply them as no-ops:
+//! Some rarer commands share the form of `LeaseExpire`, so that older releases apply them as no-ops:
 //!
 //! | lease | position | means |
 //! |---|---|---|
 //! | any | has the bit `BEGINS_EXPIRY` | the lease has too many keys for one revision, and begins to expire in stages |
 //! | 0 | the leader's term | a checkpoint of the leases' remaining times |
 //! | 0 | 0 | only the frame's time is recorded |
+//! | 0 | has a bit of `time.rs` | the writer's clock is behind the store's time |
 
 use crate::api::error::Error;
 use crate::api::reply::LeaseGrantReply;

@@ -40,7 +40,6 @@ use crate::base::SmallTables;
 use crate::log::TERM_WRITER;
 use crate::log::frame::FrameHeader;
 use crate::read::Sources;
-use crate::recent::MARK_INTERVAL_MS;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 pub(crate) mod branches;
@@ -370,10 +369,9 @@ impl State {
 
     /// Records which revision the store had at this wall-clock time, at most once a second.
     fn mark(&mut self, sources: &Sources) {
-        let now = self.applied.time_ms;
-        if now >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) {
-            self.last_mark_ms = now;
-            sources.active.write().marks.insert(now, self.applied.revision);
+        if let Some(time_ms) = self.due_mark_ms() {
+            self.last_mark_ms = time_ms;
+            sources.active.write().marks.insert(time_ms, self.applied.revision);
         }
     }
 

@@ -242,3 +242,27 @@ fn what_needs_no_room_is_taken_without() {
     bench.go_on(0, &[Command::OutOfSpace(MEMBER, false)]);
     assert!(!bench.state.is_out_of_space(MEMBER) && bench.go_on(0, &[put("a")])[0].is_ok());
 }
+
+#[test]
+fn a_doubt_outlasts_frames_without_a_time_and_ends_with_the_first_sound_frame() {
+    let mut bench = Bench::new();
+    bench.go_on(995_000, &[put("sound")]);
+    bench.go_on(500, &[]);
+    bench.next.time_ms = 100_000;
+    bench.go_on(0, &[time::TimeCorrection::Doubt.command(), put("late")]);
+    bench.next.time_ms = 0;
+    bench.go_on(0, &[put("of a member that knows no time")]);
+    bench.go_on(2_000_000, &[]);
+    bench.go_on(1000, &[put("sound")]);
+    assert_eq!(bench.marks(), [(1_000_000, 2), (1_000_501, 3), (1_000_502, 3), (2_000_000, 4), (2_001_000, 5)]);
+
+    // Another member's doubt arrives with a time that is not behind.
+    bench.go_on(1000, &[time::TimeCorrection::Doubt.command()]);
+    assert!(!bench.state.time().awaits_correction(bench.next.time_ms));
+}
+
+/// Release 0.7.0 takes only a position with the bit 62 or 63, or a term, for more than a no-op.
+#[test]
+fn a_doubt_is_the_expiry_of_lease_0_with_the_bit_61() {
+    assert_eq!(time::TimeCorrection::Doubt.command(), Command::LeaseExpire(LeaseId(0), Position(1 << 61)));
+}

@@ -7,10 +7,15 @@
 //! | the clock | the changes that become undated |
 //! |---|---|
 //! | is set back by up to a minute | those with a time in the future |
-//! | is set back by more | those since it jumped ahead, which has left a gap of that length; all, if there is no gap |
+//! | is set back by more | those since it jumped ahead, which has left a gap of that length; without a gap, those in the future |
 //! | then jumps ahead by 50 to 200 % of that | those since the set-back too, because that was the mistake |
 //!
-//! Times are no part of a fingerprint, so members of release 0.6.0 may ignore a set-back.
+//! A clock that is behind from the start of a process is usually late, and is soon corrected. So the writer first logs a
+//! *doubt*, and the store's time stands still. The doubt ends with the first frame that is not behind, and only the
+//! changes since the doubt become undated. If the clock stays behind for five minutes, a set-back follows.
+//! `engine/wall_clock.rs` chooses between the two commands.
+//!
+//! Times are no part of a fingerprint, so members of release 0.6.0 may ignore a set-back, and those of 0.7.0 a doubt.
 
 use std::ops::RangeInclusive;
 
@@ -19,10 +24,13 @@ use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
 use crate::apply::command::Command;
 use crate::apply::{Incoming, State};
 use crate::read::Sources;
+use crate::recent::MARK_INTERVAL_MS;
 use crate::recent::rows::WriterRow;
 
 /// A clock may be so far behind the store's time, which then stands still.
-const SKEW_MS: u64 = 5000;
+pub(crate) const SKEW_MS: u64 = 5000;
+/// The time that a machine gets after a start to correct its clock.
+pub(crate) const BOOT_GRACE_MS: u64 = 300_000;
 /// A smaller set-back is taken for the correction of a drift.
 const DRIFT_MS: u64 = 60_000;
 /// How far back a set-back looks for the jump ahead.
@@ -31,7 +39,10 @@ const STEP_MARKS: usize = 4096;
 
 /// No term has this bit. With it, the expiry of lease 0 is a set-back, and the other bits are the time that it corrects.
 const SETS_BACK: u64 = 1 << 62;
+/// No term has this bit either. With it, the expiry of lease 0 is a doubt.
+const DOUBTS: u64 = 1 << 61;
 /// The row of this writer has the last set-back: the time before it as its generation, and the time after it as its number.
+/// Its writer's id is the time of the frame that began an open doubt, or 0.
 const CLOCK_WRITER: MemberId = MemberId(u64::MAX);
 
 /// The time of the newest frame, and the last set-back, in milliseconds since 1970.
@@ -40,6 +51,26 @@ pub(crate) struct StoreTime {
     now_ms: u64,
     set_back_from_ms: u64,
     set_back_to_ms: u64,
+    /// What the doubted clock showed when the open doubt began. It is stored, so that the grace also ends for a program
+    /// that only ever runs for a moment.
+    doubted_since_ms: Option<u64>,
+}
+
+/// What a writer logs if its clock is clearly behind the store's time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimeCorrection {
+    Doubt,
+    SetBack { from_ms: u64 },
+}
+
+impl TimeCorrection {
+    pub(crate) fn command(self) -> Command {
+        let mark = match self {
+            TimeCorrection::Doubt => DOUBTS,
+            TimeCorrection::SetBack { from_ms } => SETS_BACK | from_ms,
+        };
+        Command::LeaseExpire(LeaseId(0), Position(mark))
+    }
 }
 
 /// A step of the clock after which the store has corrected its history.
@@ -53,15 +84,34 @@ pub struct ClockCorrection {
 }
 
 impl StoreTime {
-    /// True if a frame with this time would correct the history. Until then, stored times must not be compared with it.
-    pub(crate) fn awaits_correction(self, wall_ms: u64) -> bool {
-        self.set_back(wall_ms).is_some() || self.is_return(wall_ms)
+    pub(crate) fn now_ms(self) -> u64 {
+        self.now_ms
     }
 
-    /// The command to log if the clock is clearly behind.
-    pub(crate) fn set_back(self, wall_ms: u64) -> Option<Command> {
-        let command = Command::LeaseExpire(LeaseId(0), Position(SETS_BACK | self.now_ms));
-        (wall_ms.saturating_add(SKEW_MS) < self.now_ms).then_some(command)
+    /// True if the history must be corrected for a clock that shows this time. Until then, stored times must not be
+    /// compared with it.
+    pub(crate) fn awaits_correction(self, wall_ms: u64) -> bool {
+        self.is_ahead_of(wall_ms) || self.is_return(wall_ms) || self.doubted_since_ms.is_some()
+    }
+
+    /// True if the clock is clearly behind.
+    pub(crate) fn is_ahead_of(self, wall_ms: u64) -> bool {
+        wall_ms.saturating_add(SKEW_MS) < self.now_ms
+    }
+
+    /// True if the open doubt covers a clock that shows this time. A clock that has gone back again needs a new one.
+    pub(crate) fn doubts(self, wall_ms: u64) -> bool {
+        self.doubted_since_ms.is_some_and(|since_ms| since_ms <= wall_ms.saturating_add(SKEW_MS))
+    }
+
+    /// True if the doubted clock has had its time to be corrected.
+    pub(crate) fn has_doubted_enough(self, wall_ms: u64) -> bool {
+        self.doubted_since_ms.is_some_and(|since_ms| wall_ms.saturating_sub(since_ms) >= BOOT_GRACE_MS)
+    }
+
+    /// True if a frame with this time ends an open doubt.
+    fn ends_doubt(self, wall_ms: u64) -> bool {
+        self.doubted_since_ms.is_some() && !self.is_ahead_of(wall_ms)
     }
 
     /// True if the clock has jumped towards where it would be without the last set-back.
@@ -70,9 +120,11 @@ impl StoreTime {
         self.open_step_ms().is_some_and(|step_ms| jump_ms >= step_ms / 2 && jump_ms / 2 <= step_ms)
     }
 
-    /// True if an idle store should log the time, so that its idleness does not pass for such a jump.
+    /// True if an idle store should log the time: to end a doubt, to record such a jump, or so that its idleness does
+    /// not pass for one.
     pub(crate) fn needs_tick(self, wall_ms: u64) -> bool {
-        self.open_step_ms().is_some_and(|step_ms| wall_ms.saturating_sub(self.now_ms) >= step_ms / 4)
+        let idle_ms = wall_ms.saturating_sub(self.now_ms);
+        self.ends_doubt(wall_ms) || self.open_step_ms().is_some_and(|step_ms| idle_ms >= step_ms / 4)
     }
 
     /// The length of the last set-back, until the time has made up for it.
@@ -89,6 +141,19 @@ impl State {
             now_ms: self.applied.time_ms,
             set_back_from_ms: row.map_or(0, |row| row.generation),
             set_back_to_ms: row.map_or(0, |row| row.number),
+            doubted_since_ms: row.map(|row| row.writer.0).filter(|since_ms| *since_ms > 0),
+        }
+    }
+
+    /// The time for the mark of a change, if one is due: at most once a second.
+    ///
+    /// During a doubt only the first change gets a mark. It lies after the store's time, and so after all sound marks.
+    pub(super) fn due_mark_ms(&self) -> Option<u64> {
+        let StoreTime { now_ms, doubted_since_ms, .. } = self.time();
+        match doubted_since_ms {
+            Some(_) if self.last_mark_ms <= now_ms => Some(now_ms + 1),
+            None if now_ms >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) => Some(now_ms),
+            _ => None,
         }
     }
 
@@ -100,15 +165,17 @@ impl State {
     ) -> Result<Option<ClockCorrection>, Error> {
         let time = self.time();
         let wall_ms = frame.header.time_ms;
+        let has = |is_wanted: &dyn Fn(u64) -> bool| {
+            frame.commands.iter().any(|command| match command {
+                Command::LeaseExpire(LeaseId(0), Position(mark)) => is_wanted(*mark),
+                _ => false,
+            })
+        };
         // Another member's set-back may have come first.
-        let is_asked = frame.commands.iter().any(|command| match command {
-            Command::LeaseExpire(LeaseId(0), Position(mark)) => {
-                mark & SETS_BACK != 0 && mark ^ SETS_BACK <= time.now_ms
-            }
-            _ => false,
-        });
+        let is_set_back = |mark| mark & SETS_BACK != 0 && mark ^ SETS_BACK <= time.now_ms;
 
-        let last_sound_ms = if is_asked && time.set_back(wall_ms).is_some() {
+        let mut now_ms = wall_ms;
+        let last_sound_ms = if time.is_ahead_of(wall_ms) && has(&is_set_back) {
             self.set_leases_back(sources, wall_ms);
             // A machine without a battery clock may boot several times before it learns the time.
             match time.open_step_ms() {
@@ -119,35 +186,53 @@ impl State {
         } else if time.is_return(wall_ms) {
             // The rest of the way may follow in another jump.
             self.store_set_back(sources, time.set_back_from_ms, wall_ms);
-            sources.mark_at(time.set_back_to_ms.saturating_sub(1))?.map_or(0, |(at_ms, _)| at_ms)
+            mark_time(sources, time.set_back_to_ms.saturating_sub(1))?
+        } else if time.ends_doubt(wall_ms) {
+            self.store_time(sources, StoreTime { doubted_since_ms: None, ..time });
+            now_ms = time.now_ms.max(wall_ms);
+            time.now_ms
         } else {
+            if time.is_ahead_of(wall_ms) && has(&|mark| mark == DOUBTS) {
+                self.store_time(sources, StoreTime { doubted_since_ms: Some(wall_ms), ..time });
+            }
             self.applied.time_ms = time.now_ms.max(wall_ms);
             return Ok(None);
         };
 
-        self.applied.time_ms = wall_ms;
-        let undated = sources.undate(last_sound_ms, wall_ms, self.applied.revision)?;
-        self.last_mark_ms = sources.mark_at(u64::MAX)?.map_or(0, |(at_ms, _)| at_ms);
+        self.applied.time_ms = now_ms;
+        let undated = sources.undate(last_sound_ms, now_ms, self.applied.revision)?;
+        self.last_mark_ms = mark_time(sources, u64::MAX)?;
         Ok(Some(ClockCorrection { step_ms: wall_ms.wrapping_sub(time.now_ms).cast_signed(), undated }))
     }
 
-    fn store_set_back(&mut self, sources: &Sources, from_ms: u64, to_ms: u64) {
-        let row = WriterRow { generation: from_ms, writer: WriterId(0), number: to_ms };
+    /// Also ends an open doubt.
+    fn store_set_back(&mut self, sources: &Sources, set_back_from_ms: u64, set_back_to_ms: u64) {
+        self.store_time(sources, StoreTime { set_back_from_ms, set_back_to_ms, doubted_since_ms: None, ..self.time() });
+    }
+
+    fn store_time(&mut self, sources: &Sources, time: StoreTime) {
+        let writer = WriterId(time.doubted_since_ms.unwrap_or(0));
+        let row = WriterRow { generation: time.set_back_from_ms, writer, number: time.set_back_to_ms };
         self.writers.insert(CLOCK_WRITER, row);
         sources.active.write().writers.insert(CLOCK_WRITER, row);
     }
 }
 
-/// The time of the last mark before the clock went wrong; 0 if there is none.
+/// The time of the newest mark at or before a time; 0 if there is none.
+fn mark_time(sources: &Sources, time_ms: u64) -> Result<u64, Error> {
+    Ok(sources.mark_at(time_ms)?.map_or(0, |(at_ms, _)| at_ms))
+}
+
+/// The time of the last mark before the clock jumped ahead. If no gap shows that jump, it is the last mark that is not
+/// in the future. 0 if there is none.
 fn last_sound_mark(sources: &Sources, from_ms: u64, to_ms: u64) -> Result<u64, Error> {
-    let mark_at = |time_ms| Ok::<u64, Error>(sources.mark_at(time_ms)?.map_or(0, |(at_ms, _)| at_ms));
     let step_ms = from_ms - to_ms;
+    let mut last_sound_ms = mark_time(sources, to_ms)?;
     if step_ms <= DRIFT_MS {
-        return mark_at(to_ms);
+        return Ok(last_sound_ms);
     }
 
-    let mut last_sound_ms = 0;
-    let mut previous_ms = mark_at(to_ms.saturating_sub(SEARCH_MS))?;
+    let mut previous_ms = mark_time(sources, to_ms.saturating_sub(SEARCH_MS))?;
     while previous_ms <= to_ms {
         let mut times: Vec<u64> = sources.marks(Some(previous_ms), STEP_MARKS)?.iter().map(|mark| mark.0).collect();
         if times.is_empty() {
@@ -155,7 +240,8 @@ fn last_sound_mark(sources: &Sources, from_ms: u64, to_ms: u64) -> Result<u64, E
         }
 
         for time_ms in times {
-            if previous_ms <= to_ms && time_ms - previous_ms >= step_ms - SKEW_MS {
+            // The time before the first mark is no gap.
+            if (1..=to_ms).contains(&previous_ms) && time_ms - previous_ms >= step_ms - SKEW_MS {
                 last_sound_ms = previous_ms;
             }
             previous_ms = time_ms;

@@ -35,6 +35,7 @@ use crate::engine::running_lists::RunningLists;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::slow_writes::SlowWriteTally;
 use crate::engine::space::{DataVolume, DiskUse};
+use crate::engine::wall_clock::WallClock;
 use crate::engine::watchdog::WriteTimeouts;
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
@@ -112,6 +113,7 @@ pub(crate) struct Shared {
     pub(crate) write_timeouts: Arc<WriteTimeouts>,
     pub(crate) counts: RangeCounts,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) wall_clock: WallClock,
     pub(crate) meters: Meters,
     pub(crate) slow_writes: SlowWriteTally,
     /// Requests to defragment base. Each names the position that base must have reached first.
@@ -167,6 +169,7 @@ impl Shared {
             pauses,
             write_timeouts: Arc::new(WriteTimeouts::new(Arc::clone(&clock))),
             counts: RangeCounts::default(),
+            wall_clock: WallClock::new(Arc::clone(&clock)),
             clock,
             meters,
             slow_writes: SlowWriteTally::default(),

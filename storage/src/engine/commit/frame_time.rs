@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::api::error::Error;
+use crate::apply::time::TimeCorrection;
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::queue::Queued;
@@ -24,18 +25,21 @@ pub(crate) struct ClockReadings {
 }
 
 impl Committer {
-    /// Returns the time for a frame's header. If a single node's clock was set back, the frame gets the command that
-    /// says so. A member leaves that to its monitor.
+    /// Returns the time for a frame's header. If the clock is behind the store's time, the frame gets the command that
+    /// says so. A member leaves a set-back to its monitor.
     pub(super) fn date(&mut self, frame: &mut OwnFrame) -> Result<u64, Error> {
         let monotonic = self.shared.clock.monotonic();
         let wall_ms = self.shared.clock.wall_ms();
-        if self.shared.sequencer.is_shared() {
-            return Ok(wall_ms);
-        }
+        let correction = if self.shared.sequencer.is_shared() {
+            let correction = self.shared.wall_clock.correction(self.state.time(), self.shared.clock.latest_wall_ms());
+            correction.filter(|correction| *correction == TimeCorrection::Doubt)
+        } else {
+            self.spare_leases(ClockReadings { monotonic, wall_ms, paused: self.shared.pauses.total(monotonic) })?;
+            self.shared.wall_clock.correction(self.state.time(), wall_ms)
+        };
 
-        self.spare_leases(ClockReadings { monotonic, wall_ms, paused: self.shared.pauses.total(monotonic) })?;
-        if let Some(set_back) = self.state.time().set_back(wall_ms) {
-            frame.commands.insert(0, Queued::unanswered(set_back)?);
+        if let Some(correction) = correction {
+            frame.commands.insert(0, Queued::unanswered(correction.command())?);
         }
         Ok(wall_ms)
     }

@@ -137,6 +137,7 @@ impl Committer {
         failpoint!(Publish);
         let log_bytes = self.log.size_bytes();
         let now = self.shared.clock.monotonic();
+        self.shared.wall_clock.follow(self.state.time());
 
         self.shared.publish_frame(|head| {
             let compacted = head.compacted;

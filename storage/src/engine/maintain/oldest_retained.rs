@@ -70,12 +70,12 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
 
 /// Raises the oldest retained revision past the versions that are too old.
 fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
-    let wall_ms = shared.clock.wall_ms();
-    let is_dated = !shared.published().time.awaits_correction(wall_ms);
+    let time = shared.published().time;
     let view = shared.view();
     let Some(old) = view.sources.base.kept() else { return Ok(()) };
-    let retention_ms = u64::try_from(old.policy.retention.as_millis()).unwrap_or(u64::MAX);
-    let oldest_ms = wall_ms.saturating_sub(retention_ms);
+    // The clock is read last, so that no time of a wrong clock meets the marks from after its correction.
+    let oldest_ms = shared.wall_clock.confirmed_time_ago_ms(old.policy.retention);
+    let is_dated = !time.awaits_correction(shared.clock.wall_ms());
     let aged = if is_dated { view.sources.reached_at(oldest_ms, view.current)? } else { None };
 
     let mut kept = old.clone();

@@ -19,6 +19,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position, Revision};
 use crate::apply::command::Command;
+use crate::apply::time::TimeCorrection;
 use crate::data_dir::{Directory, Entry, write_atomic};
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
@@ -194,14 +195,15 @@ impl Monitor {
     /// A single node also does this with its next write.
     fn correct_time(&mut self, shared: &Shared) -> Result<(), Error> {
         let time = shared.published().time;
-        let wall_ms = shared.clock.latest_wall_ms();
-        let is_due = time.awaits_correction(wall_ms) || time.needs_tick(shared.clock.wall_ms());
+        let correction = shared.wall_clock.correction(time, shared.clock.latest_wall_ms());
+        let is_due = correction.is_some() || time.needs_tick(shared.clock.wall_ms());
         self.checks_at_wrong_time = if is_due { self.checks_at_wrong_time + 1 } else { 0 };
 
         if self.checks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_CHECKS } else { 0 } {
             self.checks_at_wrong_time = 0;
             // If the queue is full, a later check tries again.
-            drop(shared.queue.push(Queued::unanswered(time.set_back(wall_ms).unwrap_or_else(Command::time_tick))?));
+            let command = correction.map_or_else(Command::time_tick, TimeCorrection::command);
+            drop(shared.queue.push(Queued::unanswered(command)?));
         }
         Ok(())
     }

@@ -57,6 +57,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
         };
     }
 
+    shared.wall_clock.follow(state.time());
     shared.publish_frame(|head| head.set_applied(state, shared.volume.member));
     shared.publish_access(state);
     Ok(replayed)

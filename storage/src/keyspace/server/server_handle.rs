@@ -1,6 +1,7 @@
 //! The calls that only a server makes on a keyspace.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::apply::time::ClockCorrection;
@@ -79,6 +80,13 @@ impl ServerHandle<'_> {
     #[doc(hidden)]
     pub fn take_clock_correction(self) -> Option<ClockCorrection> {
         self.0.inner.shared.published().clock_correction.take()
+    }
+
+    /// What the wall clock showed `age` ago, in milliseconds since 1970. A jump ahead does not count as time that has
+    /// passed.
+    #[doc(hidden)]
+    pub fn time_ago_ms(self, age: Duration) -> u64 {
+        self.0.inner.shared.wall_clock.time_ago_ms(age)
     }
 
     /// One line for each file that was found deleted, replaced or truncated since the last call.

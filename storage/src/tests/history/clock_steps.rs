@@ -3,12 +3,12 @@
 use super::*;
 use crate::fs::sim::CrashStyle;
 
-const MINUTE: u64 = 60_000;
-const HOUR: i64 = 3_600_000;
-const YEAR: i64 = 365 * 24 * HOUR;
+pub(super) const MINUTE: u64 = 60_000;
+pub(super) const HOUR: i64 = 3_600_000;
+pub(super) const YEAR: i64 = 365 * 24 * HOUR;
 
 /// Writes once in ten minutes, and flushes at random. Returns each revision with a true time at which it was current.
-fn write(machine: &Machine, keyspace: &Keyspace, rng: &mut kit::Rng, count: usize) -> Vec<(u64, Revision)> {
+pub(super) fn write(machine: &Machine, keyspace: &Keyspace, rng: &mut kit::Rng, count: usize) -> Vec<(u64, Revision)> {
     let one = |_| {
         let revision = keyspace.put(put("a", "")).wait().unwrap().revision;
         if rng.chance(20) {

@@ -19,6 +19,9 @@ struct PastModel {
     retained: (i64, i64),
     /// The oldest retained revisions of forgotten and skipped keys.
     gaps: BTreeMap<&'static str, i64>,
+    /// The time of the last restart, and how long before it the last change was made.
+    restarted_ms: u64,
+    downtime_ms: u64,
 }
 
 impl PastModel {
@@ -188,6 +191,8 @@ impl KeptLife<'_> {
                 self.keyspace.rest();
                 self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
                 self.keyspace = open(&self.machine);
+                self.model.restarted_ms = now;
+                self.model.downtime_ms = self.model.changes.values().next_back().map_or(0, |(_, at_ms)| now - at_ms);
                 // Nothing ages before a start has its policy.
                 self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
                 self.keyspace.give_turn();
@@ -267,7 +272,11 @@ impl KeptLife<'_> {
             while self.keyspace.give_turn().is_some() {}
         }
         self.look();
-        assert!(self.model.retained.0 >= self.aged(2000));
+        // Downtime counts only after a retention, which the next check of the ages finds within a second.
+        let running = Duration::from_millis(self.machine.clock.wall_ms() - self.model.restarted_ms);
+        let doubted_ms =
+            if running < self.policy.retention + Duration::from_secs(1) { self.model.downtime_ms } else { 0 };
+        assert!(self.model.retained.0 >= self.aged(2000 + doubted_ms));
         let view = self.keyspace.uneven_history();
         let mut stored = Vec::new();
         let mut visit = |at: RevisionPair, key: &[u8]| stored.push((at.main.0, Bytes::copy_from_slice(key)));

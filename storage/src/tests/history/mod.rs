@@ -4,6 +4,8 @@ use super::*;
 
 mod busy_keys;
 mod change_holds;
+mod clock_ahead;
+mod clock_late;
 mod clock_steps;
 mod compaction;
 mod kept_index;

@@ -149,6 +149,8 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
     for (retention, oldest_retained) in [(Duration::from_secs(86_400), 1), (Duration::from_secs(60), 4)] {
         // As the server opens it.
         let keyspace = Keyspace::builder(dir()).environment(machine.environment()).options(small()).open().unwrap();
+        // From now on, the downtime counts.
+        machine.clock.advance(60_000);
         keyspace.wait_swept(keyspace.revision()).unwrap();
         keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();

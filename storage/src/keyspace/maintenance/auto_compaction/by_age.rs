@@ -88,10 +88,7 @@ impl AgeCompactor {
     /// The newest revision that is older than the retention, or 0.
     fn expired(&mut self, keyspace: &Keyspace) -> Result<Revision, Error> {
         let dated = match self.settings.retention {
-            Policy::Age(age) => {
-                let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-                keyspace.history().revision_at(keyspace.wall_ms().saturating_sub(age_ms))?
-            }
+            Policy::Age(age) => keyspace.history().revision_at(keyspace.inner.shared.wall_clock.time_ago_ms(age))?,
             Policy::KeepAll | Policy::Revisions(_) => None,
         };
 
