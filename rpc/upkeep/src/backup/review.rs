@@ -184,7 +184,10 @@ impl Review {
     fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
         let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
         let now_ms = self.work.keyspace().wall_ms();
-        let pruning = Pruning::of_owner(catalog, &self.timeline, now_ms, keep_ms);
+        // A directory has no clock of its own that would contradict a jump ahead.
+        let kept_from_ms = self.work.keyspace().server().time_ago_ms(Duration::from_millis(keep_ms));
+        let steady_ms = now_ms.min(kept_from_ms.saturating_add(keep_ms));
+        let pruning = Pruning::of_owner(catalog, &self.timeline, steady_ms, keep_ms);
 
         let PruningOutcome { report, refusal, .. } =
             pruning.carry_out_past_locks(&self.work.settings.bucket, catalog, now_ms)?;
