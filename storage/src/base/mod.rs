@@ -186,8 +186,8 @@ impl Base {
         let rows_max = rows_max.max(1);
         match self.plan_deltas(compacted, rows_max)? {
             None => {
-                let spare = self.spare_space(usage::worst_sweep_bytes(rows_max, self.size_bytes()))?;
-                self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max, spare))
+                let moves = self.plan_moves(usage::worst_sweep_bytes(rows_max, self.size_bytes()), Vec::new())?;
+                self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max, &moves))
             }
             Some(deltas) => self.sweep_with_deltas(deltas, compacted, rows_max),
         }

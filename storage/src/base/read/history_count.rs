@@ -5,8 +5,7 @@ use std::ops::Bound;
 use crate::api::error::Error;
 use crate::api::history::{KeptBytes, OldestRetained};
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::read::old_versions::VersionSummary;
-use crate::base::read::retention_target::version_bytes;
+use crate::base::read::retention_target::{tombstone_bytes, version_bytes};
 use crate::base::{BaseReader, Version};
 
 /// A stretch ends with the revision in which it has passed this many changes.
@@ -46,6 +45,8 @@ pub(crate) enum Replaced {
     Nothing,
     /// The change is a put that replaces a value of this stored length.
     Value(u64),
+    /// The change deletes a value of this stored length, and lies above its key's oldest retained revision.
+    Deleted(u64),
 }
 
 /// Counts the changes of a walk in the order of revisions. The walk begins with the revision `behind` itself, whose
@@ -111,6 +112,9 @@ impl KeptHistoryCounter {
             Replaced::Unknown => base.ended_by(oldest_by_key, key, at),
             Replaced::Value(len) if at.main > oldest_by_key.complete_from(key) => {
                 Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
+            }
+            Replaced::Deleted(len) => {
+                Ok((KeptBytes { replaced: 0, deleted: version_bytes(key, len) }, tombstone_bytes(key)))
             }
             Replaced::Value(_) | Replaced::Nothing => return Ok(()),
         };
@@ -202,15 +206,16 @@ impl BaseReader {
         if at.main < oldest_retained {
             return Ok((bytes, 0));
         }
-        match self.get(key, at)? {
-            Some(deletion @ (_, Version::Tombstone)) => {
-                bytes.deleted = if at.main > oldest_retained { self.replaced_bytes(key, at)? } else { 0 };
-                return Ok((bytes, self.bytes_as_history(key, VersionSummary::of_version(&deletion))?));
+        let Some(((_, change), previous)) = self.get_with_previous(key, at)? else { return Ok((bytes, 0)) };
+        match change {
+            Version::Tombstone => {
+                bytes.deleted = if at.main > oldest_retained { self.replaced_bytes(key, previous)? } else { 0 };
+                return Ok((bytes, tombstone_bytes(key)));
             }
-            Some((_, Version::Put { version: 2.., .. })) if at.main > oldest_by_key.complete_from(key) => {
-                bytes.replaced = self.replaced_bytes(key, at)?;
+            Version::Put { version: 2.., .. } if at.main > oldest_by_key.complete_from(key) => {
+                bytes.replaced = self.replaced_bytes(key, previous)?;
             }
-            _ => {}
+            Version::Put { .. } => {}
         }
         Ok((bytes, 0))
     }

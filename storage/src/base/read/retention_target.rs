@@ -7,10 +7,9 @@ use crate::api::error::Error;
 use crate::api::history::OldVersions;
 use crate::api::request::KeyRange;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::read::old_versions::VersionSummary;
-use crate::base::schema::layout;
+use crate::base::schema::layout::{self, VersionAt};
 use crate::base::usage::VERSION_BYTES;
-use crate::base::{BaseReader, Version};
+use crate::base::{BaseReader, IndexValue, Version};
 
 /// One choice reads about this many changes, so that a flush does not wait long for it.
 const CHANGES_MAX: usize = 100_000;
@@ -66,30 +65,26 @@ impl BaseReader {
         Ok((chosen, walk.freed + if chosen > walk.revision || chosen == compacted { walk.freed_above } else { 0 }))
     }
 
-    /// The bytes of the put that the change at `at` replaced; 0 if base has none. Errors: `Io`, `Corrupt`.
-    pub(super) fn replaced_bytes(&self, key: &[u8], at: RevisionPair) -> Result<u64, Error> {
-        self.replaced_put(key, at)?.map_or(Ok(0), |replaced| self.bytes_as_history(key, replaced))
-    }
-
-    fn replaced_put(&self, key: &[u8], at: RevisionPair) -> Result<Option<VersionSummary>, Error> {
-        let before = match at.sub {
-            0 => RevisionPair::last_of(Revision(at.main.0 - 1)),
-            sub => RevisionPair { sub: sub - 1, ..at },
+    /// The stored bytes of the version before a change; 0 unless that is a put. Errors: `Io`.
+    pub(super) fn replaced_bytes(&self, key: &[u8], previous: Option<VersionAt>) -> Result<u64, Error> {
+        let stored_len = match previous {
+            None | Some((_, Version::Tombstone)) => return Ok(0),
+            Some((_, Version::Put { value: IndexValue::Inline(value), .. })) => value.len() as u64,
+            Some((at, Version::Put { value: IndexValue::History(len), .. })) => {
+                match self.meta.compression.is_on.then(|| self.encoding_at(at)) {
+                    // A corrupt version counts whole, so that it can go like any other.
+                    None | Some(Err(Error::Corrupt { .. })) => len,
+                    Some(encoding) => encoding?.map_or(len, |encoding| encoding.steps_len),
+                }
+            }
         };
-        let replaced = self.get(key, before)?.map(|replaced| VersionSummary::of_version(&replaced));
-        Ok(replaced.filter(|replaced| !replaced.tombstone))
+        Ok(version_bytes(key, stored_len))
     }
+}
 
-    /// The stored bytes of an old version. A deletion also keeps the key's row in `index`.
-    pub(super) fn bytes_as_history(&self, key: &[u8], version: VersionSummary) -> Result<u64, Error> {
-        let encoding = match self.meta.compression.is_on.then(|| self.encoding_at(version.at)) {
-            // A corrupt version counts whole, so that it can go like any other.
-            None | Some(Err(Error::Corrupt { .. })) => None,
-            Some(encoding) => encoding?,
-        };
-        let index_bytes = if version.tombstone { key.len() as u64 } else { 0 };
-        Ok(index_bytes + version_bytes(key, encoding.map_or(version.value_bytes, |encoding| encoding.steps_len)))
-    }
+/// The bytes of a tombstone. It also keeps the key's row in the index.
+pub(super) fn tombstone_bytes(key: &[u8]) -> u64 {
+    key.len() as u64 + version_bytes(key, 0)
 }
 
 /// The bytes of an old put whose value is stored in `stored_len` bytes.
@@ -117,19 +112,19 @@ impl TargetWalk {
 
     /// Adds the put that a change replaces, and the change itself if it is a deletion.
     fn add_change(&mut self, base: &BaseReader, key: &[u8], at: RevisionPair) -> Result<(), Error> {
-        let bytes = |version| base.bytes_as_history(key, version);
         let missing = || layout::missing("index", &layout::history_key(at));
-        let change = base.get(key, at)?.ok_or_else(missing)?;
-        match change.1 {
+        let ((_, change), previous) = base.get_with_previous(key, at)?.ok_or_else(missing)?;
+        match change {
             Version::Put { version: 1, .. } => return Ok(()),
             Version::Put { .. } => {}
             Version::Tombstone if self.versions == OldVersions::Replaced => return Ok(()),
-            Version::Tombstone => self.freed_above += bytes(VersionSummary::of_version(&change))?,
+            Version::Tombstone => self.freed_above += tombstone_bytes(key),
         }
-        match base.replaced_put(key, at)? {
-            Some(replaced) if replaced.at.main == at.main => self.freed_above += bytes(replaced)?,
-            Some(replaced) if at.main > self.oldest_retained => self.freed += bytes(replaced)?,
-            _ => {}
+
+        if previous.as_ref().is_some_and(|(previous, _)| previous.main == at.main) {
+            self.freed_above += base.replaced_bytes(key, previous)?;
+        } else if at.main > self.oldest_retained {
+            self.freed += base.replaced_bytes(key, previous)?;
         }
         Ok(())
     }

@@ -13,9 +13,9 @@ use redb::{ReadOnlyTable, ReadableTable};
 
 use super::merged_rows::MergedRows;
 use crate::api::error::Error;
-use crate::api::types::RevisionPair;
+use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
-use crate::base::schema::layout::{self, Indexed};
+use crate::base::schema::layout::{self, Indexed, VersionAt, Versions};
 use crate::base::{BaseReader, Version};
 
 /// The rows of one key that a scan skips one by one before it seeks instead. A seek costs as much as skipping many
@@ -38,23 +38,44 @@ pub(crate) enum Tombstones {
 
 impl BaseReader {
     /// The newest version of `key` at or below `at`, with its revision pair. Errors: `Io`, `Corrupt`.
-    pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
-        self.find(key, at, Tombstones::All, |at, version| Ok((at, version.to_version())))
+    pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<VersionAt>, Error> {
+        self.find_row(key, at, Tombstones::All, |mut row| row.newest(at).map(owned))
     }
 
     /// Like `get`, but `None` for a key that does not exist at `at`.
-    pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<(RevisionPair, Version)>, Error> {
-        let found = self.find(key, at, Tombstones::Uncompacted, |at, version| Ok((at, version.to_version())))?;
+    pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<VersionAt>, Error> {
+        let found = self.find_row(key, at, Tombstones::Uncompacted, |mut row| row.newest(at).map(owned))?;
         Ok(found.filter(|(_, version)| *version != Version::Tombstone))
     }
 
-    /// Calls `read` with the newest version of `key` at or below `at`, borrowed from its page.
-    fn find<T>(
+    /// Like `get`, and also returns the stored version before that one, unless the key is created there. Most lie in
+    /// the same row.
+    pub(crate) fn get_with_previous(
+        &self,
+        key: &[u8],
+        at: RevisionPair,
+    ) -> Result<Option<(VersionAt, Option<VersionAt>)>, Error> {
+        let read = |mut row: Versions<'_>| Ok((owned(row.newest(at)?), row.next().transpose()?.map(owned)));
+        Ok(match self.find_row(key, at, Tombstones::All, read)? {
+            Some((created @ (_, Version::Put { version: 1, .. }), _)) => Some((created, None)),
+            Some((found, None)) => {
+                let before = match found.0 {
+                    RevisionPair { main, sub: 0 } => RevisionPair::last_of(Revision(main.0 - 1)),
+                    RevisionPair { main, sub } => RevisionPair { main, sub: sub - 1 },
+                };
+                Some((found, self.get(key, before)?))
+            }
+            found => found,
+        })
+    }
+
+    /// Calls `read` with the row that has the newest version of `key` at or below `at`, borrowed from its page.
+    fn find_row<T>(
         &self,
         key: &[u8],
         at: RevisionPair,
         tombstones: Tombstones,
-        read: impl FnOnce(RevisionPair, Indexed<'_>) -> Result<T, Error>,
+        read: impl FnOnce(Versions<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
         let prefix = layout::key_prefix(key);
         let start = layout::index_key(&prefix, at);
@@ -65,8 +86,7 @@ impl BaseReader {
             if let Some((key, row)) = rows.next().in_table("index")?
                 && layout::split_index_key(key.value())?.0 == prefix
             {
-                let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-                return read(found, version).map(Some);
+                return read(layout::read_index_row(key.value(), row.value())?).map(Some);
             }
         }
         Ok(None)
@@ -145,9 +165,16 @@ impl BaseReader {
         read: impl FnOnce(Indexed<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let missing = || layout::missing("index", &layout::index_key(&layout::key_prefix(key), at));
-        let read_exact = |found, version: Indexed<'_>| if found == at { read(version) } else { Err(missing()) };
-        self.find(key, at, Tombstones::All, read_exact)?.ok_or_else(missing)
+        let read_exact = |mut row: Versions<'_>| match row.newest(at)? {
+            (found, version) if found == at => read(version),
+            _ => Err(missing()),
+        };
+        self.find_row(key, at, Tombstones::All, read_exact)?.ok_or_else(missing)
     }
+}
+
+fn owned((at, version): (RevisionPair, Indexed<'_>)) -> VersionAt {
+    (at, version.to_version())
 }
 
 /// The key whose rows a scan is passing.

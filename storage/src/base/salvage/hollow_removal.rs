@@ -103,7 +103,7 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
             txn.count.borrow_mut().subtract(RowCount::of_living_key(&layout::key_prefix(&key)));
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
-        index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
+        index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty(), &mut Vec::new())?;
         revision_pairs.extend(gone);
         // The row may be absent: the key may already be detached from this lease.
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;

@@ -30,6 +30,7 @@ pub(super) mod meta;
 pub(super) mod meta_rows;
 pub(super) mod row_count;
 pub(super) mod small_tables;
+pub(super) mod sorted_insert;
 pub(super) mod tables;
 pub(super) mod transaction;
 pub(super) mod value_files;

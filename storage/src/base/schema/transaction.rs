@@ -3,17 +3,18 @@
 use std::cell::RefCell;
 use std::ops::Bound;
 
-use redb::{CursorError, Database, Durability, Table, WriteTransaction};
+use redb::{Database, Durability, Table, WriteTransaction};
 
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::file::errors::{InTable, fault};
+use crate::base::file::errors::InTable;
 use crate::base::schema::chunk_check::ChunkCheck;
 use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::row_count::RowCount;
+use crate::base::schema::sorted_insert;
 use crate::base::schema::tables::{KEPT_INDEX, Sum, Sums, TableId};
 use crate::base::schema::value_files::UsedValueFiles;
 use crate::log::ValueFiles;
@@ -62,18 +63,24 @@ impl<'t> Rows<'t> {
         rows.first().map_or(Ok(()), |(first, _)| self.insert_run(Bound::Included(first), rows))
     }
 
+    /// The same for new rows that may belong anywhere.
+    pub(crate) fn insert_sorted(&mut self, rows: &[Row]) -> Result<(), Error> {
+        sorted_insert::insert_sorted(&mut self.table, self.id.name(), rows)?;
+        self.count_new(rows);
+        Ok(())
+    }
+
     fn insert_run(&mut self, behind: Bound<&[u8]>, rows: &[Row]) -> Result<(), Error> {
-        let name = self.id.name();
-        let mut end = self.table.upper_bound_mut(behind).in_table(name)?;
+        sorted_insert::insert_adjacent(&mut self.table, self.id.name(), behind, rows)?;
+        self.count_new(rows);
+        Ok(())
+    }
+
+    fn count_new(&mut self, rows: &[Row]) {
         for (key, row) in rows {
-            end.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
-                CursorError::UnorderedKey => layout::out_of_order(name, key),
-                other => fault(name, other.into()),
-            })?;
             self.sum.add(self.id, key, row);
             self.txn.changed(self.id, key, None, Some(row));
         }
-        end.close().in_table(name)
     }
 
     /// Removes a row; false if there is none.

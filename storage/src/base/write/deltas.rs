@@ -17,7 +17,7 @@ use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::read::decoding::CHAIN_MAX;
 use crate::base::read::history_count::{CountedStretch, KeptHistoryCounter, Replaced};
-use crate::base::schema::layout::Row;
+use crate::base::schema::layout::{self, Row};
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
@@ -40,6 +40,8 @@ pub(crate) struct Deltas {
     worst_bytes: u64,
     /// The kept history of the visited revisions, once the rows are written.
     counted: Vec<CountedStretch>,
+    /// The visited puts that create their key or join its row of `index`. The sweep has no row to move for them.
+    ending_no_row: Vec<RevisionPair>,
 }
 
 impl Base {
@@ -53,11 +55,11 @@ impl Base {
     ) -> Result<SweepReport, Error> {
         let counted = std::mem::take(&mut deltas.counted);
         let early_end = deltas.early_end();
-        let spare = self.spare_space(deltas.worst_bytes)?;
+        let moves = self.plan_moves(deltas.worst_bytes, std::mem::take(&mut deltas.ending_no_row))?;
 
         let report = self.commit_with_tally(|txn, before, _| {
             let meta = deltas.write(txn, before)?;
-            let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max, spare)?;
+            let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max, &moves)?;
             Ok((after, counted, report))
         })?;
         Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
@@ -85,6 +87,7 @@ impl Base {
             read_bytes: 0,
             worst_bytes: 0,
             counted: Vec::new(),
+            ending_no_row: Vec::new(),
         };
         plan.walk(&reader, &oldest_by_key, upto, changes_max)?;
         // On a full disk the sweep must go on, so these versions stay whole.
@@ -174,23 +177,31 @@ impl Deltas {
     /// Adds the delta of the version that the change at `next` replaced, if it is worth one. The returned length is
     /// that of its value from this step on.
     fn add(&mut self, base: &BaseReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
-        let (next_version, next_len) = match base.get(key, next)? {
-            Some((_, Version::Put { version: 1, .. })) => return Ok(Replaced::Nothing),
-            Some((_, Version::Put { version: version @ 2.., value: IndexValue::History(len), .. })) => (version, len),
-            _ => return Ok(Replaced::Unknown),
-        };
-        let Some((at, Version::Put { version, value: IndexValue::History(len), .. })) =
-            base.get(key, RevisionPair::last_of(Revision(next.main.0 - 1)))?
-        else {
-            return Ok(Replaced::Unknown);
-        };
-        // A value that cannot be read stays as it is: the scrub reports it.
-        let Ok(encoding) = base.encoding_at(at) else { return Ok(Replaced::Unknown) };
-        if version != next_version - 1 {
-            return Ok(Replaced::Unknown);
+        let Some(((_, change), previous)) = base.get_with_previous(key, next)? else { return Ok(Replaced::Unknown) };
+        if matches!(change, Version::Put { version, .. } if version == 1 || !layout::begins_row(&change)) {
+            self.ending_no_row.push(next);
         }
 
+        let (at, version, replaced) = match (&change, previous) {
+            (Version::Put { version: 1, .. }, _) => return Ok(Replaced::Nothing),
+            (_, Some((at, Version::Put { version, value, .. }))) if at.main < next.main => (at, version, value),
+            _ => return Ok(Replaced::Unknown),
+        };
+        let (len, encoding) = match (replaced, &change) {
+            (IndexValue::Inline(value), Version::Tombstone) => return Ok(Replaced::Deleted(value.len() as u64)),
+            (IndexValue::Inline(value), Version::Put { .. }) => return Ok(Replaced::Value(value.len() as u64)),
+            (IndexValue::History(len), _) => (len, base.encoding_at(at)),
+        };
+        // A value that cannot be read stays as it is: the scrub reports it.
+        let Ok(encoding) = encoding else { return Ok(Replaced::Unknown) };
+
         let stored_len = encoding.map_or(len, |encoding| encoding.steps_len);
+        let next_len = match change {
+            Version::Tombstone => return Ok(Replaced::Deleted(stored_len)),
+            Version::Put { version: next, value: IndexValue::History(len), .. } if next - 1 == version => len,
+            Version::Put { .. } => return Ok(Replaced::Value(stored_len)),
+        };
+
         // A version that stays whole ends the chain of the versions before it.
         let stays_whole = version.cast_unsigned().is_multiple_of(small!(CHAIN_MAX as u64 + 1, 4));
         if stays_whole || encoding.is_some_and(|encoding| encoding.next.is_some()) {

@@ -42,6 +42,9 @@ const DROPS_MIN: usize = 1024;
 /// The bytes of rows in one append to `history`. They are in memory twice, and redb's own write batch is larger.
 const APPEND_BYTES: usize = 512 << 10;
 
+/// The rows of `index` that wait in memory to be inserted together.
+const FULL_ROWS_MAX: usize = 1024;
+
 /// A revision below all versions, so that compacting at it drops nothing.
 const RETAIN_ALL: Revision = Revision(-1);
 
@@ -109,6 +112,7 @@ fn write_index(
 ) -> Result<(DroppedVersions, FlushReport), Error> {
     let mut writer = IndexWriter {
         index: IndexTables::open(txn, meta)?,
+        full_rows: Vec::new(),
         totals: meta.totals,
         living: RowCount::default(),
         drops_left: drops_max(part),
@@ -120,7 +124,8 @@ fn write_index(
         writer.write_key(key, changes, oldest_retained.of(key).min(part.applied.compacted))?;
     }
 
-    let IndexWriter { index, totals, living, dropped, report, .. } = writer;
+    let IndexWriter { mut index, full_rows, totals, living, dropped, report, .. } = writer;
+    index.present.insert_sorted(&full_rows)?;
     txn.count.borrow_mut().add(living);
     meta.totals = totals;
     index.close(meta)?;
@@ -168,6 +173,8 @@ fn write_history(
 /// Writes `index` key by key, and adds up the effects.
 struct IndexWriter<'t> {
     index: IndexTables<'t>,
+    /// New rows that will never grow, in ascending order. They are inserted together, which packs their pages.
+    full_rows: Vec<Row>,
     totals: Totals,
     /// The space reserved for deleting the keys that were created, less that for the keys that were deleted.
     living: RowCount,
@@ -193,7 +200,10 @@ impl IndexWriter<'_> {
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
         let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
-        index_rows::change(&mut self.index.present, &prefix, in_base.rows, &gone, added)?;
+        index_rows::change(&mut self.index.present, &prefix, in_base.rows, &gone, added, &mut self.full_rows)?;
+        if self.full_rows.len() >= small!(FULL_ROWS_MAX, 20) {
+            self.index.present.insert_sorted(&std::mem::take(&mut self.full_rows))?;
+        }
 
         self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
         self.dropped.removed.extend(gone);

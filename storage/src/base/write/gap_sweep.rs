@@ -4,7 +4,7 @@
 //! history, so their old versions must go sooner. The second cursor runs ahead to the compacted revision, and deletes
 //! only the versions in those gaps. The other keys that it visits keep their old rows, which move to `kept_index`.
 
-use super::move_rows::{self, SpareSpace};
+use super::move_rows::{self, MovePlan};
 use super::sweep::{self, Advanced};
 use crate::api::error::Error;
 use crate::api::history::OldVersions;
@@ -20,7 +20,7 @@ pub(super) fn step(
     mut kept: KeptHistory,
     compacted: Revision,
     rows_max: usize,
-    spare: SpareSpace,
+    moves: &MovePlan,
 ) -> Result<Advanced, Error> {
     // A new gap sends `gaps_swept` back. `moved_upto` is behind in a file from an earlier release or another member.
     let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept.min(before.moved_upto), sub: 0 });
@@ -33,7 +33,6 @@ pub(super) fn step(
     kept.write(txn.redb)?;
 
     step.meta.moved_upto = before.moved_upto.max(reached);
-    let keys = step.visits.iter().map(|visit| visit.key.as_slice());
-    move_rows::move_ended(txn, &mut step.meta, keys, reached, spare)?;
+    move_rows::move_ended(txn, &mut step.meta, &step.visits, reached, moves)?;
     Ok(step)
 }

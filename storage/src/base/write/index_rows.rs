@@ -5,20 +5,23 @@
 
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::schema::layout::{self, VersionAt};
+use crate::base::Version;
+use crate::base::schema::layout::{self, Row, VersionAt};
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::Rows;
 
 /// Removes the versions `gone` (ascending) from the key with this prefix, and appends `added` (oldest first).
 ///
 /// `rows` are the stored rows that this affects, newest first. If versions are added, they must include the key's
-/// newest row. Errors: `Corrupt` if a version in `gone` is in none of the rows; `Io`.
+/// newest row. New rows that will never grow are left in `full_rows`, for the caller to pack.
+/// Errors: `Corrupt` if a version in `gone` is in none of the rows; `Io`.
 pub(crate) fn change(
     index: &mut Rows<'_>,
     prefix: &[u8],
     mut rows: Vec<KeyRow>,
     gone: &[RevisionPair],
     added: impl Iterator<Item = VersionAt>,
+    full_rows: &mut Vec<Row>,
 ) -> Result<(), Error> {
     if let Some(first) = gone.first() {
         let removed: usize = rows.iter_mut().map(|row| row.remove(gone)).sum();
@@ -41,7 +44,11 @@ pub(crate) fn change(
     }
 
     // Newest first is the order of the table.
-    new_rows.into_iter().rev().chain(rows).try_for_each(|row| row.write(index, prefix))
+    if let Some(growing) = new_rows.pop_if(|newest| !newest.ends_in_tombstone()) {
+        growing.write(index, prefix)?;
+    }
+    full_rows.extend(new_rows.iter().rev().filter_map(|row| row.encoded(prefix)));
+    rows.into_iter().try_for_each(|row| row.write(index, prefix))
 }
 
 /// Removes those of the versions `gone` (ascending) that lie in `rows`. Errors: `Corrupt`, `Io`.
@@ -101,8 +108,18 @@ impl KeyRow {
             index.remove_known(&layout::index_key(prefix, stored_at))?;
         }
 
-        let Some(oldest) = oldest else { return Ok(()) };
-        let key = layout::index_key(prefix, oldest);
-        index.put(&key, &layout::index_row(&key, &self.versions))
+        self.encoded(prefix).map_or(Ok(()), |(key, row)| index.put(&key, &row))
+    }
+
+    fn ends_in_tombstone(&self) -> bool {
+        matches!(self.versions.last(), Some((_, Version::Tombstone)))
+    }
+
+    /// The row with its key; `None` if it has no version.
+    fn encoded(&self, prefix: &[u8]) -> Option<Row> {
+        let (oldest, _) = self.versions.first()?;
+        let key = layout::index_key(prefix, *oldest);
+        let row = layout::index_row(&key, &self.versions);
+        Some((key, row))
     }
 }

@@ -6,16 +6,18 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::{CursorError, ReadableTable, ReadableTableMetadata, Table};
+use redb::{ReadableTable, ReadableTableMetadata, Table};
 
 use super::commit_size::commit_bytes;
+use super::sweep::Visit;
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::file::errors::{InTable, fault};
+use crate::base::file::errors::InTable;
 use crate::base::read::scan::SEEK_AFTER_ROWS;
 use crate::base::schema::kept_index;
 use crate::base::schema::layout::{self, Row};
 use crate::base::schema::meta::Meta;
+use crate::base::schema::sorted_insert::{LONG_RUN_ROWS, insert_sorted};
 use crate::base::schema::tables::{KEPT_INDEX, TableId};
 use crate::base::schema::transaction::{self, BaseTxn};
 use crate::base::usage::scattered_bytes;
@@ -24,33 +26,55 @@ use crate::fs::FileSystem;
 
 /// A move leaves this much of the volume to the commits that free space.
 const RESERVE_BYTES: u64 = 32 << 20;
+/// The bytes of moving rows that are in memory at once.
+const BATCH_BYTES: usize = 512 << 10;
 /// The cache of a merge. Each of its commits changes few pages twice.
 const MERGE_CACHE_BYTES: usize = 32 << 20;
 
 type IndexTable<'t> = Table<'t, &'static [u8], &'static [u8]>;
 
-/// The disk space that a step of the sweep leaves for moving rows.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SpareSpace {
-    bytes: u64,
+/// What a step of the sweep knows about its moves before its commit.
+#[derive(Debug)]
+pub(crate) struct MovePlan {
+    /// The disk space that the other work of the step leaves.
+    spare_bytes: u64,
     file_bytes: u64,
+    /// Changes that are known to end no row, in ascending order. Their keys need no lookup.
+    ending_no_row: Vec<RevisionPair>,
 }
 
 /// The rows that are to move.
 #[derive(Debug, Default)]
 struct Moves {
-    /// The first and the last row key of each run of adjacent rows, in ascending order.
-    runs: Vec<(Vec<u8>, Vec<u8>)>,
+    /// In ascending order.
+    runs: Vec<Run>,
     rows: usize,
     bytes: u64,
+}
+
+/// The keys of adjacent rows. redb removes a few rows faster one by one, and many as a range.
+#[derive(Debug)]
+enum Run {
+    Short(Vec<Vec<u8>>),
+    Long { first: Vec<u8>, last: Vec<u8> },
+}
+
+impl Run {
+    fn push(&mut self, key: &[u8]) {
+        match self {
+            Run::Short(keys) if keys.len() + 1 < small!(LONG_RUN_ROWS, 3) => keys.push(key.to_vec()),
+            Run::Short(keys) => *self = Run::Long { first: keys.swap_remove(0), last: key.to_vec() },
+            Run::Long { last, .. } => key.clone_into(last),
+        }
+    }
 }
 
 impl Moves {
     /// Adds a row. `is_adjacent` says that it follows the last added row directly.
     fn add(&mut self, (key, row): (&[u8], &[u8]), is_adjacent: bool) {
         match self.runs.last_mut() {
-            Some((_, last)) if is_adjacent => key.clone_into(last),
-            _ => self.runs.push((key.to_vec(), key.to_vec())),
+            Some(run) if is_adjacent => run.push(key),
+            _ => self.runs.push(Run::Short(vec![key.to_vec()])),
         }
         self.rows += 1;
         self.bytes += (key.len() + row.len()) as u64;
@@ -64,17 +88,18 @@ impl Moves {
     }
 }
 
-/// Moves the rows of these keys that have ended at `upto` to `kept_index`. If `spare` is too little, the rows
+/// Moves the rows of the visited keys that have ended at `upto` to `kept_index`. If space is short, the rows
 /// stay until they expire or a defragmentation moves them. Errors: `Io`, `Corrupt`.
-pub(super) fn move_ended<'k>(
+pub(super) fn move_ended(
     txn: &BaseTxn<'_>,
     meta: &mut Meta,
-    keys: impl Iterator<Item = &'k [u8]>,
+    visits: &[Visit],
     upto: Revision,
-    spare: SpareSpace,
+    plan: &MovePlan,
 ) -> Result<(), Error> {
     assert!(upto <= meta.moved_upto, "reads below revision {upto} would miss the moved rows");
-    let mut keys: Vec<&[u8]> = keys.collect();
+    let may_end_row = |visit: &&Visit| plan.ending_no_row.binary_search(&visit.at).is_err();
+    let mut keys: Vec<&[u8]> = visits.iter().filter(may_end_row).map(|visit| visit.key.as_slice()).collect();
     keys.sort_unstable();
     keys.dedup();
 
@@ -85,7 +110,7 @@ pub(super) fn move_ended<'k>(
     }
 
     let mut kept = txn.redb.open_table(KEPT_INDEX).in_table("index")?;
-    if moves.worst_bytes(kept.len().in_table("index")?, spare.file_bytes) > spare.bytes {
+    if moves.worst_bytes(kept.len().in_table("index")?, plan.file_bytes) > plan.spare_bytes {
         return Ok(());
     }
 
@@ -143,22 +168,34 @@ fn find_ended(index: &IndexTable<'_>, keys: &[&[u8]], upto: Revision) -> Result<
 
 /// Takes the rows of `moves` out of one table, and inserts them into the other.
 fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) -> Result<(), Error> {
-    /// The bytes of rows that are in memory at once.
-    const BATCH_BYTES: usize = 512 << 10;
-
     let mut batch: Vec<Row> = Vec::new();
-    let mut bytes = 0;
+    let mut batch_bytes = 0;
     let mut rows_moved = 0;
-    for (first, last) in &moves.runs {
-        let run = first.as_slice()..=last.as_slice();
-        for row in from.extract_from_if::<&[u8], _>(run, |_, _| true).in_table("index")? {
-            let (key, row) = row.in_table("index")?;
-            batch.push((key.value().to_vec(), row.value().to_vec()));
-            bytes += key.value().len() + row.value().len();
-            rows_moved += 1;
-            if bytes >= BATCH_BYTES {
-                insert_sorted(to, &std::mem::take(&mut batch))?;
-                bytes = 0;
+    let mut insert = |key: &[u8], row: &[u8]| {
+        batch.push((key.to_vec(), row.to_vec()));
+        batch_bytes += key.len() + row.len();
+        rows_moved += 1;
+        if batch_bytes < BATCH_BYTES {
+            return Ok(());
+        }
+        batch_bytes = 0;
+        insert_sorted(to, "index", &std::mem::take(&mut batch))
+    };
+
+    for run in &moves.runs {
+        match run {
+            Run::Short(keys) => {
+                for key in keys {
+                    let row = from.remove(key.as_slice()).in_table("index")?;
+                    insert(key, row.ok_or_else(|| layout::not_found("index", key))?.value())?;
+                }
+            }
+            Run::Long { first, last } => {
+                let range = first.as_slice()..=last.as_slice();
+                for row in from.extract_from_if::<&[u8], _>(range, |_, _| true).in_table("index")? {
+                    let (key, row) = row.in_table("index")?;
+                    insert(key.value(), row.value())?;
+                }
             }
         }
     }
@@ -166,29 +203,7 @@ fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) 
     if rows_moved != moves.rows {
         return Err(Error::corrupt("index", format!("a lookup finds {rows_moved} of {} rows", moves.rows)));
     }
-    insert_sorted(to, &batch)
-}
-
-/// Inserts new rows in ascending order. Those between the same two stored rows go in together, which packs their pages.
-fn insert_sorted(table: &mut IndexTable<'_>, mut rows: &[Row]) -> Result<(), Error> {
-    while let Some((first, _)) = rows.first() {
-        let mut gap = table.upper_bound_mut(Bound::Included(first.as_slice())).in_table("index")?;
-        let fitting = match gap.peek_next().in_table("index")? {
-            Some((end, _)) => rows.partition_point(|(key, _)| key.as_slice() < end.value()).max(1),
-            None => rows.len(),
-        };
-
-        let (run, rest) = rows.split_at(fitting);
-        for (key, row) in run {
-            gap.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
-                CursorError::UnorderedKey => layout::out_of_order("index", key),
-                other => fault("index", other.into()),
-            })?;
-        }
-        gap.close().in_table("index")?;
-        rows = rest;
-    }
-    Ok(())
+    insert_sorted(to, "index", &batch)
 }
 
 /// Moves all rows of `kept_index` back to `index`, so that release 0.7.0 opens the file. No process may have it open.
@@ -208,10 +223,14 @@ pub(crate) fn merge_kept_index(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<
 }
 
 impl Base {
-    /// The space for moves in a commit whose other work takes `taken_bytes`. Errors: `Io`.
-    pub(in crate::base) fn spare_space(&self, taken_bytes: u64) -> Result<SpareSpace, Error> {
-        let bytes = self.free_bytes()?.saturating_sub(taken_bytes + RESERVE_BYTES);
-        Ok(SpareSpace { bytes, file_bytes: self.size_bytes() })
+    /// Plans the moves of a commit whose other work takes `taken_bytes` of the disk. Errors: `Io`.
+    pub(in crate::base) fn plan_moves(
+        &self,
+        taken_bytes: u64,
+        ending_no_row: Vec<RevisionPair>,
+    ) -> Result<MovePlan, Error> {
+        let spare_bytes = self.free_bytes()?.saturating_sub(taken_bytes + RESERVE_BYTES);
+        Ok(MovePlan { spare_bytes, file_bytes: self.size_bytes(), ending_no_row })
     }
 
     /// Moves the first rows of `kept_index` back, in one durable commit. They are the newest of their keys.

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
-use super::move_rows::SpareSpace;
+use super::move_rows::MovePlan;
 use super::{busy_gap, gap_sweep};
 use crate::api::error::Error;
 use crate::api::history::{OldVersions, OldestRetained};
@@ -46,7 +46,7 @@ const KEY_BYTES_MAX: usize = 16 << 20;
 
 /// A version that the sweep has read from `history`.
 pub(super) struct Visit {
-    at: RevisionPair,
+    pub(super) at: RevisionPair,
     pub(super) key: Vec<u8>,
     tombstone: bool,
 }
@@ -85,14 +85,14 @@ pub(crate) fn step(
     before: &Meta,
     compacted: Revision,
     rows_max: usize,
-    spare: SpareSpace,
+    moves: &MovePlan,
 ) -> Result<(Meta, SweepReport), Error> {
     let kept = KeptHistory::read_in(txn.redb, before)?;
     let upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
     let has_caught_up = before.cursor.main >= upto.min(before.applied.revision);
 
     let Advanced { meta, report, .. } = match kept {
-        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max, spare)?,
+        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max, moves)?,
         _ => advance(txn, before, &OldestRetained::even(upto), OldVersions::Deleted, upto, rows_max)?,
     };
 

@@ -291,7 +291,7 @@ enum RunState {
 
 impl<'a> Versions<'a> {
     /// The newest version at or below `at`, which must not be below the row's oldest version.
-    pub(crate) fn newest(mut self, at: RevisionPair) -> Result<(RevisionPair, Indexed<'a>), Error> {
+    pub(crate) fn newest(&mut self, at: RevisionPair) -> Result<(RevisionPair, Indexed<'a>), Error> {
         self.find(|version| version.as_ref().map_or(true, |(written_at, _)| *written_at <= at)).unwrap_or_else(|| {
             Err(Error::corrupt("index", format!("a row has no version at or below {}, change {}", at.main, at.sub)))
         })

@@ -88,8 +88,8 @@ pub(crate) use crate::recent::cost::INLINE_MAX_BYTES;
 pub(crate) use correction::{as_written, correct_byte};
 pub(crate) use encoded::{Encoding, encoding};
 pub(crate) use index::{
-    Indexed, Stored, VersionAt, begins_row, ends_in_put, index_row, push_indexed, read_index_row, read_indexed,
-    version_at, versions_of,
+    Indexed, Stored, VersionAt, Versions, begins_row, ends_in_put, index_row, push_indexed, read_index_row,
+    read_indexed, version_at, versions_of,
 };
 pub(crate) use key::{
     PAIR_BYTES, after_key, chunk_key, history_key, index_key, is_chunk, key_prefix, read_history_key,
