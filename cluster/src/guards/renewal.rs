@@ -2,6 +2,9 @@
 //!
 //! A member learns of a new leader only after its vote is on the disk, and a renewal must not wait for that. So it asks
 //! the member that renewed last. If that one refuses or is slow, it asks all members, again and again. Only a leader renews.
+//!
+//! Without a quorum, thousands of renewals wait at once. So the pause before a member is asked again doubles with each
+//! of its refusals, from one heartbeat up to half an election timeout. A new leader is asked without a pause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,30 +18,102 @@ const HEAD_START: u32 = 2;
 #[derive(Debug)]
 pub struct RenewerSearch {
     heartbeat: Duration,
+    pause_max: Duration,
     /// When each member without an open question is asked next.
     due: BTreeMap<MemberId, Duration>,
-    has_met_refusal: bool,
+    /// The last pause of each member that has refused.
+    pauses: BTreeMap<MemberId, Duration>,
 }
 
 impl RenewerSearch {
     /// `first` need not be among the voters: the table may be old.
-    pub fn new(first: MemberId, voters: impl Iterator<Item = MemberId>, heartbeat: Duration) -> RenewerSearch {
+    pub fn new(
+        first: MemberId,
+        voters: impl Iterator<Item = MemberId>,
+        heartbeat: Duration,
+        election: Duration,
+    ) -> RenewerSearch {
         let due = voters.map(|id| (id, HEAD_START * heartbeat)).chain([(first, Duration::ZERO)]).collect();
-        RenewerSearch { heartbeat, due, has_met_refusal: false }
+        RenewerSearch { heartbeat, pause_max: election / 2, due, pauses: BTreeMap::new() }
     }
 
-    /// The members to ask now. Call this after each refusal, and once per heartbeat.
+    /// The members to ask now. Call this after each `record_` method, and at `next_due`.
     pub fn take_due(&mut self, now: Duration) -> Vec<MemberId> {
         let asked = self.due.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         self.due.retain(|_, at| *at > now);
         asked
     }
 
+    /// When the next member is to be asked; `None` while each has an open question.
+    pub fn next_due(&self) -> Option<Duration> {
+        self.due.values().min().copied()
+    }
+
     /// Records that a member has refused, or has not answered in time.
     pub fn record_refusal(&mut self, of: MemberId, now: Duration) {
-        if !std::mem::replace(&mut self.has_met_refusal, true) {
+        if self.pauses.is_empty() {
             self.due.values_mut().for_each(|at| *at = now);
         }
-        self.due.insert(of, now + self.heartbeat);
+
+        let pause = self.pauses.get(&of).map_or(self.heartbeat, |last| self.pause_max.min(2 * *last));
+        self.pauses.insert(of, pause);
+        self.due.insert(of, now + pause);
+    }
+
+    /// Records that a member has become known as the leader. Its earlier refusals no longer count.
+    pub fn record_leader(&mut self, leader: MemberId, now: Duration) {
+        self.pauses.remove(&leader);
+        self.due.entry(leader).and_modify(|at| *at = now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: MemberId = MemberId(1);
+    const B: MemberId = MemberId(2);
+
+    fn search() -> RenewerSearch {
+        RenewerSearch::new(A, [A, B].into_iter(), Duration::from_millis(100), Duration::from_secs(1))
+    }
+
+    /// Lets each member refuse at once. Returns the milliseconds at which `member` is asked, up to `end_ms`.
+    fn times_asked(search: &mut RenewerSearch, member: MemberId, end_ms: u128) -> Vec<u128> {
+        let mut times = Vec::new();
+        while let Some(now) = search.next_due().filter(|due| due.as_millis() <= end_ms) {
+            for asked in search.take_due(now) {
+                search.record_refusal(asked, now);
+                if asked == member {
+                    times.push(now.as_millis());
+                }
+            }
+        }
+        times
+    }
+
+    #[test]
+    fn the_pause_of_each_member_doubles_up_to_half_an_election_timeout() {
+        for member in [A, B] {
+            assert_eq!(times_asked(&mut search(), member, 2500), [0, 100, 300, 700, 1200, 1700, 2200]);
+        }
+    }
+
+    #[test]
+    fn a_new_leader_is_asked_at_once_and_then_after_short_pauses() {
+        let mut search = search();
+        times_asked(&mut search, B, 1200);
+
+        search.record_leader(B, Duration::from_millis(1250));
+        assert_eq!(times_asked(&mut search, B, 1600), [1250, 1350, 1550]);
+    }
+
+    #[test]
+    fn a_new_leader_with_an_open_question_gets_no_second_one() {
+        let mut search = search();
+        assert_eq!(search.take_due(Duration::ZERO), [A]);
+
+        search.record_leader(A, Duration::ZERO);
+        assert_eq!(search.take_due(Duration::ZERO), []);
     }
 }

@@ -33,7 +33,7 @@ struct PausingCluster {
 }
 
 fn search_from(first: MemberId) -> RenewerSearch {
-    RenewerSearch::new(first, ALL.into_iter(), TICK * TICKS_PER_HEARTBEAT)
+    RenewerSearch::new(first, ALL.into_iter(), TICK * TICKS_PER_HEARTBEAT, ELECTION)
 }
 
 impl PausingCluster {

@@ -10,7 +10,7 @@ use rpc_wire::status;
 use storage::access::Caller;
 use storage::{LeaseId, MemberId};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 use super::membership::Membership;
@@ -43,8 +43,9 @@ impl Membership {
             }
         };
 
-        let first = self.last_renewer.lock().or(self.standing().leader).unwrap_or(self.id());
-        let mut search = RenewerSearch::new(first, self.view().table.voters(), heartbeat);
+        let mut standing = self.standing();
+        let first = self.last_renewer.lock().or(standing.leader).unwrap_or(self.id());
+        let mut search = RenewerSearch::new(first, self.view().table.voters(), heartbeat, self.peers.settings.election);
         let mut answers = FuturesUnordered::new();
         let mut authorized_here = pin!(authorized_here.fuse());
         let mut has_first_refused = false;
@@ -55,6 +56,7 @@ impl Membership {
                 answers.push(self.ask_to_renew(member, question_for(member)));
             }
 
+            let next_due = search.next_due();
             tokio::select! {
                 biased;
                 Some((member, ttl)) = answers.next() => {
@@ -70,7 +72,13 @@ impl Membership {
                         return outcome;
                     }
                 }
-                () = sleep(heartbeat) => {}
+                () = self.until(move |view| view.standing != standing) => {
+                    standing = self.standing();
+                    if let Some(leader) = standing.leader {
+                        search.record_leader(leader, begun.elapsed());
+                    }
+                }
+                () = sleep_until(begun + next_due.unwrap_or_default()), if next_due.is_some() => {}
             }
         }
     }
