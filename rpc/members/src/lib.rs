@@ -36,9 +36,9 @@
 //!   restart. The new process then fetches the snapshot (`start/bootstrap/fetch.rs`).
 //! - **A directory or its WAL is lost.** With `--rejoin`, the leader swaps the member for a learner with a new id
 //!   (`start/rejoin/`).
-//! - **A member cannot log, or lags behind a quorum.** It stalls, which ends its watches. While another member serves,
-//!   it also transfers the leadership, and refuses calls that need the log. `cluster::guards::health` decides, and
-//!   `running/health.rs` acts.
+//! - **A member cannot log, or lags behind a quorum.** It stalls, which ends its open watches. While another member
+//!   serves, it also transfers the leadership, and refuses calls that need the log. `cluster::guards::health` decides,
+//!   and `running/health.rs` acts.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcd_client::{Client, ConnectOptions, GetOptions};
+use etcd_client::{Client, ConnectOptions, GetOptions, WatchOptions};
 use kit::{size, skip};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -177,8 +177,7 @@ async fn a_deposed_leader_that_cannot_sync_the_new_term_renews_no_revoked_lease(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "known fault: a client that must log in again at its only endpoint loses its lease if that disk hangs"]
-async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
+async fn a_stalled_member_refuses_a_login_but_serves_the_renewals_and_watches_of_an_earlier_one() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
     let fleet = bootstrapped_with(path.join("data"), &[]).await;
@@ -192,39 +191,62 @@ async fn known_fault_a_client_logs_in_and_renews_at_a_stalled_member() {
 
     let login = ConnectOptions::new().with_user("root", "secret");
     let log_in = |nth: usize| Client::connect([fleet.servers[nth].url()], Some(login.clone()));
-    let mut events = log_in(0).await.unwrap().watch("c", None).await.unwrap();
+    let mut logged_in = log_in(0).await.unwrap();
+    let mut events = logged_in.watch("c", None).await.unwrap();
     let mut writer = log_in(1).await.unwrap();
 
     let _frozen = FrozenVolume::freeze(&path);
     writer.put("b", "1", None).await.unwrap();
     while let Ok(Some(_)) = events.message().await {}
 
-    let (mut renewals, mut answers) = log_in(0).await.unwrap().lease_keep_alive(lease).await.unwrap();
+    // In etcd, this login times out.
+    check_refusal(log_in(0).await.map(drop), "does not keep up");
+
+    let (mut renewals, mut answers) = logged_in.lease_keep_alive(lease).await.unwrap();
     renewals.keep_alive().await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 600);
+    let mut events = logged_in.watch("c", None).await.unwrap();
+    assert!(events.message().await.unwrap().unwrap().created());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "known fault: a watch with one endpoint cannot resume there before a compaction that came during its stall"]
-async fn known_fault_a_watch_survives_a_compaction_while_its_only_member_is_stalled() {
+async fn a_watch_survives_a_compaction_while_its_only_member_is_stalled() {
     let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
     let path = volume.path();
     let fleet = bootstrapped_with(path.join("data"), &[]).await;
     fleet.move_leader(1, &[0, 1, 2]).await;
-    let mut client = fleet.client(0).await;
-    let mut events = client.watch("b", None).await.unwrap();
+    // The follower may learn of the new leader after the transfer has ended. A linearizable read awaits that.
+    fleet.get(0, "a").await;
+    let mut events = fleet.client(0).await.watch("b", None).await.unwrap();
 
     let frozen = FrozenVolume::freeze(&path);
     let first = fleet.client(1).await.put("b", "1", None).await.unwrap().header().unwrap().revision();
     fleet.put(1, "b", "2").await;
     fleet.client(1).await.compact(first + 1, None).await.unwrap();
     while let Ok(Some(_)) = events.message().await {}
+
+    // The member cannot store the new term, so it may know no leader from here on.
+    fleet.move_leader(2, &[1, 2]).await;
+    let mut streams = Vec::new();
+    for requires_leader in [false, true] {
+        let options = ConnectOptions::new().with_require_leader(requires_leader);
+        let mut client = Client::connect([fleet.servers[0].url()], Some(options)).await.unwrap();
+        let resumed = Some(WatchOptions::new().with_start_revision(first));
+        let mut events = eventually(async || client.watch("b", resumed.clone()).await).await;
+        assert!(events.message().await.unwrap().unwrap().created());
+        streams.push(events);
+    }
     drop(frozen);
 
-    let resumed = Some(etcd_client::WatchOptions::new().with_start_revision(first));
-    let mut events = eventually(async || client.watch("b", resumed.clone()).await).await;
-    assert!(events.message().await.unwrap().unwrap().created());
-    assert_eq!(events.message().await.unwrap().unwrap().compact_revision(), 0);
+    for mut events in streams {
+        let mut values = Vec::new();
+        while values.len() < 2 {
+            let message = events.message().await.unwrap().unwrap();
+            assert_eq!(message.compact_revision(), 0);
+            values.extend(message.events().iter().map(|event| event.kv().unwrap().value_str().unwrap().to_owned()));
+        }
+        assert_eq!(values, ["1", "2"]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

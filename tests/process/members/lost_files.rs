@@ -112,6 +112,7 @@ async fn a_follower_without_its_directory_ends_its_watches_and_is_passed_over() 
 
     check_last_copy(&mut fleet.servers[follower]).await;
     watch.message().await.unwrap_err();
+    assert!(fleet.client(follower).await.watch("a", None).await.is_err(), "it would never get an event");
 
     let both = format!("{},{}", fleet.servers[follower].url(), fleet.servers[leader].url());
     tokio::task::block_in_place(|| {

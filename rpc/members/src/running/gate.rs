@@ -166,19 +166,13 @@ impl Admission for MemberGate {
         }
 
         let member = &self.1;
-        let path = request.uri().path();
-        if path == WATCH
-            && let Some(stall) = member.stall()
-        {
-            return Err(member.stall_refusal(stall));
-        }
-
-        let is_of_use = || match path {
-            KEEP_ALIVE => member.can_reach_leader(),
-            _ => member.standing().leader.is_some() && member.stall().is_none(),
-        };
-        if MemberGate::needs_leader(request.headers()) && !is_of_use() {
-            return Err(status::leaderless());
+        let needs_leader = MemberGate::needs_leader(request.headers());
+        match request.uri().path() {
+            WATCH => member.admit_watch(needs_leader)?,
+            _ if !needs_leader => {}
+            KEEP_ALIVE if member.can_reach_leader() => {}
+            _ if member.standing().leader.is_some() && member.stall().is_none() => {}
+            _ => return Err(status::leaderless()),
         }
         self.0.admit(request)
     }

@@ -60,12 +60,6 @@ impl Membership {
         if is_doubtful { Standing { leader: None, ..standing } } else { standing }
     }
 
-    /// Resolves when this member is out of service.
-    pub(super) async fn stalled(&self) -> Stall {
-        let found = self.stall.subscribe().wait_for(Option::is_some).await.ok().and_then(|stall| *stall);
-        found.expect("`self` has the sender")
-    }
-
     pub(super) fn health(&self) -> MemberHealth {
         MemberHealth::of(&self.keyspace, &self.handle, self.stall(), self.peers.is_callable())
     }

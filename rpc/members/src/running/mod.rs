@@ -36,3 +36,4 @@ pub(super) mod single;
 pub(super) mod state_comparison;
 pub(super) mod tasks;
 pub(super) mod traffic_reports;
+mod watches;

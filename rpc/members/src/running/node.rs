@@ -174,15 +174,7 @@ impl Node {
     /// happen.
     pub fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
-        // That is the longest time that etcd waits, and it outlasts one failed election.
-        let leader_timeout = 3 * member.peers.settings.election;
-        Some(async move {
-            tokio::select! {
-                () = member.leaderless_for(leader_timeout), if needs_leader => status::leaderless(),
-                // After this error, etcd's Go client resumes its watches. After `no leader`, it would give them up.
-                stall = member.stalled() => member.stall_refusal(stall),
-            }
-        })
+        Some(async move { member.end_of_watches(needs_leader).await })
     }
 
     /// The same for a keep-alive stream. A stall does not end it: its client may have no other endpoint. Without a
