@@ -3,7 +3,7 @@
 use clap::Args;
 use futures_util::future::join_all;
 
-use crate::client::{self, CONNECT_TIMEOUT, Connection, Target};
+use crate::client::{self, CONNECT_TIMEOUT, Connection, DialFailure, Target};
 use crate::error::CommandError;
 
 #[derive(Args)]
@@ -21,8 +21,12 @@ pub(super) fn run(args: &HealthArgs) -> Result<String, CommandError> {
 }
 
 async fn ask(target: &Target) -> Result<String, String> {
-    let answer = target.ask("/health", CONNECT_TIMEOUT).await?;
     let endpoint = &target.name;
+    let answer = target.ask("/health", CONNECT_TIMEOUT).await.map_err(|failure| match failure {
+        DialFailure::Starting(_) => format!("{endpoint} is unhealthy: {failure}"),
+        DialFailure::NoHttp2(_) | DialFailure::Other(_) => format!("{endpoint}: {failure}"),
+    })?;
+
     let page: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let advice = answer.headers.get(rpc_wire::advice::ADVICE_HEADER).and_then(|advice| advice.to_str().ok());
     let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();

@@ -24,6 +24,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt};
 
 use super::handshake_failure;
+use super::starting_member::{self, AWAIT_START, MAY_BE_STARTING};
 use crate::error::CommandError;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
@@ -38,6 +39,33 @@ const DEFAULT_PORT: u16 = 2379;
 const GRPC: &str = "application/grpc";
 const EMPTY_MESSAGE: &[u8] = &[0; 5];
 const NO_GRPC: &str = "the server does not speak gRPC: check that --endpoints names its client port";
+const CLOSED: &str = "the server closed the connection: if it uses TLS, write https:// and give --cacert; \
+                      otherwise see its log";
+const HTTP2: &[u8] = b"h2";
+const HTTP1: &[u8] = b"http/1.1";
+
+/// Why an endpoint has given no answer. Each case is one line, without the endpoint's name.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum DialFailure {
+    /// With the member's own words.
+    #[error("the member is starting or migrating ({0})")]
+    Starting(String),
+    /// The server has ended the connection before its first frame.
+    #[error("{0}")]
+    NoHttp2(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl DialFailure {
+    /// The failure of our connector in the error of the library above it.
+    fn of_transport(error: &(dyn std::error::Error + 'static)) -> DialFailure {
+        match error.source() {
+            Some(source) => DialFailure::of_transport(source),
+            None => error.downcast_ref().cloned().unwrap_or_else(|| DialFailure::Other(error.to_string())),
+        }
+    }
+}
 
 /// The TLS settings of a connection.
 #[derive(Clone, Debug)]
@@ -64,7 +92,7 @@ pub(crate) struct Target {
     socket: Option<PathBuf>,
     tls: Option<Arc<ClientConfig>>,
     trust: Trust,
-    /// Until then, a refused connection is tried again.
+    /// Until then, a refused connection and a starting member are tried again.
     start_deadline: Instant,
 }
 
@@ -128,65 +156,94 @@ impl Target {
         })
     }
 
-    /// Makes the target retry a refused connection until `timeout` has passed.
+    /// Makes the target retry a refused connection, and a starting member, until `timeout` has passed.
     pub(super) fn wait_for_start(&mut self, timeout: Duration) {
         self.start_deadline = Instant::now() + timeout;
     }
 
-    /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us. The error is one
-    /// line.
-    pub(crate) async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, String> {
-        self.send(http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
+    /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us.
+    pub(crate) async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, DialFailure> {
+        self.send(|| http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }
 
-    /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once.
+    /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once. The
+    /// error is one line.
     pub(super) async fn probe(&self, timeout: Duration) -> Result<FirstAnswer, String> {
-        let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
-        let call = call.header("te", "trailers").header("hasleader", "true").body(Body::from(EMPTY_MESSAGE));
-        let answer = self.send(call.expect("path and headers are valid"), timeout).await?;
+        let call = || {
+            let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
+            let call = call.header("te", "trailers").header("hasleader", "true").body(Body::from(EMPTY_MESSAGE));
+            call.expect("path and headers are valid")
+        };
+        let answer = self.send(call, timeout).await.map_err(|failure| match failure {
+            DialFailure::Starting(_) => format!("{}: {failure}; {AWAIT_START}", self.name),
+            DialFailure::NoHttp2(_) | DialFailure::Other(_) => format!("{}: {failure}", self.name),
+        })?;
+
         if answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
             return Ok(answer);
         }
         Err(format!("{}: {NO_GRPC}", self.name))
     }
 
-    async fn send(&self, request: http::Request<Body>, timeout: Duration) -> Result<FirstAnswer, String> {
+    async fn send(
+        &self,
+        request: impl Fn() -> http::Request<Body>,
+        timeout: Duration,
+    ) -> Result<FirstAnswer, DialFailure> {
         let asked = async {
-            let channel = self.channel().await.map_err(|error| innermost(&error))?;
-            let request = request.map(tonic::body::Body::new);
-            let (head, body) = match channel.clone().oneshot(request).await {
-                Ok(answer) => answer.into_parts(),
-                Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| innermost(&error))),
-            };
-            let body = to_bytes(Body::new(body), BODY_BYTES_MAX).await.unwrap_or_default();
-            Ok(FirstAnswer { channel, status: head.status, headers: head.headers, body })
+            loop {
+                match self.send_once(request()).await {
+                    Err(DialFailure::NoHttp2(_)) if Instant::now() < self.start_deadline => {}
+                    Err(DialFailure::NoHttp2(why)) => return Err(self.why_no_http2(why).await),
+                    outcome => return outcome,
+                }
+                tokio::time::sleep(START_PAUSE).await;
+            }
         };
         let silent = || format!("no answer within {} seconds: see whether the server runs there", timeout.as_secs());
-        let answer = tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| Err(silent()));
-        answer.map_err(|why| format!("{}: {why}", self.name))
+        tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| Err(DialFailure::Other(silent())))
+    }
+
+    async fn send_once(&self, request: http::Request<Body>) -> Result<FirstAnswer, DialFailure> {
+        let channel = self.channel().await.map_err(|error| DialFailure::of_transport(&error))?;
+        let (head, body) = match channel.clone().oneshot(request.map(tonic::body::Body::new)).await {
+            Ok(answer) => answer.into_parts(),
+            Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| DialFailure::of_transport(&error))),
+        };
+        let body = to_bytes(Body::new(body), BODY_BYTES_MAX).await.unwrap_or_default();
+        Ok(FirstAnswer { channel, status: head.status, headers: head.headers, body })
     }
 
     async fn channel(&self) -> Result<Channel, tonic::transport::Error> {
         let target = self.clone();
         let connector = tower::service_fn(move |_: Uri| {
             let target = target.clone();
-            async move { target.open().await.map(TokioIo::new).map_err(BoxError::from) }
+            async move { target.open(HTTP2).await.map(TokioIo::new).map_err(BoxError::from) }
         });
         let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT);
         let endpoint = endpoint.http2_keep_alive_interval(PING_TIMEOUT).keep_alive_timeout(PING_TIMEOUT);
         endpoint.connect_with_connector(connector).await
     }
 
-    async fn open(&self) -> Result<Box<dyn Duplex>, String> {
+    /// TLS offers only `protocol`.
+    async fn open(&self, protocol: &[u8]) -> Result<Box<dyn Duplex>, DialFailure> {
         let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let stream = self.await_socket(host).await;
-        let stream = stream.map_err(|error| format!("{error}: check --endpoints, and whether the server runs"))?;
-        let Some(config) = &self.tls else { return Ok(stream) };
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| format!("{host}: {error}"))?;
-        match TlsConnector::from(Arc::clone(config)).connect(name, stream).await {
+        let unreached = |error| DialFailure::Other(format!("{error}: check --endpoints, and whether the server runs"));
+        let stream = self.await_socket(host).await.map_err(unreached)?;
+        let Some(mut config) = self.tls.clone() else { return Ok(stream) };
+
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|error| DialFailure::Other(format!("{host}: {error}")))?;
+        match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) => Err(handshake_failure::explain(&error, &self.trust)),
+            Err(error) => Err(self.tls_failure(&error)),
         }
+    }
+
+    fn tls_failure(&self, error: &io::Error) -> DialFailure {
+        let why = handshake_failure::explain(error, &self.trust);
+        if handshake_failure::lacks_http2(error) { DialFailure::NoHttp2(why) } else { DialFailure::Other(why) }
     }
 
     async fn await_socket(&self, host: &str) -> io::Result<Box<dyn Duplex>> {
@@ -212,22 +269,34 @@ impl Target {
 
     /// Connects once more and reads the server's first bytes, which the HTTP/2 library does not show.
     /// Under TLS 1.3 the refusal of our certificate arrives only then.
-    async fn why_closed(&self) -> Option<String> {
-        let mut stream = self.open().await.ok()?;
+    async fn why_closed(&self) -> Option<DialFailure> {
+        let mut stream = self.open(HTTP2).await.ok()?;
         // A server that has closed already may have said why.
         drop(stream.write_all(GREETING).await);
         drop(stream.flush().await);
         let mut first = [0; 4];
         match (stream.read_exact(&mut first).await, first) {
-            (Err(error), _) if self.tls.is_some() => Some(handshake_failure::explain(&error, &self.trust)),
-            (Err(_), _) => Some(
-                "the server closed the connection: if it uses TLS, write https:// and give --cacert; \
-                     if it waits for a migration, see its log"
-                    .into(),
-            ),
-            (_, [0x15, 3, ..]) => Some("the server uses TLS: write https:// and give --cacert".into()),
+            (Err(error), _) if self.tls.is_some() => Some(self.tls_failure(&error)),
+            (Err(_), _) => Some(DialFailure::NoHttp2(CLOSED.into())),
+            (_, [0x15, 3, ..]) => {
+                Some(DialFailure::Other("the server uses TLS: write https:// and give --cacert".into()))
+            }
             (_, [_, _, _, 4]) => None,
-            _ => Some(NO_GRPC.into()),
+            _ => Some(DialFailure::Other(NO_GRPC.into())),
+        }
+    }
+
+    /// Asks over HTTP/1 whether the server is starting. `guess` stands if it does not answer there either.
+    async fn why_no_http2(&self, guess: String) -> DialFailure {
+        let Ok(stream) = self.open(HTTP1).await else { return DialFailure::NoHttp2(guess) };
+        let authority = self.uri.authority().map_or("", |authority| authority.as_str());
+        let Ok(response) = starting_member::readiness(stream, authority).await else {
+            return DialFailure::NoHttp2(guess);
+        };
+
+        match starting_member::refusal_in(&response) {
+            Some(refusal) => DialFailure::Starting(refusal),
+            None => DialFailure::NoHttp2(MAY_BE_STARTING.into()),
         }
     }
 }
@@ -251,7 +320,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
         .map_err(|error| format!("{endpoint}: {error}"))?
         .dangerous()
         .with_custom_certificate_verifier(ca.server_verifier()?);
-    let mut config = match &trust.own {
+    Ok(match &trust.own {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
             let cert = Named { flag: "cert", path: cert };
@@ -259,9 +328,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
             let own = cert.with_key(key, &ring::default_provider())?;
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
-    };
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(config)
+    })
 }
 
 /// The cause that says something.
@@ -289,13 +356,13 @@ mod tests {
         let socket = directory.path().join("socket");
         let mut target =
             Target::new(&format!("unix://{}", socket.display()), &Trust { cacert: None, own: None }).unwrap();
-        assert!(target.open().await.is_err());
+        assert!(target.open(HTTP2).await.is_err());
 
         target.wait_for_start(Duration::from_secs(600));
         let start = async {
             tokio::task::yield_now().await;
             tokio::net::UnixListener::bind(&socket).unwrap()
         };
-        assert!(tokio::join!(target.open(), start).0.is_ok());
+        assert!(tokio::join!(target.open(HTTP2), start).0.is_ok());
     }
 }

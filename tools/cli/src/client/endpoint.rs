@@ -18,6 +18,7 @@ use tools_history_client::{ApiClient, ClientError};
 use super::Connection;
 use super::advice::with_flags;
 use super::dial::{Target, innermost};
+use super::starting_member::AWAIT_START;
 use crate::error::CommandError;
 
 /// The time that each endpoint gets for its first answer.
@@ -54,7 +55,8 @@ pub(super) async fn connect(
         });
     }
 
-    let (channel, endpoint) = choose(targets).await?;
+    let chosen = choose(targets).await;
+    let (channel, endpoint) = chosen.map_err(|error| with_flags(&error.to_string(), &connection.repeated()))?;
     let mut client = ApiClient::new(channel);
     client.token = token;
     Ok((client, endpoint))
@@ -189,8 +191,7 @@ impl ChosenEndpoint {
         } else if status::is_corruption(refusal) {
             "`sternpost status` shows whether the alarm CORRUPT is raised, and the next step; the server's log has the cause"
         } else if status::is_not_ready(refusal) {
-            "wait until `sternpost health` passes, or name another member in --endpoints; if it lasts, the server's log \
-             has the cause"
+            AWAIT_START
         } else if !self.has_leader && status::is_stalled(refusal) {
             // A stalled member answers the probe as if it had no leader.
             "name another member in --endpoints"

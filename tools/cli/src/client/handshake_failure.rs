@@ -5,6 +5,13 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error};
 
 use super::dial::Trust;
+use super::starting_member::MAY_BE_STARTING;
+
+/// True if the server does not offer HTTP/2.
+pub(super) fn lacks_http2(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    matches!(cause, Some(Error::AlertReceived(AlertDescription::NoApplicationProtocol)))
+}
 
 pub(super) fn explain(error: &io::Error, trust: &Trust) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
@@ -57,7 +64,10 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
 
 fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
     use AlertDescription as Alert;
-    if matches!(alert, Alert::ProtocolVersion | Alert::InsufficientSecurity | Alert::NoApplicationProtocol) {
+    if alert == Alert::NoApplicationProtocol {
+        return MAY_BE_STARTING.to_owned();
+    }
+    if matches!(alert, Alert::ProtocolVersion | Alert::InsufficientSecurity) {
         return "the server shares no TLS version or protocol with us: check that --endpoints names its client port"
             .to_owned();
     }

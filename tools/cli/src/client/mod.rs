@@ -7,6 +7,7 @@ mod flags;
 mod handshake_failure;
 mod password_prompt;
 mod resumption;
+mod starting_member;
 
 use std::ops::Deref;
 use std::time::{Duration, Instant};
@@ -26,7 +27,7 @@ use tools_history_client::{ApiClient, ClientError, pb};
 use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
 
-pub(crate) use dial::Target;
+pub(crate) use dial::{DialFailure, Target};
 pub(crate) use endpoint::CONNECT_TIMEOUT;
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;

@@ -1,0 +1,53 @@
+//! Asks a member that turns gRPC clients away what its start waits for. It still answers probes over HTTP/1.
+
+use std::io;
+
+use rpc_wire::status;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// The advice for the user of a starting server.
+pub(super) const AWAIT_START: &str = "wait until `sternpost health` passes, or name another member in --endpoints; \
+                                      if it lasts, the server's log has the cause";
+/// For a server that refuses HTTP/2 and gives no reason, as at a URL that has no health pages.
+pub(super) const MAY_BE_STARTING: &str = "the server takes no gRPC connection: either the member is starting or \
+                                          migrating, and its log has the cause, or this is not its client port";
+/// The most bytes of a response that are read.
+const RESPONSE_BYTES_MAX: u64 = 16 << 10;
+
+/// Returns the response to `/readyz`, with its head. Fails if the server does not speak HTTP/1 on this connection.
+pub(super) async fn readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin, authority: &str) -> io::Result<String> {
+    // Version 1.0 rules out a body in chunks, and ends the connection after the response.
+    stream.write_all(format!("GET /readyz HTTP/1.0\r\nhost: {authority}\r\n\r\n").as_bytes()).await?;
+    stream.flush().await?;
+
+    let mut response = Vec::new();
+    // A server that closes without TLS's last message has answered all the same.
+    drop(stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await);
+    if !response.starts_with(b"HTTP/1.") {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// The refusal of a starting server in such a response, with the stage of its start.
+pub(super) fn refusal_in(response: &str) -> Option<String> {
+    let opening = status::not_ready("");
+    let refusal = response.get(response.find(opening.message())?..)?.lines().next()?;
+    Some(objects::escaped_line(refusal))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_refusal_of_a_starting_server_is_taken_from_a_response() {
+        let refusal = "etcdserver: not ready: the server imports the data of etcd";
+        let starting = format!("HTTP/1.0 503\r\n\r\n[+]a ok\n[-]linearizable_read failed: {refusal}\n[+]b ok\n");
+        assert_eq!(refusal_in(&starting).as_deref(), Some(refusal));
+
+        for other in ["HTTP/1.0 200\r\n\r\nok\n", "HTTP/1.0 404\r\n\r\n", "HTTP/1.0 503\r\n\r\nnot ready\n"] {
+            assert_eq!(refusal_in(other), None);
+        }
+    }
+}
