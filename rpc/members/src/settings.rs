@@ -32,6 +32,11 @@ impl NodeFlags {
     pub fn listens_alone(&self) -> bool {
         self.has_peer_urls && self.replicated != Some(false)
     }
+
+    /// True if `--initial-cluster` names several members.
+    pub fn lists_peers(&self) -> bool {
+        self.member.as_ref().is_ok_and(|member| member.initial_cluster.len() > 1)
+    }
 }
 
 /// The settings of a member.

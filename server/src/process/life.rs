@@ -145,6 +145,8 @@ impl BoundServer {
     async fn start(&mut self, inheritance: Option<Inheritance>) -> Result<ServingNode, NoStart> {
         let BoundServer { settings, listeners, tls, state, signals, announced } = self;
         let progress = StartProgress::default();
+        // Reading the members from a log may take long, and clients must not settle here meanwhile.
+        progress.set_has_peers(settings.node.lists_peers() || is_member(settings));
         let startup_server = StartupServer::open(listeners, settings, tls.clone(), state, &progress);
         let open = async {
             announce::older_formats(settings, announced).await;
@@ -152,7 +154,7 @@ impl BoundServer {
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             let tls = tls.load_in_own_directory().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, state);
-            startup_server.learn(wired.services.clone());
+            startup_server.learn(Node::clone(&wired.node), wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;
             arrived.map_err(|error| NoStart::of(error, settings, Some(&wired.node)))?;
             if let Some(password) = &settings.root_password {

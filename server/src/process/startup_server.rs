@@ -2,11 +2,13 @@
 //!
 //! `Status` fails like any other call, because kubeadm takes every answer to it for a healthy member.
 //!
-//! A call waits if this server is the only one. It is refused at once if the client can try another member. Once the
-//! server is ready, the startup server keeps its connections, and forwards their calls to the services.
+//! Most gRPC clients stay with a member that refuses their calls. So the answer depends on the other members:
 //!
-//! While a member of etcd's cluster migrates, gRPC clients get no connection at all, so that they try the other
-//! members.
+//! - If they may be serving, gRPC clients get no connection, and use them. Probes and the gateway work over HTTP/1.1.
+//! - If they are known to have no quorum, a call is refused at once, with the reason. `MemberList` is answered.
+//! - If there are none, a call waits.
+//!
+//! Once the server is ready, the startup server keeps its connections, and forwards their calls to the services.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,7 +18,7 @@ use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::Request;
-use rpc_members::{StartProgress, StartStage};
+use rpc_members::{Node, StartProgress, StartStage};
 use rpc_net::edge::{
     self, Admission, ConnectionBudgets, Grpc, Http2Ban, Listener, LoginCheck, Logins, ServerRoutes, Serves,
     ServingEnds, SharedListener,
@@ -93,6 +95,8 @@ struct StartupHandler {
     state: Arc<ServerState>,
     /// Set when the keyspace is open. A member's may still be behind.
     open: OnceLock<OpenServices>,
+    /// Set together with `open`.
+    node: OnceLock<Node>,
     is_ready: watch::Sender<bool>,
 }
 
@@ -109,6 +113,7 @@ impl StartupServer {
             progress: progress.clone(),
             state: Arc::clone(state),
             open: OnceLock::new(),
+            node: OnceLock::new(),
             is_ready: watch::Sender::new(false),
         });
         let sockets = ClientSockets::new(listeners.to_vec(), settings, state);
@@ -141,8 +146,9 @@ impl StartupServer {
     }
 
     /// Lets the open keyspace answer `MemberList` and the HTTP routes.
-    pub(crate) fn learn(&self, services: OpenServices) {
+    pub(crate) fn learn(&self, node: Node, services: OpenServices) {
         self.handler.open.get_or_init(|| services);
+        self.handler.node.get_or_init(|| node);
     }
 
     /// Lets all calls pass, and leaves further connections to the node.
@@ -171,14 +177,21 @@ impl StartupHandler {
             calls: Arc::clone(&self.state.metrics.calls),
             memory: Arc::clone(&self.state.memory.requests),
         };
-        let progress = self.progress.clone();
         ServerRoutes::new(
             grpc,
             http_endpoints::routes(self.clone()),
-            http_endpoints::probes(self),
+            http_endpoints::probes(self.clone()),
             settings.web.clone(),
         )
-        .with_http2_ban(Http2Ban::during(move || progress.migrates_with_others()))
+        .with_http2_ban(Http2Ban::during(move || self.turns_clients_away()))
+    }
+
+    /// True while clients may be served by another member, and not by this one.
+    fn turns_clients_away(&self) -> bool {
+        if *self.is_ready.borrow() {
+            return false;
+        }
+        self.progress.report().has_peers && !self.node.get().is_some_and(Node::is_quorum_missing)
     }
 
     /// The services that may answer a call now.

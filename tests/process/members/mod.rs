@@ -18,6 +18,7 @@ mod lost_files;
 mod migrating;
 mod names;
 mod nested_samples;
+mod not_ready;
 mod old_disks;
 mod peer_hosts;
 mod rejoining;

@@ -1,16 +1,9 @@
 //! Starts with empty directories, old flags and absent colleagues.
 
-use std::future::ready;
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::net::UnixDatagram;
-use std::time::Duration;
 
 use etcd_client::{ConnectOptions, MemberAddOptions};
-use hyper_util::rt::TokioIo;
-use kit::support::client::unary;
-use kit::support::page::{Metrics, ask};
 use kit::support::server::{Server, free_port};
-use kit::wire::{RangeRequest, RangeResponse};
 
 use super::fleet::{Fleet, check_refusal, eventually};
 
@@ -200,65 +193,6 @@ async fn a_single_node_serves_without_its_peer_port_and_says_why_it_cannot_grow(
     let address = format!("127.0.0.1:{}", free_port());
     let _server = Server::start(&["--listen-peer-urls", &format!("http://{address}"), "--replicated=false"]).await;
     assert!(TcpStream::connect(address).is_err());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_without_a_majority_is_alive_and_not_ready() {
-    let mut fleet = Fleet::bootstrap("http", &[]).await;
-    fleet.put(0, "a", "1").await;
-    fleet.servers.iter_mut().for_each(Server::kill);
-    let socket = fleet.servers[0].scratch().join("notify");
-    let supervisor = UnixDatagram::bind(&socket).unwrap();
-    supervisor.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    fleet.servers[0].limit(Some(format!("export NOTIFY_SOCKET={}", socket.display())));
-    fleet.servers[0].spawn();
-    fleet.servers[0].await_line("waiting for a majority").await;
-
-    let url = fleet.servers[0].url();
-    for page in ["/livez", "/health?serializable=true"] {
-        assert_eq!(ask(&url, "GET", page).await.0, 200, "{page}");
-    }
-    assert!(ask(&url, "GET", "/metrics").await.1.contains("\netcd_server_has_leader 0\n"));
-    let (code, text) = ask(&url, "GET", "/readyz").await;
-    assert!(code == 503 && text.contains("not ready: the server waits for a majority"), "{text}");
-    check_refusal(fleet.client(0).await.status().await, "not ready");
-    assert!(Metrics::of(&url).await.value("etcd_server_proposals_committed_total") > 0.0);
-    for call in ["etcdserverpb.Auth/Authenticate", "etcdserverpb.KV/Put", "v3lockpb.Lock/Lock"] {
-        assert_eq!(refusal_of_go_client(&fleet.servers[0], call).await, "there is no connection available");
-    }
-    assert!(refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Range").await.contains("not ready"));
-    let serializable = etcd_client::GetOptions::new().with_serializable();
-    check_refusal(fleet.client(0).await.get("a", Some(serializable)).await, "not ready");
-    let mut message = [0; 64];
-    supervisor.recv(&mut message).unwrap();
-    assert!(message.starts_with(b"EXTEND_TIMEOUT_USEC="));
-
-    fleet.start(&[1]).await;
-    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_from_a_slow_start_stays_until_the_server_stops() {
-    let mut fleet = Fleet::bootstrap("http", QUICK).await;
-    fleet.put(0, "a", "1").await;
-    fleet.servers.iter_mut().for_each(Server::kill);
-    fleet.servers[0].spawn();
-    let address = fleet.servers[0].url().replace("http://", "");
-    let mut socket = Some(eventually(async || tokio::net::TcpStream::connect(&address).await).await);
-    let only_once = tower::service_fn(move |_| ready(socket.take().map(TokioIo::new).ok_or("a second connection")));
-    let channel = fleet.servers[0].endpoint().connect_with_connector(only_once).await.unwrap();
-    let range = RangeRequest { key: "a".into(), ..Default::default() };
-    let read = async || unary::<_, RangeResponse>(&channel, "/etcdserverpb.KV/Range", range.clone()).await;
-    assert!(read().await.unwrap_err().message().contains("not ready"));
-
-    fleet.start(&[1]).await;
-    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
-    for _ in 0..3 {
-        assert_eq!(read().await.unwrap().kvs[0].value, b"1");
-    }
-
-    fleet.stop(0).await;
-    assert!(!fleet.servers[0].log().contains("requests cut off"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

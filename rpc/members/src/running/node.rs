@@ -207,6 +207,11 @@ impl Node {
         if let Node::Member(member) = self { member.awaited_callers() } else { None }
     }
 
+    /// True if this member knows that no other member serves.
+    pub fn is_quorum_missing(&self) -> bool {
+        matches!(self, Node::Member(member) if member.is_quorum_missing())
+    }
+
     /// The reason why a member refuses puts although no alarm is raised, if it does.
     pub fn volume_shortage(&self) -> Option<&'static str> {
         matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::guards::health::PeerHealth;
 use storage::MemberId;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -27,6 +28,17 @@ impl Membership {
     pub(super) fn awaited_callers(&self) -> Option<String> {
         let missing = (*self.readiness.borrow() == Readiness::AwaitsCallers).then(|| self.missing_callers())??;
         Some(format!("waiting until these members can call this one: {missing}"))
+    }
+
+    /// True if too many voters are down or without a leader for the others to serve. Silence and a refused certificate
+    /// prove nothing: this member may be the one that is cut off.
+    pub(super) fn is_quorum_missing(&self) -> bool {
+        let view = self.view();
+        let may_have_leader = |id| match self.peers.health_of(id) {
+            PeerHealth::Reported(health) => health.has_leader,
+            PeerHealth::Unknown | PeerHealth::Absent => id != self.id() && !self.peers.is_down(id),
+        };
+        !self.can_reach_leader() && !view.table.majority(may_have_leader)
     }
 
     /// Call this when the member has caught up. In a healthy cluster it is ready afterwards.

@@ -45,6 +45,7 @@ impl Opening {
         row: MemberRow,
         new: Option<Layout>,
     ) -> Result<Node, StartError> {
+        self.progress.set_has_peers(false);
         let certificates = Arc::clone(&self.state.metrics.certificates);
         let open_port = || PeerPort::open(flags.member.as_ref().map_err(String::clone)?, &certificates);
         // The port may create a certificate in the directory, so one with data is locked first.

@@ -53,10 +53,8 @@ impl fmt::Display for StartStage {
 #[derive(Clone, Debug, Default)]
 pub struct StartReport {
     pub stage: StartStage,
-    /// True if clients have other members to turn to.
+    /// True if clients have other members to turn to. It is a guess until the start has read the members.
     pub has_peers: bool,
-    /// True until a migration has taken over etcd's directory.
-    is_migrating: bool,
 }
 
 /// The report of one start; clones share it.
@@ -74,16 +72,6 @@ impl StartProgress {
 
     pub fn set_has_peers(&self, has_peers: bool) {
         self.0.send_modify(|report| report.has_peers = has_peers);
-    }
-
-    pub fn set_migrating(&self, is_migrating: bool) {
-        self.0.send_modify(|report| report.is_migrating = is_migrating);
-    }
-
-    /// True while this member of a cluster migrates. The others may still run etcd, for any length of time.
-    pub fn migrates_with_others(&self) -> bool {
-        let report = self.0.borrow();
-        report.is_migrating && report.has_peers
     }
 
     /// Resolves once the start is not in this stage.

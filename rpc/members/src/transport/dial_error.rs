@@ -34,6 +34,11 @@ impl DialError {
         }
     }
 
+    /// True if the member's host answers that nothing listens at the port.
+    pub(super) fn is_connection_refused(&self) -> bool {
+        matches!(self, DialError::Other(cause) if cause.contains("Connection refused"))
+    }
+
     /// False if an earlier failure has said the same, or more: a refused certificate shows with its reason or without,
     /// by chance.
     pub(super) fn adds_to(&self, earlier: &DialError) -> bool {

@@ -22,7 +22,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::{debug, warn};
 
 use super::connection_memory::{ConnectionMemory, InputMeter};
@@ -58,6 +58,8 @@ static NO_MEMORY: RareLine = RareLine::new();
 pub(super) struct Protocol {
     pub(super) router: EndpointRouter,
     pub(super) http2_ban: Http2Ban,
+    /// True if the ban applied when the connection was accepted.
+    pub(super) refuses_http2: bool,
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,
     /// The local address of a TCP connection.
@@ -72,7 +74,7 @@ impl Protocol {
         limits: Arc<Limits>,
         stop: watch::Receiver<bool>,
     ) -> Protocol {
-        Protocol { router, http2_ban, limits, stop, reached: None }
+        Protocol { router, http2_ban, refuses_http2: false, limits, stop, reached: None }
     }
 }
 
@@ -156,6 +158,8 @@ struct Connection<'a> {
     unread: Arc<UnreadBodies>,
     websocket: WebsocketSlot,
     new_handlers: NewHandlers,
+    /// Notified by a request over HTTP/2 during the ban.
+    banned: Notify,
 }
 
 impl<'a> Connection<'a> {
@@ -166,6 +170,7 @@ impl<'a> Connection<'a> {
             unread: Arc::new(UnreadBodies::new(&protocol.limits)),
             websocket: WebsocketSlot::default(),
             new_handlers: NewHandlers::default(),
+            banned: Notify::new(),
             protocol,
             slot,
             client,
@@ -203,6 +208,7 @@ impl<'a> Connection<'a> {
                     biased;
                     () = self.slot.is_needed() => if self.slot.is_unused() { State::Closed } else { State::Evicted },
                     _ = stop.wait_for(|stop| *stop) => State::Finishing,
+                    () = self.banned.notified() => State::Finishing,
                 }
             }
             State::Evicted => {
@@ -236,7 +242,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
             unread: Arc::clone(unread),
             input: Arc::clone(input),
             unsent: accounts.as_ref().map(|accounts| Arc::clone(&accounts.unsent)),
-            http2_ban: protocol.http2_ban.clone(),
+            refuses_http2: protocol.refuses_http2,
         });
         let memory =
             accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(input), &protocol.limits));
@@ -309,6 +315,9 @@ fn answer(
     if request.version() == Version::HTTP_11 {
         request.extensions_mut().insert(connection.websocket.clone());
     }
+    if request.version() == Version::HTTP_2 && connection.protocol.http2_ban.applies() {
+        connection.banned.notify_one();
+    }
 
     let admitted = match connection.accounts.as_ref().map(|accounts| (accounts, accounts.calls.admit(&request))) {
         Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(router::refuse(&request, status)))),
@@ -356,7 +365,7 @@ struct MeteredStream<S> {
     unread: Arc<UnreadBodies>,
     input: Arc<InputMeter>,
     unsent: Option<Arc<UnsentReplies>>,
-    http2_ban: Http2Ban,
+    refuses_http2: bool,
 }
 
 impl<S> MeteredStream<S> {
@@ -375,7 +384,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let MeteredStream { stream, reader, unread, input, http2_ban, .. } = &mut *self;
+        let MeteredStream { stream, reader, unread, input, refuses_http2, .. } = &mut *self;
         // Pause only when the reader has no frames left to deliver. The end of a pause resets the count of small
         // frames, so the library must have received all frames that were counted.
         if reader.is_caught_up() && unread.pause_if_due() {
@@ -392,7 +401,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
             reader.poll_read(stream, context, buffer)
         };
 
-        if polled.is_ready() && reader.is_http2() && http2_ban.applies() {
+        if polled.is_ready() && reader.is_http2() && *refuses_http2 {
             buffer.set_filled(before);
             return Poll::Ready(Err(io::Error::other("HTTP/2 is not served now")));
         }

@@ -192,10 +192,11 @@ async fn serve_stream<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    protocol.refuses_http2 = protocol.http2_ban.applies();
     let Some(tls) = tls else { return connection::serve(stream, None, slot, protocol).await };
     let stream = BufReader::with_capacity(if protocol.router.serves_members() { PEER_READ_BYTES } else { 1 }, stream);
     let accepted = tokio::select! {
-        accepted = Arc::clone(&tls).accept(stream, address, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
+        accepted = Arc::clone(&tls).accept(stream, address, protocol.limits.handshake_timeout, protocol.refuses_http2) => accepted,
         // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
         () = slot.is_needed() => return,

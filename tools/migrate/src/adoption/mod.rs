@@ -134,7 +134,6 @@ impl<'a> Adoption<'a> {
             enforce(Handle::current().block_on(check_others_are_gone(&etcd, settings)))?;
             etcd.remove_others();
         }
-        opening.progress.set_migrating(true);
         opening.progress.set_has_peers(etcd.table.members.len() > 1);
         Ok(Adoption { opening, flags, check, etcd, staging, wal_dir })
     }
@@ -149,7 +148,6 @@ impl<'a> Adoption<'a> {
         let kept = self.staging.take_over()?;
         info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
         self.opening.state.metrics.peers.set_role(Role::Leader);
-        self.opening.progress.set_migrating(false);
         self.opening.progress.enter(StartStage::Replaying);
         Ok(())
     }

@@ -40,7 +40,6 @@ impl Bootstrap<'_> {
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
-        self.progress.set_has_peers(self.settings.initial_cluster.len() > 1);
         begin(self)?;
 
         if self.settings.force_new_cluster {

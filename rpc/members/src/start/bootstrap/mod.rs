@@ -122,8 +122,9 @@ impl Bootstrap<'_> {
         }
     }
 
+    /// An empty table is yet to be fetched from another member.
     pub fn report_peers(&self) {
-        self.progress.set_has_peers(self.records.store.table().members.len() > 1);
+        self.progress.set_has_peers(self.records.store.table().members.len() != 1);
     }
 
     fn keep_outvoted(&self) -> Result<(), StartError> {

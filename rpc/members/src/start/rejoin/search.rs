@@ -105,7 +105,6 @@ fn search(
 ) -> Result<SearchOutcome, StartError> {
     opening.state.metrics.peers.begin_as_member();
     opening.state.metrics.peers.set_role(Role::Starting);
-    opening.progress.set_has_peers(settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
     let settings = settings.with_followed_tls(&opening.state.metrics.certificates).map_err(StartError::Refused)?;
     let objection = match &unfit {

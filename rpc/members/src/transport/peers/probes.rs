@@ -33,6 +33,7 @@ pub(super) struct Probed {
     report: Option<ProbeReport>,
     health: Option<MemberHealth>,
     pub(super) incarnation: Option<u64>,
+    is_down: bool,
 }
 
 impl Peers {
@@ -81,6 +82,11 @@ impl Peers {
         let known = self.known();
         let known = known.get(&id)?;
         Some((known.probe_failure.clone()?, known.silent_since?.elapsed()))
+    }
+
+    /// True if the last probe found the member's port closed.
+    pub(crate) fn is_down(&self, id: MemberId) -> bool {
+        self.known().get(&id).is_some_and(|known| known.answer.is_down)
     }
 
     pub(crate) fn health_of(&self, id: MemberId) -> PeerHealth {
@@ -161,7 +167,9 @@ impl Peers {
                 (Some(format!("it refuses: {refusal}")), probed)
             }
             Ok(Ok(probed)) => (None, probed),
-            Ok(Err(why)) => (Some(why.to_string()), Probed::default()),
+            Ok(Err(why)) => {
+                (Some(why.to_string()), Probed { is_down: why.is_connection_refused(), ..Probed::default() })
+            }
             Err(_) => (Some("it does not answer".to_owned()), Probed::default()),
         };
 

@@ -2,6 +2,9 @@
 //!
 //! Most gRPC clients stay with an address that has sent its SETTINGS frame, however many calls it refuses. So a banned
 //! connection is closed before that frame. TLS offers only HTTP/1.1, which probes accept and gRPC clients do not.
+//!
+//! A connection that is older than the ban gets GOAWAY with its next answer. Closing it at once would leave its client
+//! in doubt whether a write was applied.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,10 +1,12 @@
 //! The behaviour of `h2` that `http2/mod.rs` lists. A failure here means that a new version needs a look at our own code.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::io::AsyncWriteExt;
 
-use super::client::{connect, exchange};
+use super::client::{Client, connect, exchange};
 use super::frames::*;
 use super::*;
 use crate::edge::http2::reset_streams::DEFAULT_RESETS_MAX;
@@ -108,4 +110,18 @@ async fn a_banned_client_gets_no_settings() {
 
     assert_eq!(exchange(&server.address, GREETING).await, b"");
     assert!(exchange(&server.address, b"GET /health HTTP/1.0\r\n\r\n").await.starts_with(b"HTTP/1.0 200"));
+}
+
+#[tokio::test]
+async fn a_connection_from_before_the_ban_gets_its_answer_and_then_ends() {
+    static IS_BANNED: AtomicBool = AtomicBool::new(false);
+    let ban = Http2Ban::during(|| IS_BANNED.load(Ordering::Relaxed));
+    let server_routes = server_routes(routes(), &limits()).with_http2_ban(ban);
+    let server = start_routes(&[plain(loopback())], server_routes, None, limits()).await;
+    let mut client = Client::new(&server.address).await;
+    let before = client.check_health().await;
+
+    IS_BANNED.store(true, Ordering::Relaxed);
+    assert_eq!(client.check_health().await, before);
+    (&mut client.connection).await.expect("no panic").expect("an orderly end");
 }

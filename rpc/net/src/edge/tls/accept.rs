@@ -17,7 +17,6 @@ use tokio_rustls::server::TlsStream;
 use super::name::{ClientName, common_name};
 use super::refusals::{explained, refused};
 use super::reload::Tls;
-use crate::edge::Http2Ban;
 use crate::threads::on_own_thread;
 
 /// Limits the handshakes that check the files at the same time.
@@ -30,15 +29,14 @@ impl Tls {
         stream: S,
         from: Option<SocketAddr>,
         time_limit: Duration,
-        http2_ban: &Http2Ban,
+        refuses_http2: bool,
     ) -> io::Result<(TlsStream<S>, Option<ClientName>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let is_banned = http2_ban.applies();
         let handshake = async {
             let mut config = self.refreshed(time_limit / 2).await;
-            if is_banned {
+            if refuses_http2 {
                 Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
             }
             TlsAcceptor::from(config).accept(stream).await
@@ -46,7 +44,7 @@ impl Tls {
         let stream = timeout(time_limit, handshake).await?.map_err(|error| {
             match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                 // That is the ban's purpose, and worth no warning.
-                Some(rustls::Error::NoApplicationProtocol) if is_banned => error,
+                Some(rustls::Error::NoApplicationProtocol) if refuses_http2 => error,
                 _ => explained(error, self.settings.flags, &self.loaded.borrow().expiries),
             }
         })?;
