@@ -12,7 +12,9 @@ use crate::api::error::Error;
 use crate::base::file::errors::{InTable, fault};
 
 /// From this length on, a run of adjacent rows is worth a cursor.
-pub(crate) const LONG_RUN_ROWS: usize = 16;
+pub(crate) fn long_run_rows() -> usize {
+    small!(16, 3)
+}
 
 /// Inserts rows in ascending order. Errors: `Corrupt` if the table has one of their keys already; `Io`.
 pub(crate) fn insert_sorted(
@@ -26,10 +28,10 @@ pub(crate) fn insert_sorted(
             Some((stored, _)) => rows.partition_point(|(key, _)| key.as_slice() < stored.value()),
             None => rows.len(),
         };
-        let (taken, rest) = rows.split_at(adjacent.max(LONG_RUN_ROWS).min(rows.len()));
+        let (taken, rest) = rows.split_at(adjacent.max(long_run_rows()).min(rows.len()));
         rows = rest;
 
-        if adjacent >= LONG_RUN_ROWS {
+        if adjacent >= long_run_rows() {
             insert_adjacent(table, name, start, taken)?;
             continue;
         }

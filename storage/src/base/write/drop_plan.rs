@@ -30,8 +30,9 @@ impl DropPlan {
     /// A version below `compacted` is dropped if it is a tombstone, or if the key has a newer version at or below
     /// `compacted`. The newest such version is the *visible* one, which a read at `compacted` sees.
     ///
-    /// A flush may know only some of the versions in base, and leaves those in `kept_index` to the sweep. It then keeps
-    /// a visible tombstone, because an older put would otherwise reappear. Errors: those of `has_kept_rows`.
+    /// A flush may know only some of the versions in base. It then keeps a visible tombstone, because an older put would
+    /// otherwise reappear. A key with rows in `kept_index` is left to the sweep, because their values may be deltas from
+    /// the versions that would go. Errors: those of `has_kept_rows`.
     pub(super) fn new(
         in_memtable: &[VersionSummary],
         in_base: &KeyVersions,
@@ -39,12 +40,12 @@ impl DropPlan {
         has_kept_rows: impl FnOnce() -> Result<bool, Error>,
     ) -> Result<DropPlan, Error> {
         let visible_in_memtable = in_memtable.iter().rev().find(|version| version.at.main <= compacted);
+        let dropping_nothing = || DropPlan { write: in_memtable.to_vec(), ..DropPlan::default() };
         let Some(visible) = visible_in_memtable.or(in_base.visible.as_ref()).copied() else {
-            return Ok(DropPlan { write: in_memtable.to_vec(), ..DropPlan::default() });
+            return Ok(dropping_nothing());
         };
 
-        let drops_visible =
-            visible.tombstone && visible.at.main < compacted && in_base.is_complete && !has_kept_rows()?;
+        let drops_visible = visible.tombstone && visible.at.main < compacted && in_base.is_complete;
         let is_garbage = |version: &VersionSummary| {
             let is_replaced = version.at < visible.at && version.at.main < compacted;
             is_replaced || (version.at == visible.at && drops_visible)
@@ -59,6 +60,10 @@ impl DropPlan {
             }
         }
         plan.remove.extend(in_base.visible.iter().chain(&in_base.older).filter(|version| is_garbage(version)));
+
+        if (drops_visible || !plan.remove.is_empty()) && has_kept_rows()? {
+            return Ok(dropping_nothing());
+        }
         Ok(plan)
     }
 }

@@ -17,7 +17,7 @@ use crate::base::read::scan::SEEK_AFTER_ROWS;
 use crate::base::schema::kept_index;
 use crate::base::schema::layout::{self, Row};
 use crate::base::schema::meta::Meta;
-use crate::base::schema::sorted_insert::{LONG_RUN_ROWS, insert_sorted};
+use crate::base::schema::sorted_insert::{insert_sorted, long_run_rows};
 use crate::base::schema::tables::{KEPT_INDEX, TableId};
 use crate::base::schema::transaction::{self, BaseTxn};
 use crate::base::usage::scattered_bytes;
@@ -56,15 +56,20 @@ struct Moves {
 #[derive(Debug)]
 enum Run {
     Short(Vec<Vec<u8>>),
-    Long { first: Vec<u8>, last: Vec<u8> },
+    Long { first: Vec<u8>, last: Vec<u8>, rows: usize },
 }
 
 impl Run {
     fn push(&mut self, key: &[u8]) {
         match self {
-            Run::Short(keys) if keys.len() + 1 < small!(LONG_RUN_ROWS, 3) => keys.push(key.to_vec()),
-            Run::Short(keys) => *self = Run::Long { first: keys.swap_remove(0), last: key.to_vec() },
-            Run::Long { last, .. } => key.clone_into(last),
+            Run::Short(keys) if keys.len() + 1 < long_run_rows() => keys.push(key.to_vec()),
+            Run::Short(keys) => {
+                *self = Run::Long { rows: keys.len() + 1, first: keys.swap_remove(0), last: key.to_vec() };
+            }
+            Run::Long { last, rows, .. } => {
+                key.clone_into(last);
+                *rows += 1;
+            }
         }
     }
 }
@@ -80,11 +85,20 @@ impl Moves {
         self.bytes += (key.len() + row.len()) as u64;
     }
 
-    /// The most disk space that the moves take. Each run changes its first and last page, and each row may go
-    /// to another page of a table with `target_rows` rows.
-    fn worst_bytes(&self, target_rows: u64, file_bytes: u64) -> u64 {
-        let target_pages = self.rows.min(usize::try_from(target_rows).unwrap_or(usize::MAX));
-        scattered_bytes(2 * self.runs.len() + target_pages, file_bytes) + 2 * self.bytes
+    /// The most disk space that the moves take. Each run changes its first and last page. In `target`, it changes at
+    /// most one page for each of its rows, and one more than the stored rows that lie among them. Errors: `Io`.
+    fn worst_bytes(&self, target: &IndexTable<'_>, file_bytes: u64) -> Result<u64, Error> {
+        let mut pages = 2 * self.runs.len();
+        for run in &self.runs {
+            pages += match run {
+                Run::Short(keys) => keys.len(),
+                Run::Long { first, last, rows } => {
+                    let among = target.range::<&[u8]>(first.as_slice()..=last.as_slice()).in_table("index")?;
+                    1 + among.take(*rows).count()
+                }
+            };
+        }
+        Ok(scattered_bytes(pages, file_bytes) + 2 * self.bytes)
     }
 }
 
@@ -110,7 +124,7 @@ pub(super) fn move_ended(
     }
 
     let mut kept = txn.redb.open_table(KEPT_INDEX).in_table("index")?;
-    if moves.worst_bytes(kept.len().in_table("index")?, plan.file_bytes) > plan.spare_bytes {
+    if moves.worst_bytes(&kept, plan.file_bytes)? > plan.spare_bytes {
         return Ok(());
     }
 
@@ -190,7 +204,7 @@ fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) 
                     insert(key, row.ok_or_else(|| layout::not_found("index", key))?.value())?;
                 }
             }
-            Run::Long { first, last } => {
+            Run::Long { first, last, .. } => {
                 let range = first.as_slice()..=last.as_slice();
                 for row in from.extract_from_if::<&[u8], _>(range, |_, _| true).in_table("index")? {
                     let (key, row) = row.in_table("index")?;
@@ -249,7 +263,7 @@ impl Base {
                     break;
                 }
             }
-            let worst = moves.worst_bytes(index.len().in_table("index")?, self.size_bytes());
+            let worst = moves.worst_bytes(&index, self.size_bytes())?;
             open::reserve(&self.fs, &self.file, &self.backend, worst)?;
             move_runs(&moves, &mut kept, &mut index)?;
 
@@ -261,5 +275,30 @@ impl Base {
         })?;
         *self.meta() = meta;
         Ok(rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn adjacent_rows_need_a_page_each_only_if_stored_rows_lie_among_them() {
+        let database = redb::Builder::new().create_with_backend(InMemoryBackend::new()).unwrap();
+        let txn = database.begin_write().unwrap();
+        let mut target = txn.open_table(KEPT_INDEX).unwrap();
+        for nth in 0..1000 {
+            target.insert(format!("old/{nth:04}").as_bytes(), b"".as_slice()).unwrap();
+        }
+
+        for (prefix, pages) in [("new", 3), ("old", 1002)] {
+            let mut moves = Moves::default();
+            for nth in 0..1000 {
+                moves.add((format!("{prefix}/{nth:04}+").as_bytes(), b""), true);
+            }
+            assert_eq!(moves.worst_bytes(&target, u64::MAX), Ok(scattered_bytes(pages, u64::MAX) + 2 * moves.bytes));
+        }
     }
 }

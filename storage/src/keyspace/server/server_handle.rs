@@ -83,10 +83,10 @@ impl ServerHandle<'_> {
     }
 
     /// What the wall clock showed `age` ago, in milliseconds since 1970. A jump ahead does not count as time that has
-    /// passed.
+    /// passed, and downtime counts only once a clock that was ahead at boot has had time to be corrected.
     #[doc(hidden)]
     pub fn time_ago_ms(self, age: Duration) -> u64 {
-        self.0.inner.shared.wall_clock.time_ago_ms(age)
+        self.0.inner.shared.wall_clock.confirmed_time_ago_ms(age)
     }
 
     /// One line for each file that was found deleted, replaced or truncated since the last call.

@@ -61,6 +61,7 @@ fn downtime_expires_kept_history_only_after_the_clock_has_had_time_to_be_correct
         let keyspace = open(&machine);
         machine.clock.advance(4 * MINUTE);
         assert_eq!(floor_after_compaction(&keyspace), 2);
+        assert!(keyspace.server().time_ago_ms(RETENTION) < EPOCH_MS + 60 * MINUTE, "young backups would be pruned");
         machine.clock.step(-back_ms);
         machine.clock.advance(MINUTE);
         assert_eq!(floor_after_compaction(&keyspace), floor);

@@ -163,6 +163,23 @@ fn a_flush_keeps_a_tombstone_while_an_older_put_lies_in_the_table() {
     assert!(keyspace.history().get(b"job/00", RevisionPair::MAX).unwrap().is_none());
 }
 
+/// Their values may be deltas from the newer ones.
+#[test]
+fn a_flush_drops_no_version_before_the_older_ones_in_the_table() {
+    let (_machine, keyspace) = aged(0, 10);
+    for _ in 0..2 {
+        keyspace.put(put("job/00", "")).wait().unwrap();
+    }
+    keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
+
+    keyspace.freeze();
+    assert_eq!(keyspace.give_turn(), Some("flush"));
+    let base = keyspace.inner.shared.view().sources.base;
+    for revision in (2..=11).map(Revision) {
+        assert_eq!(base.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
+    }
+}
+
 #[test]
 fn the_feature_goes_with_the_last_row() {
     let (machine, keyspace) = aged(200, 10);
