@@ -29,6 +29,7 @@ fn compact(keyspace: &Keyspace) {
 }
 
 /// A compacted store with kept history. Its living keys have `versions` each, and lie among `deleted` others.
+/// From 16 versions on, a living key has a second row.
 fn aged(deleted: u64, versions: u64) -> (Machine, Keyspace) {
     let machine = Machine::new(1);
     let keyspace = open(&machine);
@@ -107,9 +108,9 @@ fn a_call_about_the_present_reads_no_page_of_kept_history() {
 
 #[test]
 fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
-    let (machine, keyspace) = aged(200, 10);
+    let (machine, keyspace) = aged(200, 20);
     let (moved, versions) = (rows(&keyspace), kept_versions(&keyspace).unwrap());
-    assert_eq!((moved.0, versions.len()), (LIVING, 600));
+    assert_eq!((moved.0, versions.len()), (LIVING, 800));
     keyspace.close().unwrap();
     drop(keyspace);
 
@@ -135,7 +136,7 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
     let chunks = |keyspace: &Keyspace| -> Vec<Vec<u8>> {
         StatePieces::new(keyspace.inner.shared.view().sources.base).map(Result::unwrap).collect()
     };
-    let (machine, keyspace) = aged(200, 10);
+    let (machine, keyspace) = aged(200, 20);
     let (sent, moved) = (chunks(&keyspace), rows(&keyspace));
     keyspace.close().unwrap();
     drop(keyspace);
@@ -152,9 +153,10 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
 
 #[test]
 fn a_flush_keeps_a_tombstone_while_an_older_put_lies_in_the_table() {
-    let (_machine, keyspace) = aged(0, 10);
+    let (_machine, keyspace) = aged(0, 20);
     keyspace.delete("job/00").wait().unwrap();
     keyspace.put(put("later", "")).wait().unwrap();
+    keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
     keyspace.freeze();
@@ -166,23 +168,24 @@ fn a_flush_keeps_a_tombstone_while_an_older_put_lies_in_the_table() {
 /// Their values may be deltas from the newer ones.
 #[test]
 fn a_flush_drops_no_version_before_the_older_ones_in_the_table() {
-    let (_machine, keyspace) = aged(0, 10);
+    let (_machine, keyspace) = aged(0, 20);
     for _ in 0..2 {
         keyspace.put(put("job/00", "")).wait().unwrap();
     }
+    keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
     keyspace.freeze();
     assert_eq!(keyspace.give_turn(), Some("flush"));
     let base = keyspace.inner.shared.view().sources.base;
-    for revision in (2..=11).map(Revision) {
+    for revision in (2..=21).map(Revision) {
         assert_eq!(base.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
     }
 }
 
 #[test]
 fn the_feature_goes_with_the_last_row() {
-    let (machine, keyspace) = aged(200, 10);
+    let (machine, keyspace) = aged(200, 20);
     keyspace.keep_history(None).unwrap();
     keyspace.put(put("later", "")).wait().unwrap();
     compact(&keyspace);
@@ -193,7 +196,7 @@ fn the_feature_goes_with_the_last_row() {
 
 #[test]
 fn rows_stay_where_they_are_on_a_tight_volume_until_a_defragmentation() {
-    let (machine, keyspace) = aged(200, 10);
+    let (machine, keyspace) = aged(200, 20);
     let moved = rows(&keyspace);
     keyspace.close().unwrap();
     drop(keyspace);
@@ -234,7 +237,7 @@ mod slow {
     /// Each page is lost in turn, with and without a page of `history`.
     #[test]
     fn no_damaged_page_gives_a_wrong_version_or_brings_an_old_one_back() {
-        let (sound, keyspace) = aged(200, 10);
+        let (sound, keyspace) = aged(200, 20);
         let defragmented = keyspace.defragment();
         settle(&keyspace);
         defragmented.wait().unwrap();
@@ -248,7 +251,7 @@ mod slow {
             let has = |page: &usize| image[page * 4096..][..4096].windows(bytes.len()).any(|found| found == bytes);
             (0..image.len() / 4096).filter(has).collect()
         };
-        let last_put = [11_i64.to_be_bytes(), [0; 8]].concat();
+        let last_put = [21_i64.to_be_bytes(), [0; 8]].concat();
         let of_history = pages_with(&last_put);
 
         let mut refusals = [0; 2];
