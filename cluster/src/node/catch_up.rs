@@ -20,7 +20,7 @@ impl RaftNode {
     pub(super) fn send_read_entries(&mut self) {
         for id in self.followers_behind_cache() {
             while let Some(next) = self.next_old_entry(id) {
-                self.raw.raft.send_append(id.0);
+                self.raw.send_append(id.0);
                 if self.next_old_entry(id) == Some(next) {
                     break;
                 }

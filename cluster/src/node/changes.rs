@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft::prelude::{ConfChange, Message};
+use raft::prelude::Message;
 use storage::MemberId;
 use tokio::sync::oneshot;
 
@@ -61,9 +61,7 @@ impl RaftNode {
     pub(super) fn call_the_roll(&mut self) {
         self.conclude_roll_call();
         let Some(call) = &self.roll_call else { return };
-        let before = self.raw.raft.msgs.len();
-        self.raw.ping();
-        self.raw.raft.msgs.iter_mut().skip(before).for_each(|heartbeat| heartbeat.context = call.name.clone());
+        self.raw.ping_with(&call.name);
     }
 
     pub(super) fn record_presence(&mut self, message: &Message) {
@@ -95,7 +93,7 @@ impl RaftNode {
         }
         let mut content = Vec::new();
         encode(next, &mut content);
-        match self.raw.propose_conf_change(content, ConfChange::default()) {
+        match self.raw.propose_table(content) {
             Ok(()) => drop(self.changes.insert((self.raw.raft.raft_log.last_index(), self.raw.raft.term), reply)),
             Err(_) => drop(reply.send(Err(ChangeRefusal::NotNow))),
         }

@@ -10,7 +10,8 @@ use raft::prelude::{Entry, Message, MessageType};
 use storage::data_dir::StartBan;
 use tracing::{error, warn};
 
-use super::{Departure, RaftNode, piggyback};
+use super::notes::MessageNotes;
+use super::{Departure, RaftNode};
 
 impl Departure {
     /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
@@ -30,15 +31,16 @@ impl Departure {
 
 impl RaftNode {
     /// Checks a message of the leader of this term or a later one.
-    pub(super) fn check_leader(&self, message: &Message) -> Result<(), Departure> {
+    pub(super) fn check_leader(&self, message: &Message, notes: MessageNotes) -> Result<(), Departure> {
         let log = &self.raw.raft.raft_log;
+        if let MessageNotes::Heartbeat { committed_term, .. } = notes {
+            let own = log.term(message.commit).ok().filter(|term| *term > 0);
+            let is_other = own.zip(committed_term).is_some_and(|(own, told)| own != told);
+            // The leader names only entries that this member has confirmed.
+            return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
+        }
+
         let contradiction = match message.msg_type {
-            MessageType::MsgHeartbeat => {
-                let own = log.term(message.commit).ok().filter(|term| *term > 0);
-                let is_other = own.zip(piggyback::committed_term(message)).is_some_and(|(own, told)| own != told);
-                // The leader names only entries that this member has confirmed.
-                return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
-            }
             // A leader answers reads with an entry of its own term.
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
@@ -90,13 +92,10 @@ impl RaftNode {
     pub(super) fn take_append(&mut self, append: Message) {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         let end = append.index + append.entries.len() as u64;
-        let is_unproven = end < committed && committed_term < append.term;
-        drop(self.raw.step(append));
-        if is_unproven
-            && let Some(answer) = self.raw.raft.msgs.last_mut()
-            && answer.msg_type == MessageType::MsgAppendResponse
-        {
-            answer.index = answer.index.min(end);
+        if end < committed && committed_term < append.term {
+            self.raw.step_confirming_at_most(append, end);
+        } else {
+            self.raw.step(append);
         }
     }
 

@@ -9,16 +9,17 @@
 //! - `flow.rs` and `catch_up.rs` feed followers. `pins.rs` keeps the log during a snapshot transfer.
 //! - `pace.rs` reacts to a slow disk, and `out_of_space.rs` to a full one.
 //!
-//! The facts that these rules exchange travel in message fields that raft does not read (`piggyback.rs`), so members of
-//! older releases ignore them.
+//! The rules change raft's state only through `adapter.rs`, which lists each edit. The facts that they exchange travel in
+//! message fields that raft does not read (`notes.rs`), so members of older releases ignore them.
 
+mod adapter;
 mod catch_up;
 mod changes;
 mod divergence;
 mod flow;
+mod notes;
 mod out_of_space;
 mod pace;
-mod piggyback;
 mod pins;
 mod proposals;
 mod ready;
@@ -30,23 +31,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raft::StateRole;
 use raft::prelude::{Message, MessageType};
-use raft::{Config, RawNode, StateRole};
 use storage::log::Standing;
 use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
 
+use self::adapter::RaftAdapter;
 pub(crate) use self::changes::AskedChange;
 use self::changes::RollCall;
+use self::notes::{LeaderTick, MessageNotes};
 use self::pace::Pace;
 use self::pins::LogPins;
 pub(crate) use self::pins::TransferEvent;
 use self::proposals::Proposals;
 use self::syncs::Unsynced;
-use self::votes::PreVotes;
+use self::votes::{PreVoteAnswer, PreVotes};
 use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
-use crate::raft_logger;
 use crate::reads::PendingReads;
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
@@ -143,7 +145,7 @@ pub(crate) trait Surroundings {
 }
 
 pub(crate) struct RaftNode {
-    pub(crate) raw: RawNode<RaftStore>,
+    pub(crate) raw: RaftAdapter,
     pub(crate) view: ClusterView,
     pub(crate) reluctant: ReluctantMembers,
     store: RaftStore,
@@ -176,31 +178,6 @@ pub(crate) struct RaftNode {
     is_silent: bool,
 }
 
-/// Raft as it starts from the files.
-fn new_raft(settings: NodeSettings, store: &RaftStore) -> Result<RawNode<RaftStore>, Departure> {
-    let config = Config {
-        id: settings.id.0,
-        applied: store.hard().commit,
-        heartbeat_tick: TICKS_PER_HEARTBEAT as usize,
-        election_tick: settings.election_ticks,
-        max_election_tick: settings.election_ticks * 3 / 2,
-        pre_vote: true,
-        check_quorum: true,
-        // No clock decides what a read sees.
-        read_only_option: raft::ReadOnlyOption::Safe,
-        max_size_per_msg: 1 << 20,
-        max_inflight_msgs: 64,
-        max_uncommitted_size: 64 << 20,
-        max_committed_size_per_ready: 16 << 20,
-        ..Config::default()
-    };
-    let mut raw = RawNode::new(&config, store.clone(), &raft_logger::logger())?;
-    if store.table().voters().eq([settings.id]) {
-        raw.campaign()?;
-    }
-    Ok(raw)
-}
-
 impl RaftNode {
     pub(crate) fn new(settings: NodeSettings, store: RaftStore) -> Result<RaftNode, Departure> {
         store.drop_queued()?;
@@ -208,7 +185,7 @@ impl RaftNode {
         let hard = store.hard();
         check_table(&table, settings.id)?;
         Ok(RaftNode {
-            raw: new_raft(settings, &store)?,
+            raw: RaftAdapter::new(settings, &store)?,
             view: ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) },
             reluctant: ReluctantMembers::default(),
             recent_commits: [0; 2],
@@ -296,7 +273,7 @@ impl RaftNode {
     fn tick(&mut self) -> Result<(), Error> {
         self.ticks += 1;
         self.raw.tick();
-        self.forget_silent_leader();
+        self.raw.forget_silent_leader();
         if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
             self.reads.ask_again();
             self.asked_for_arrival.clear();
@@ -326,14 +303,6 @@ impl RaftNode {
         self.store.check_reads()
     }
 
-    /// Raft forgets a leader only when it campaigns. So a learner that is cut off would report its leader for ever.
-    fn forget_silent_leader(&mut self) {
-        let raft = &mut self.raw.raft;
-        if raft.state == StateRole::Follower && !raft.promotable() && raft.pass_election_timeout() {
-            raft.leader_id = raft::INVALID_ID;
-        }
-    }
-
     fn receive(&mut self, from: MemberId, message: PeerMessage) -> Result<(), Departure> {
         let message = message.into_raft(from, self.settings.id).filter(|_| !self.view.table.removed.contains(&from));
         let Some(mut message) = message else { return Ok(()) };
@@ -344,80 +313,83 @@ impl RaftNode {
         if message.msg_type == MessageType::MsgHeartbeat {
             self.confirmed = None;
         }
+        let notes = MessageNotes::read(&message);
         if is_current {
-            self.check_leader(&message)?;
-            self.read_piggyback(&message);
+            self.check_leader(&message, notes)?;
+            self.record_notes(&message, notes);
         }
+
         let log = &self.raw.raft.raft_log;
-        match message.msg_type {
+        match (message.msg_type, notes) {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
-            MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => {}
+            (MessageType::MsgPropose | MessageType::MsgReadIndex, _) if !self.leads() => {}
             // A candidate answers nobody until its vote is fsynced, which could cost the leader its quorum.
-            MessageType::MsgTimeoutNow if self.has_write_older_than(1) => {}
-            MessageType::MsgPropose => self.take_proposal(message),
-            MessageType::MsgReadIndex => self.take_read(message),
-            MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if self.is_odd_candidate(&message) => {}
-            MessageType::MsgRequestPreVote => self.take_candidate(message),
-            MessageType::MsgRequestPreVoteResponse => self.take_pre_vote(message),
-            MessageType::MsgHeartbeatResponse if is_for_leader => self.take_heartbeat_answer(message),
-            MessageType::MsgAppendResponse if is_for_leader && !message.reject => self.take_confirmation(message),
-            MessageType::MsgSnapshot
+            (MessageType::MsgTimeoutNow, _) if self.has_write_older_than(1) => {}
+            (_, MessageNotes::Proposal { echo }) => self.take_proposal(message, echo),
+            (_, MessageNotes::ReadQuestion { asked_in }) => self.take_read(message, asked_in),
+            (MessageType::MsgRequestPreVote | MessageType::MsgRequestVote, _) if self.is_odd_candidate(&message) => {}
+            (MessageType::MsgRequestPreVote, _) => self.take_candidate(message),
+            (_, MessageNotes::PreVoteAnswer { has_just_had_leader }) => {
+                self.take_pre_vote(PreVoteAnswer { message, has_just_had_leader });
+            }
+            (MessageType::MsgHeartbeatResponse, _) if is_for_leader => self.take_heartbeat_answer(message),
+            (MessageType::MsgAppendResponse, _) if is_for_leader && !message.reject => self.take_confirmation(message),
+            (MessageType::MsgSnapshot, _)
                 if is_current && message.index > log.committed && !log.match_term(message.index, message.log_term) =>
             {
                 return Err(Departure::Behind);
             }
             // If this member has the entry at which a snapshot ends, it confirms that like an empty append.
-            MessageType::MsgAppend | MessageType::MsgSnapshot => {
+            (MessageType::MsgAppend | MessageType::MsgSnapshot, _) => {
                 message.msg_type = MessageType::MsgAppend;
                 self.take_append(message);
             }
-            // Raft refuses answers of members that it does not know.
-            _ => drop(self.raw.step(message)),
+            _ => self.raw.step(message),
         }
         Ok(())
     }
 
-    fn read_piggyback(&mut self, message: &Message) {
-        match message.msg_type {
-            MessageType::MsgAppend => self.proposals.record_leader(message),
-            MessageType::MsgHeartbeat => {
-                self.proposals.record_leader(message);
-                self.record_pin(message);
-                if piggyback::is_commit_everywhere(message) {
+    fn record_notes(&mut self, message: &Message, notes: MessageNotes) {
+        match notes {
+            MessageNotes::Append { sent_at } => self.proposals.record_leader(sent_at),
+            MessageNotes::Heartbeat { sent_at, is_commit_everywhere, pin, .. } => {
+                self.proposals.record_leader(sent_at);
+                self.record_pin(pin);
+                if is_commit_everywhere {
                     self.everywhere = message.commit;
                 }
             }
-            MessageType::MsgHeartbeatResponse => {
-                self.record_pin(message);
-                self.reluctant.set(MemberId(message.from), piggyback::is_reluctant(message));
+            MessageNotes::HeartbeatAnswer { is_reluctant, pin } => {
+                self.record_pin(pin);
+                self.reluctant.set(MemberId(message.from), is_reluctant);
                 self.record_presence(message);
             }
             _ => {}
         }
     }
 
-    fn write_piggyback(&self, message: &mut Message) {
+    /// The notes for a message that leaves now.
+    fn notes_for(&self, message: &Message) -> MessageNotes {
+        let raft = &self.raw.raft;
+        let sent_at = Some(LeaderTick { term: message.term, tick: self.ticks as u64 });
         match message.msg_type {
-            MessageType::MsgPropose => self.proposals.stamp(message, self.raw.raft.term),
-            MessageType::MsgReadIndex => piggyback::set_asked_in(message, self.raw.raft.term),
-            MessageType::MsgAppend => piggyback::set_sent_at(message, self.ticks as u64),
-            MessageType::MsgHeartbeat => {
-                piggyback::set_sent_at(message, self.ticks as u64);
-                piggyback::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
-                piggyback::set_is_commit_everywhere(message, message.commit <= self.everywhere);
-                self.pins.name_one(message, self.leads(), self.ticks);
-            }
-            MessageType::MsgHeartbeatResponse => {
-                piggyback::set_is_reluctant(message, self.reluctant.contains(self.settings.id));
-                self.pins.name_one(message, false, self.ticks);
-            }
+            MessageType::MsgAppend => MessageNotes::Append { sent_at },
+            MessageType::MsgHeartbeat => MessageNotes::Heartbeat {
+                sent_at,
+                committed_term: raft.raft_log.term(message.commit).ok(),
+                is_commit_everywhere: message.commit <= self.everywhere,
+                pin: self.pins.name_one(self.leads(), self.ticks),
+            },
+            MessageType::MsgHeartbeatResponse => MessageNotes::HeartbeatAnswer {
+                is_reluctant: self.reluctant.contains(self.settings.id),
+                pin: self.pins.name_one(false, self.ticks),
+            },
+            MessageType::MsgPropose => MessageNotes::Proposal { echo: self.proposals.echo(raft.term) },
+            MessageType::MsgReadIndex => MessageNotes::ReadQuestion { asked_in: Some(raft.term) },
             MessageType::MsgRequestPreVoteResponse => {
-                piggyback::set_has_just_had_leader(message, self.has_just_had_leader())
+                MessageNotes::PreVoteAnswer { has_just_had_leader: self.has_just_had_leader() }
             }
-            MessageType::MsgReadIndexResp => {
-                message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))
-            }
-            _ => {}
+            _ => MessageNotes::Other,
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raft::prelude::{Message, MessageType};
 use tracing::{info, warn};
 
-use super::{Departure, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, Unsynced, check_table, new_raft};
+use super::{Departure, RaftAdapter, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, Unsynced, check_table};
 use crate::message::PeerMessage;
 
 impl RaftNode {
@@ -41,7 +41,7 @@ impl RaftNode {
             info!("the log has room again");
             let table = self.store.table();
             check_table(&table, self.settings.id)?;
-            self.raw = new_raft(self.settings, &self.store)?;
+            self.raw = RaftAdapter::new(self.settings, &self.store)?;
             self.view.table = Arc::new(table);
             self.confirmed = None;
             self.unsynced = Unsynced::default();

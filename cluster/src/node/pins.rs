@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use raft::prelude::Message;
 use storage::MemberId;
 
-use super::{RaftNode, TICKS_PER_HEARTBEAT, piggyback};
+use super::notes::PinNote;
+use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
 /// The election timeouts that a pin lasts after another member announced it, or after the fetcher was last heard.
 const NAMED_ELECTIONS: usize = 3;
@@ -60,14 +60,13 @@ impl LogPins {
         self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
 
-    /// Announces one pin in a heartbeat or its answer. A follower announces only its own pins, or they would never
+    /// The pin to announce in a heartbeat or its answer. A follower announces only its own pins, or they would never
     /// expire. A message has fields for one pin, so the pins take turns by heartbeat.
-    pub(super) fn name_one(&self, message: &mut Message, leads: bool, ticks: usize) {
+    pub(super) fn name_one(&self, leads: bool, ticks: usize) -> Option<PinNote> {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));
-        if let Some((id, pin)) = turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
-            piggyback::set_pin(message, *id, pin.index);
-        }
+        let (id, pin) = named().nth(turn.checked_rem(named().count())?)?;
+        Some(PinNote { fetcher: *id, index: pin.index })
     }
 
     fn raise(&mut self, id: MemberId, index: u64) -> &mut LogPin {
@@ -96,10 +95,12 @@ impl RaftNode {
         }
     }
 
-    pub(super) fn record_pin(&mut self, message: &Message) {
-        if let Some((id, index)) = piggyback::pin(message).filter(|(id, _)| *id != self.settings.id) {
+    pub(super) fn record_pin(&mut self, pin: Option<PinNote>) {
+        if let Some(PinNote { fetcher, index }) = pin
+            && fetcher != self.settings.id
+        {
             let until = self.pins.now + NAMED_ELECTIONS * self.settings.election_ticks;
-            self.pins.raise(id, index).named_until = until;
+            self.pins.raise(fetcher, index).named_until = until;
         }
     }
 

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft::prelude::{Entry, Message, MessageType};
+use raft::prelude::Message;
 use storage::MemberId;
 
 use super::RaftNode;
-use super::piggyback::{self, LeaderTick};
+use super::notes::LeaderTick;
 
 /// The election timeouts that a small proposal may be on its way.
 const AGE_ELECTIONS_MAX: usize = 3;
@@ -36,15 +36,13 @@ struct PassedFrame {
 }
 
 impl Proposals {
-    pub(super) fn record_leader(&mut self, message: &Message) {
-        self.heard = self.heard.max(piggyback::sent_at(message).unwrap_or_default());
+    pub(super) fn record_leader(&mut self, sent_at: Option<LeaderTick>) {
+        self.heard = self.heard.max(sent_at.unwrap_or_default());
     }
 
-    /// Adds the echo, unless the leader of `term` has told no tick.
-    pub(super) fn stamp(&self, proposal: &mut Message, term: u64) {
-        if self.heard.term == term {
-            piggyback::set_echo(proposal, self.heard);
-        }
+    /// The echo for a proposal, unless the leader of `term` has told no tick.
+    pub(super) fn echo(&self, term: u64) -> Option<LeaderTick> {
+        (self.heard.term == term).then_some(self.heard)
     }
 
     pub(super) fn expire(&mut self, ticks: usize) {
@@ -63,10 +61,7 @@ impl RaftNode {
         let term = self.raw.raft.term;
         let is_duplicate =
             self.proposals.last.get(&proposer).is_some_and(|last| last.term == term && last.frame == frame);
-        // `RawNode::propose` would copy the frame.
-        let entries = vec![Entry { data: frame.clone(), ..Entry::default() }].into();
-        let proposal = Message { msg_type: MessageType::MsgPropose, from: proposer.0, entries, ..Message::default() };
-        if is_duplicate || self.raw.step(proposal).is_err() {
+        if is_duplicate || self.raw.propose(proposer.0, frame.clone()).is_err() {
             return;
         }
         // A leader's entry stays for its whole term. A follower's message may be lost, so it waits no longer than it must.
@@ -80,10 +75,10 @@ impl RaftNode {
     }
 
     /// Takes the proposal of another member.
-    pub(super) fn take_proposal(&mut self, mut message: Message) {
+    pub(super) fn take_proposal(&mut self, mut message: Message, echo: Option<LeaderTick>) {
         let Some(frame) = message.entries.pop().map(|entry| entry.data) else { return };
         let age_max = AGE_ELECTIONS_MAX * self.settings.election_ticks + self.travel_ticks(frame.len());
-        let is_late = piggyback::echo(&message).is_some_and(|echo| {
+        let is_late = echo.is_some_and(|echo| {
             echo.term != self.raw.raft.term || (self.ticks as u64).saturating_sub(echo.tick) > age_max as u64
         });
         if !is_late {

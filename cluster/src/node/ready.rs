@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use raft::Ready;
 use raft::prelude::{Entry, Message, MessageType};
-use raft::{Ready, SnapshotStatus};
 use storage::log::Standing;
 use storage::{Error, MemberId};
 
 use super::syncs::is_confirmation;
 use super::{Departure, RaftNode, Surroundings, check_table};
 use crate::message::PeerMessage;
+use crate::reads::PendingReads;
 use crate::records::{HardRecord, LogEntry};
 use crate::table::MemberTable;
 
@@ -73,15 +74,15 @@ impl RaftNode {
     fn drop_needless_messages(&mut self, mode: SyncMode) {
         if matches!(mode, SyncMode::Strict { survivor } if survivor != self.settings.id) {
             let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
-            self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
+            self.raw.retain_messages(|message| !asks_for_votes.contains(&message.msg_type));
         }
 
         if self.lets_others_campaign() {
-            self.raw.raft.msgs.retain(|message| message.msg_type != MessageType::MsgRequestPreVote);
+            self.raw.retain_messages(|message| message.msg_type != MessageType::MsgRequestPreVote);
         }
 
         // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
-        self.raw.raft.msgs.retain(|message| {
+        self.raw.retain_messages(|message| {
             let term_and_index = (message.term, message.index);
             !is_confirmation(message) || self.confirmed.replace(term_and_index) != Some(term_and_index)
         });
@@ -175,7 +176,6 @@ impl RaftNode {
             self.proposals.forget(self.settings.id);
         }
         for id in unreached {
-            self.raw.report_snapshot(id, SnapshotStatus::Failure);
             self.raw.report_unreachable(id);
         }
     }
@@ -206,11 +206,7 @@ impl RaftNode {
             // With the commit on the disk, no start goes back to the voters before.
             self.store.append(Vec::new(), self.store.hard())?;
             check_table(&table, self.settings.id)?;
-            self.view
-                .table
-                .conf_changes_to(&table)
-                .iter()
-                .try_for_each(|step| self.raw.apply_conf_change(step).map(drop))?;
+            self.view.table.conf_changes_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step))?;
             self.view.table = Arc::new(table);
         } else if entry.content.is_empty() {
             // A new leader answers reads from here on.
@@ -228,8 +224,14 @@ impl RaftNode {
     /// a snapshot.
     pub(super) fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
-        messages.iter().for_each(|message| self.assert_durable(message));
-        messages.iter_mut().for_each(|message| self.write_piggyback(message));
+        for message in &mut messages {
+            self.assert_durable(message);
+            self.notes_for(message).write(message);
+            if message.msg_type == MessageType::MsgReadIndexResp {
+                message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data));
+            }
+        }
+
         while let Some(to) = messages.first().map(|message| message.to) {
             let has_notice =
                 messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));

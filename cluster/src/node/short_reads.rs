@@ -5,26 +5,26 @@
 //! names the follower's term. So with three voters, a read through a follower takes two messages, not six. No clock is
 //! involved.
 
-use raft::prelude::{Message, MessageType};
+use raft::prelude::Message;
 
-use super::{RaftNode, piggyback};
+use super::RaftNode;
 
 impl RaftNode {
     /// Takes the question of another member, as its leader.
-    pub(super) fn take_read(&mut self, mut question: Message) {
-        if self.is_quorum_with(&question) {
+    pub(super) fn take_read(&mut self, mut question: Message, asked_in: Option<u64>) {
+        if self.is_quorum_with(&question, asked_in) {
             return self.answer_read(question);
         }
 
         question.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
-        drop(self.raw.step(question));
+        self.raw.step(question);
     }
 
-    fn is_quorum_with(&self, question: &Message) -> bool {
+    fn is_quorum_with(&self, question: &Message, asked_in: Option<u64>) -> bool {
         let raft = &self.raw.raft;
         // Before its first commit, a leader does not know how far earlier leaders have committed.
         raft.commit_to_current_term()
-            && piggyback::asked_in(question) == Some(raft.term)
+            && asked_in == Some(raft.term)
             && self.view.table.majority(|id| id == self.settings.id || id.0 == question.from)
     }
 
@@ -32,17 +32,6 @@ impl RaftNode {
         assert!(self.leads(), "only a leader answers reads");
         // Every answer loses its tag when it leaves.
         question.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
-
-        let raft = &mut self.raw.raft;
-        let answer = Message {
-            msg_type: MessageType::MsgReadIndexResp,
-            from: raft.id,
-            to: question.from,
-            term: raft.term,
-            index: raft.raft_log.committed,
-            entries: question.entries,
-            ..Message::default()
-        };
-        raft.msgs.push(answer);
+        self.raw.answer_read(question);
     }
 }

@@ -13,9 +13,9 @@
 use std::collections::BTreeMap;
 
 use raft::StateRole;
-use raft::prelude::{Message, MessageType};
+use raft::prelude::Message;
 
-use super::{RaftNode, piggyback};
+use super::RaftNode;
 
 /// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
 /// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
@@ -23,10 +23,16 @@ const YIELDS_MAX: usize = 3;
 /// The election timeouts without a leader in which a reluctant member asks for no votes. The others campaign twice.
 const RELUCTANT_ELECTIONS: usize = 2;
 
+/// One voter's answer to a pre-vote.
+pub(super) struct PreVoteAnswer {
+    pub(super) message: Message,
+    pub(super) has_just_had_leader: bool,
+}
+
 /// The answers to this member's pre-vote.
 #[derive(Default)]
 pub(super) struct PreVotes {
-    answers: BTreeMap<u64, Message>,
+    answers: BTreeMap<u64, PreVoteAnswer>,
     /// The tick at which the silent voters count as down.
     deadline: usize,
     /// The last tick with a leader.
@@ -42,38 +48,28 @@ pub(super) struct PreVotes {
 impl RaftNode {
     /// Raft ignores a candidate while it has a leader. One with a worse log is refused all the same.
     pub(super) fn take_candidate(&mut self, request: Message) {
-        let raft = &mut self.raw.raft;
+        let raft = &self.raw.raft;
         let is_worse = !raft.raft_log.is_up_to_date(request.index, request.log_term);
         let are_quorum = self.view.table.majority(|id| id.0 == raft.id || id.0 == request.from);
         let takes_precedence = are_quorum && !is_worse && request.term > raft.term && request.from > raft.id;
-        let to = request.from;
-        let sent = raft.msgs.len();
-        drop(raft.step(request));
-
-        if takes_precedence && raft.state == StateRole::PreCandidate && !self.pre_votes.has_yielded_to_rival {
-            self.pre_votes.has_yielded_to_rival = true;
-            raft.become_follower(raft.term, raft::INVALID_ID);
-        }
         if is_worse {
             self.pre_votes.refused_at = Some(self.ticks);
+            self.raw.step_or_refuse(request);
+        } else {
+            self.raw.step(request);
         }
-        if is_worse && raft.msgs.len() == sent {
-            let (commit, commit_term) = raft.raft_log.commit_info();
-            let refusal = Message { from: raft.id, to, term: raft.term, reject: true, ..Message::default() };
-            raft.msgs.push(Message {
-                msg_type: MessageType::MsgRequestPreVoteResponse,
-                commit,
-                commit_term,
-                ..refusal
-            });
+
+        if takes_precedence && self.raw.raft.state == StateRole::PreCandidate && !self.pre_votes.has_yielded_to_rival {
+            self.pre_votes.has_yielded_to_rival = true;
+            self.raw.give_up_campaign();
         }
     }
 
-    pub(super) fn take_pre_vote(&mut self, answer: Message) {
+    pub(super) fn take_pre_vote(&mut self, answer: PreVoteAnswer) {
         if self.pre_votes.answers.is_empty() {
             self.pre_votes.deadline = self.ticks + self.settings.election_ticks / 2;
         }
-        self.pre_votes.answers.insert(answer.from, answer);
+        self.pre_votes.answers.insert(answer.message.from, answer);
         self.count_pre_votes();
     }
 
@@ -96,8 +92,8 @@ impl RaftNode {
     /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.
     pub(super) fn count_pre_votes(&mut self) {
         let is_failover =
-            self.has_just_had_leader() && self.pre_votes.answers.values().all(piggyback::has_just_had_leader);
-        let raft = &mut self.raw.raft;
+            self.has_just_had_leader() && self.pre_votes.answers.values().all(|answer| answer.has_just_had_leader);
+        let raft = &self.raw.raft;
         let pre_votes = &mut self.pre_votes;
         if raft.leader_id != raft::INVALID_ID {
             pre_votes.led_at = Some(self.ticks);
@@ -115,16 +111,16 @@ impl RaftNode {
         let last = (raft.raft_log.last_term(), raft.raft_log.last_index());
         let may_yield = pre_votes.yields < YIELDS_MAX;
         let prevails = |answer: &Message| answer.reject && (may_yield || (answer.commit_term, answer.commit) > last);
-        let yields = is_candidate && pre_votes.answers.values().any(prevails);
+        let yields = is_candidate && pre_votes.answers.values().any(|answer| prevails(&answer.message));
 
         for answer in std::mem::take(&mut pre_votes.answers).into_values() {
-            if answer.reject || !yields {
-                drop(raft.step(answer));
+            if answer.message.reject || !yields {
+                self.raw.step(answer.message);
             }
         }
         if yields {
             pre_votes.yields += 1;
-            raft.become_follower(raft.term, raft::INVALID_ID);
+            self.raw.give_up_campaign();
         }
     }
 }

@@ -172,7 +172,7 @@ impl Bench {
     fn submit_one(&mut self, id: MemberId, input: NodeInput) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         // Raft's own random numbers would make a test's outcome vary.
-        node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + id.0 as usize % (ELECTION_TICKS / 2));
+        node.raw.set_election_timeout(ELECTION_TICKS + id.0 as usize % (ELECTION_TICKS / 2));
         if let Err(departure) = node.handle(input).and_then(|()| node.advance(&mut Outbox(id, &mut self.flying))) {
             self.nodes.remove(&id);
             self.departures.insert(id, departure);
