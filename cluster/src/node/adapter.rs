@@ -49,7 +49,6 @@ impl RaftAdapter {
             applied: store.hard().commit,
             heartbeat_tick: TICKS_PER_HEARTBEAT as usize,
             election_tick: settings.election_ticks,
-            max_election_tick: settings.election_ticks * 3 / 2,
             pre_vote: true,
             check_quorum: true,
             // No clock decides what a read sees.

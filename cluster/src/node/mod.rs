@@ -61,7 +61,7 @@ pub const TICKS_PER_HEARTBEAT: u32 = 4;
 pub struct NodeSettings {
     /// Its id.
     pub id: MemberId,
-    /// The ticks of silence after which it may stand for election. It waits up to half as long again.
+    /// The ticks of silence after which it may stand for election. It waits up to twice as long.
     pub election_ticks: usize,
     /// The bytes of log that it keeps for members that lag.
     pub tail_bytes: u64,

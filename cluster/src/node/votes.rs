@@ -5,10 +5,6 @@
 //! the answers to a pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
 //!
 //! Members that have just lost their leader do not wait: they have followed it a moment ago.
-//!
-//! Two candidates that grant each other's pre-vote would both vote for themselves. If the two are a quorum, the one with
-//! the lower id gives way, because its vote alone elects the other. It does so only once until there is a leader: the
-//! other may not hear it.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +16,7 @@ use super::RaftNode;
 /// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
 /// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
 const YIELDS_MAX: usize = 3;
-/// The election timeouts without a leader in which a reluctant member asks for no votes. The others campaign twice.
+/// The election timeouts without a leader in which a reluctant member asks for no votes. Every other voter campaigns meanwhile.
 const RELUCTANT_ELECTIONS: usize = 2;
 
 /// One voter's answer to a pre-vote.
@@ -39,8 +35,6 @@ pub(super) struct PreVotes {
     led_at: Option<usize>,
     /// The campaigns that were given up since then.
     yields: usize,
-    /// True if a further one was given up for a rival with a higher id.
-    has_yielded_to_rival: bool,
     /// The last tick at which a candidate had a worse log than this member.
     refused_at: Option<usize>,
 }
@@ -48,20 +42,11 @@ pub(super) struct PreVotes {
 impl RaftNode {
     /// Raft ignores a candidate while it has a leader. One with a worse log is refused all the same.
     pub(super) fn take_candidate(&mut self, request: Message) {
-        let raft = &self.raw.raft;
-        let is_worse = !raft.raft_log.is_up_to_date(request.index, request.log_term);
-        let are_quorum = self.view.table.majority(|id| id.0 == raft.id || id.0 == request.from);
-        let takes_precedence = are_quorum && !is_worse && request.term > raft.term && request.from > raft.id;
-        if is_worse {
+        if self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term) {
+            self.raw.step(request);
+        } else {
             self.pre_votes.refused_at = Some(self.ticks);
             self.raw.step_or_refuse(request);
-        } else {
-            self.raw.step(request);
-        }
-
-        if takes_precedence && self.raw.raft.state == StateRole::PreCandidate && !self.pre_votes.has_yielded_to_rival {
-            self.pre_votes.has_yielded_to_rival = true;
-            self.raw.give_up_campaign();
         }
     }
 
@@ -98,7 +83,6 @@ impl RaftNode {
         if raft.leader_id != raft::INVALID_ID {
             pre_votes.led_at = Some(self.ticks);
             pre_votes.yields = 0;
-            pre_votes.has_yielded_to_rival = false;
         }
 
         let is_candidate = raft.state == StateRole::PreCandidate;

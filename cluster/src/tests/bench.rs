@@ -27,6 +27,9 @@ pub(super) struct Bench {
     pub(super) delayed: Vec<Message>,
     /// The members whose log's writer does nothing.
     pub(super) slow_disks: Vec<MemberId>,
+    election_ticks: usize,
+    /// The ticks after which a member campaigns. Without an entry, they follow from its id.
+    pub(super) timeouts: BTreeMap<MemberId, usize>,
 }
 
 struct Outbox<'a>(MemberId, &'a mut Vec<Message>);
@@ -57,6 +60,10 @@ impl Bench {
     }
 
     pub(super) fn of(members: &[MemberId], learner: Option<MemberId>) -> Bench {
+        Bench::with_election_ticks(members, learner, ELECTION_TICKS)
+    }
+
+    pub(super) fn with_election_ticks(members: &[MemberId], learner: Option<MemberId>, election_ticks: usize) -> Bench {
         let mut table = MemberTable::founding(members.iter().map(|id| (*id, Vec::new())));
         table.members.iter_mut().for_each(|(id, row)| row.is_learner = learner == Some(*id));
 
@@ -68,6 +75,8 @@ impl Bench {
             delays: |_| false,
             delayed: Vec::new(),
             slow_disks: Vec::new(),
+            election_ticks,
+            timeouts: BTreeMap::new(),
         };
         for id in members.iter().copied() {
             let (disk, store) = new_store();
@@ -89,13 +98,13 @@ impl Bench {
 
     pub(super) fn start_on(&mut self, id: MemberId, store: RaftStore) {
         store.start_at(store.trimmed()).unwrap();
-        let settings = NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 16 << 10 };
+        let settings = NodeSettings { id, election_ticks: self.election_ticks, tail_bytes: 16 << 10 };
         self.nodes.insert(id, RaftNode::new(settings, store).unwrap());
     }
 
     pub(super) fn elect(&mut self, id: MemberId) {
         self.nodes.get_mut(&id).unwrap().raw.campaign().unwrap();
-        self.pass(if self.nodes.len() == self.disks.len() { 1 } else { ELECTION_TICKS / 2 + 1 });
+        self.pass(if self.nodes.len() == self.disks.len() { 1 } else { self.election_ticks / 2 + 1 });
         assert_eq!(self.leader_of(id), Some(id));
     }
 
@@ -172,7 +181,8 @@ impl Bench {
     fn submit_one(&mut self, id: MemberId, input: NodeInput) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         // Raft's own random numbers would make a test's outcome vary.
-        node.raw.set_election_timeout(ELECTION_TICKS + id.0 as usize % (ELECTION_TICKS / 2));
+        let by_id = self.election_ticks + id.0 as usize % (self.election_ticks / 2);
+        node.raw.set_election_timeout(self.timeouts.get(&id).copied().unwrap_or(by_id));
         if let Err(departure) = node.handle(input).and_then(|()| node.advance(&mut Outbox(id, &mut self.flying))) {
             self.nodes.remove(&id);
             self.departures.insert(id, departure);
@@ -183,6 +193,6 @@ impl Bench {
     }
 }
 
-fn as_input(message: Message) -> NodeInput {
+pub(super) fn as_input(message: Message) -> NodeInput {
     NodeInput::Message(MemberId(message.from), PeerMessage::from_raft(message).unwrap())
 }

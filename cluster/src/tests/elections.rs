@@ -18,12 +18,7 @@ fn leader_after_crossing_campaigns(mut bench: Bench) -> Option<MemberId> {
 }
 
 #[test]
-fn of_two_candidates_with_equal_logs_the_higher_id_wins_at_once() {
-    assert_eq!(leader_after_crossing_campaigns(Bench::new()), Some(C));
-}
-
-#[test]
-fn a_candidate_gives_no_way_to_a_higher_id_with_a_worse_log() {
+fn of_two_crossing_campaigns_the_one_with_the_better_log_wins_at_once() {
     let mut bench = Bench::new();
     bench.delays = |message| message.to == C.0;
     bench.propose(A, "acknowledged");

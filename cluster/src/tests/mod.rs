@@ -5,6 +5,7 @@
 mod bench;
 pub(crate) mod clock;
 mod elections;
+mod failover;
 mod formats;
 mod grown_log;
 mod network;

@@ -102,8 +102,8 @@ impl MemberSettings {
         Ok(settings)
     }
 
-    /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and without a leader
-    /// somebody asks for votes within 1.5 election timeouts.
+    /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and every member
+    /// probes twice per election timeout, also without a leader.
     pub(super) fn call_wait(&self) -> Duration {
         self.election * 3 / 2 + 2 * self.heartbeat
     }

@@ -137,7 +137,7 @@ impl SimCluster<'_> {
     fn submit(&mut self, id: MemberId, input: NodeInput) {
         let Some(member) = self.members.get_mut(&id) else { return };
         // Raft's own random numbers do not come from the seed.
-        member.node.raw.set_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
+        member.node.raw.set_election_timeout(ELECTION_TICKS + self.random.below(ELECTION_TICKS as u64) as usize);
         let store = member.node.raw.store().clone();
         let (applied, writer) = (&mut member.applied, &mut member.writer);
         let mut port = SimPort { id, store, applied, writer, network: &mut self.network, read_error: None };
