@@ -67,7 +67,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} cannot log or apply writes; look at its volume."
+          summary: "{{ $labels.instance }} cannot log, commit or apply writes; look at its volume and its link."
           description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberClockOff
         expr: abs(sternpost_member_clock_offset_seconds) > 5

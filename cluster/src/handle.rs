@@ -20,7 +20,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::guards::reluctant::ReluctantMembers;
 use crate::message::PeerMessage;
-use crate::node::{AskedChange, ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
+use crate::node::{
+    AskedChange, ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings, WriteBlockage,
+};
 use crate::store::{OldEntryReader, RaftStore};
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 use crate::ticker::Ticker;
@@ -63,6 +65,7 @@ struct SharedState {
     takes_several_frames: AtomicBool,
     lease_grace: Mutex<Duration>,
     newest_term: AtomicU64,
+    write_blockage: Mutex<Option<WriteBlockage>>,
     reluctant: ReluctantMembers,
 }
 
@@ -121,6 +124,7 @@ impl ClusterHandle {
             takes_several_frames: AtomicBool::new(false),
             lease_grace: Mutex::default(),
             newest_term: AtomicU64::new(node.raw.raft.term),
+            write_blockage: Mutex::default(),
             reluctant: node.reluctant.clone(),
         });
         let around = ThreadSurroundings {
@@ -214,6 +218,12 @@ impl ClusterHandle {
     #[doc(hidden)]
     pub fn newest_term(&self) -> u64 {
         self.shared.newest_term.load(Ordering::SeqCst)
+    }
+
+    /// Why this member's writes do not commit although it knows a leader, if they do not.
+    #[doc(hidden)]
+    pub fn write_blockage(&self) -> Option<WriteBlockage> {
+        *self.shared.write_blockage.lock()
     }
 
     /// The members that avoid the leadership. Add this one to make it do so.
@@ -347,7 +357,9 @@ fn work_on(running: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl In
     if let Err(departure) = handled.and_then(|()| node.advance(around)) {
         around.shared.departure.send_replace(Some(departure));
         *running = None;
+        return;
     }
+    *around.shared.write_blockage.lock() = node.write_blockage();
 }
 
 /// Handles the inputs that may wait for the disk, and those that found the node busy.

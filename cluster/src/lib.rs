@@ -63,6 +63,8 @@ mod verify;
 pub use encoding::{PacketReader, packet};
 pub use handle::ClusterHandle;
 pub use message::PeerMessage;
+#[doc(hidden)]
+pub use node::WriteBlockage;
 pub use node::{ClusterView, Departure, NodeSettings, TICKS_PER_HEARTBEAT};
 pub use records::LogPoint;
 pub use shared_log::SharedLog;

@@ -13,7 +13,8 @@
 //! | gives a context only to the heartbeats of a read | `ping_with` | raft ignores an answer whose context names no read | `a_change_needs_answers_from_after_it_was_asked_for` |
 //! | confirms each read with a round of heartbeats | `answer_read` | the asker and the leader are a quorum; see `short_reads.rs` | `each_wrong_rule_for_short_reads_is_caught` |
 //! | ignores a pre-vote while it has a leader | `step_or_refuse` | a refusal elects nobody | `a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late` |
-//! | campaigns as soon as a quorum grants its pre-vote | `give_up_campaign` | term and vote stay, as after a lost pre-vote | the same |
+//! | campaigns as soon as a quorum grants its pre-vote | `become_follower` | term and vote stay, as after a lost pre-vote | the same |
+//! | keeps a leader as long as a quorum answers its heartbeats | `become_follower` | raft does the same to a leader without quorum | `a_leader_whose_entries_reach_no_quorum_is_replaced_and_can_lead_again_once_mended` |
 //! | sends every request for a vote, and repeats confirmations | `retain_messages` | Raft allows the loss of any message | `a_reluctant_member_lets_another_win_without_delay`, `a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost` |
 //!
 //! Two more changes need no access to raft's state. `notes.rs` fills message fields that raft does not read, and
@@ -28,6 +29,9 @@ use raft::{Config, ProgressState, RawNode, Ready, SnapshotStatus, StateRole};
 use super::{NodeSettings, TICKS_PER_HEARTBEAT};
 use crate::raft_logger;
 use crate::store::RaftStore;
+
+/// An append has up to so many bytes of entries, or one larger entry.
+pub(super) const APPEND_BYTES_MAX: u64 = 1 << 20;
 
 /// One member's raft-rs.
 pub(crate) struct RaftAdapter(RawNode<RaftStore>);
@@ -53,7 +57,7 @@ impl RaftAdapter {
             check_quorum: true,
             // No clock decides what a read sees.
             read_only_option: raft::ReadOnlyOption::Safe,
-            max_size_per_msg: 1 << 20,
+            max_size_per_msg: APPEND_BYTES_MAX,
             max_inflight_msgs: 64,
             max_uncommitted_size: 64 << 20,
             max_committed_size_per_ready: 16 << 20,
@@ -218,7 +222,7 @@ impl RaftAdapter {
     }
 
     /// Makes this member a follower without a leader, in the same term.
-    pub(super) fn give_up_campaign(&mut self) {
+    pub(super) fn become_follower(&mut self) {
         let term = self.raft.term;
         self.0.raft.become_follower(term, raft::INVALID_ID);
     }

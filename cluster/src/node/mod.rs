@@ -8,11 +8,13 @@
 //! - `short_reads.rs` answers a follower's read without a round of heartbeats.
 //! - `flow.rs` and `catch_up.rs` feed followers. `pins.rs` keeps the log during a snapshot transfer.
 //! - `pace.rs` reacts to a slow disk, and `out_of_space.rs` to a full one.
+//! - `blockage.rs` notices writes that do not commit. `resignation.rs` deposes a leader whose link is the cause.
 //!
 //! The rules change raft's state only through `adapter.rs`, which lists each edit. The facts that they exchange travel in
 //! message fields that raft does not read (`notes.rs`), so members of older releases ignore them.
 
 mod adapter;
+mod blockage;
 mod catch_up;
 mod changes;
 mod divergence;
@@ -23,6 +25,7 @@ mod pace;
 mod pins;
 mod proposals;
 mod ready;
+mod resignation;
 mod short_reads;
 mod syncs;
 mod votes;
@@ -38,6 +41,8 @@ use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
 
 use self::adapter::RaftAdapter;
+pub use self::blockage::WriteBlockage;
+use self::blockage::WriteWaits;
 pub(crate) use self::changes::AskedChange;
 use self::changes::RollCall;
 use self::notes::{LeaderTick, MessageNotes};
@@ -45,6 +50,7 @@ use self::pace::Pace;
 use self::pins::LogPins;
 pub(crate) use self::pins::TransferEvent;
 use self::proposals::Proposals;
+use self::resignation::{LeaderTrouble, Resignation};
 use self::syncs::Unsynced;
 use self::votes::{PreVoteAnswer, PreVotes};
 use crate::guards::reluctant::ReluctantMembers;
@@ -172,6 +178,9 @@ pub(crate) struct RaftNode {
     unsynced: Unsynced,
     pace: Pace,
     pre_votes: PreVotes,
+    write_waits: WriteWaits,
+    trouble: LeaderTrouble,
+    resignation: Resignation,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
     /// True while the log is out of space. `raw` is ahead of the files then, and must not be used.
@@ -205,6 +214,9 @@ impl RaftNode {
             unsynced: Unsynced::default(),
             pace: Pace::default(),
             pre_votes: PreVotes::default(),
+            write_waits: WriteWaits::default(),
+            trouble: LeaderTrouble::default(),
+            resignation: Resignation::default(),
             asked_for_arrival: BTreeSet::new(),
             is_silent: false,
         })
@@ -226,7 +238,10 @@ impl RaftNode {
             NodeInput::Tick => self.tick()?,
             NodeInput::Wake => {}
             NodeInput::Message(from, message) => self.receive(from, message)?,
-            NodeInput::Propose(frame) => self.propose(self.settings.id, frame),
+            NodeInput::Propose(frame) => {
+                self.await_return(&frame);
+                self.propose(self.settings.id, frame);
+            }
             NodeInput::Change(asked, reply) => self.ask_for_change(asked, reply),
             NodeInput::HandOver(to) => self.hand_over(to),
             NodeInput::EntriesRead => self.send_read_entries(),
@@ -284,6 +299,8 @@ impl RaftNode {
         }
         self.count_pre_votes();
         self.compare_disks();
+        self.time_writes();
+        self.resign_if_blocked();
         self.proposals.expire(self.ticks);
         self.tick_pins();
         self.drop_unneeded_entries();
@@ -351,7 +368,10 @@ impl RaftNode {
 
     fn record_notes(&mut self, message: &Message, notes: MessageNotes) {
         match notes {
-            MessageNotes::Append { sent_at } => self.proposals.record_leader(sent_at),
+            MessageNotes::Append { sent_at } => {
+                self.proposals.record_leader(sent_at);
+                self.record_returns(&message.entries);
+            }
             MessageNotes::Heartbeat { sent_at, is_commit_everywhere, pin, .. } => {
                 self.proposals.record_leader(sent_at);
                 self.record_pin(pin);
@@ -359,7 +379,8 @@ impl RaftNode {
                     self.everywhere = message.commit;
                 }
             }
-            MessageNotes::HeartbeatAnswer { is_reluctant, pin } => {
+            MessageNotes::HeartbeatAnswer { is_reluctant, report, pin } => {
+                self.record_report(MemberId(message.from), report);
                 self.record_pin(pin);
                 self.reluctant.set(MemberId(message.from), is_reluctant);
                 self.record_presence(message);
@@ -382,6 +403,7 @@ impl RaftNode {
             },
             MessageType::MsgHeartbeatResponse => MessageNotes::HeartbeatAnswer {
                 is_reluctant: self.reluctant.contains(self.settings.id),
+                report: self.own_report(),
                 pin: self.pins.name_one(false, self.ticks),
             },
             MessageType::MsgPropose => MessageNotes::Proposal { echo: self.proposals.echo(raft.term) },

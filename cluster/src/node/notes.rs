@@ -6,7 +6,7 @@
 //! |---|---|---|---|---|---|
 //! | append | tick + 1 | | | | |
 //! | heartbeat | tick + 1 | committed term | pinned index | fetcher | commit is everywhere |
-//! | answer to a heartbeat | is reluctant | | pinned index | fetcher | |
+//! | answer to a heartbeat | is reluctant | follower's report | pinned index | fetcher | |
 //! | proposal | | echoed term | echoed tick | | |
 //! | question for a read | | asker's term | | | |
 //! | answer to a pre-vote | has just had a leader | | | | |
@@ -28,6 +28,25 @@ pub(super) struct PinNote {
     pub(super) index: u64,
 }
 
+/// What a follower tells its leader about writes. An older release tells neither fact, so no leader resigns for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct FollowerReport {
+    /// It has fsynced every entry that it has received.
+    pub(super) is_synced: bool,
+    /// Its proposals do not come back.
+    pub(super) has_lost_proposals: bool,
+}
+
+impl FollowerReport {
+    fn from_bits(bits: u64) -> FollowerReport {
+        FollowerReport { is_synced: bits & 1 != 0, has_lost_proposals: bits & 2 != 0 }
+    }
+
+    fn bits(self) -> u64 {
+        u64::from(self.is_synced) | (u64::from(self.has_lost_proposals) << 1)
+    }
+}
+
 /// The notes of one message, by its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MessageNotes {
@@ -45,6 +64,7 @@ pub(super) enum MessageNotes {
     HeartbeatAnswer {
         /// The sender avoids the leadership.
         is_reluctant: bool,
+        report: FollowerReport,
         pin: Option<PinNote>,
     },
     Proposal {
@@ -75,7 +95,11 @@ impl MessageNotes {
             MessageType::MsgHeartbeat => {
                 Self::Heartbeat { sent_at, committed_term: told_term, is_commit_everywhere: reject, pin }
             }
-            MessageType::MsgHeartbeatResponse => Self::HeartbeatAnswer { is_reluctant: reject_hint > 0, pin },
+            MessageType::MsgHeartbeatResponse => Self::HeartbeatAnswer {
+                is_reluctant: reject_hint > 0,
+                report: FollowerReport::from_bits(log_term),
+                pin,
+            },
             MessageType::MsgPropose => Self::Proposal { echo: told_term.map(|term| LeaderTick { term, tick: index }) },
             MessageType::MsgReadIndex => Self::ReadQuestion { asked_in: told_term },
             MessageType::MsgRequestPreVoteResponse => Self::PreVoteAnswer { has_just_had_leader: reject_hint > 0 },
@@ -96,7 +120,8 @@ impl MessageNotes {
                 message.reject = is_commit_everywhere;
                 (message.commit_term, message.index) = pin_fields(pin);
             }
-            Self::HeartbeatAnswer { is_reluctant, pin } => {
+            Self::HeartbeatAnswer { is_reluctant, report, pin } => {
+                message.log_term = report.bits();
                 message.reject_hint = is_reluctant.into();
                 (message.commit_term, message.index) = pin_fields(pin);
             }
@@ -122,6 +147,9 @@ mod tests {
         let pin = Some(PinNote { fetcher: MemberId(3), index: 90 });
         let heartbeat = Heartbeat { sent_at: moment, committed_term: Some(6), is_commit_everywhere: true, pin };
         let bare = Heartbeat { sent_at: None, committed_term: None, is_commit_everywhere: false, pin: None };
+        let untold = FollowerReport::default();
+        let synced = FollowerReport { is_synced: true, ..untold };
+        let lost = FollowerReport { has_lost_proposals: true, ..untold };
 
         // The fields are in the order of the table.
         for (msg_type, notes, fields) in [
@@ -129,8 +157,9 @@ mod tests {
             (MsgAppend, Append { sent_at: None }, [0; 5]),
             (MsgHeartbeat, heartbeat, [21, 6, 90, 3, 1]),
             (MsgHeartbeat, bare, [0; 5]),
-            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: true, pin }, [1, 0, 90, 3, 0]),
-            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, pin: None }, [0; 5]),
+            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: true, report: synced, pin }, [1, 1, 90, 3, 0]),
+            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, report: lost, pin }, [0, 2, 90, 3, 0]),
+            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, report: untold, pin: None }, [0; 5]),
             (MsgPropose, Proposal { echo: moment }, [0, 7, 20, 0, 0]),
             (MsgPropose, Proposal { echo: None }, [0; 5]),
             (MsgReadIndex, ReadQuestion { asked_in: Some(7) }, [0, 7, 0, 0, 0]),

@@ -86,7 +86,8 @@ impl RaftNode {
         }
     }
 
-    fn travel_ticks(&self, bytes: usize) -> usize {
+    /// The time that so many bytes take on the slowest link.
+    pub(super) fn travel_ticks(&self, bytes: usize) -> usize {
         bytes.saturating_mul(self.settings.election_ticks) / BYTES_PER_ELECTION
     }
 }

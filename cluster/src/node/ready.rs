@@ -77,7 +77,7 @@ impl RaftNode {
             self.raw.retain_messages(|message| !asks_for_votes.contains(&message.msg_type));
         }
 
-        if self.lets_others_campaign() {
+        if self.lets_others_campaign() || self.abstains() {
             self.raw.retain_messages(|message| message.msg_type != MessageType::MsgRequestPreVote);
         }
 

@@ -44,7 +44,7 @@ impl RaftNode {
     pub(super) fn take_candidate(&mut self, request: Message) {
         if self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term) {
             self.raw.step(request);
-        } else {
+        } else if !self.lets_pass(&request) {
             self.pre_votes.refused_at = Some(self.ticks);
             self.raw.step_or_refuse(request);
         }
@@ -104,7 +104,7 @@ impl RaftNode {
         }
         if yields {
             pre_votes.yields += 1;
-            self.raw.give_up_campaign();
+            self.raw.become_follower();
         }
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
 mod bench;
+mod blocked_writes;
 pub(crate) mod clock;
 mod elections;
 mod failover;

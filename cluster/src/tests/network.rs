@@ -15,6 +15,8 @@ pub(super) struct SimNetwork {
     pub(super) flying: Vec<(MemberId, MemberId, PeerMessage)>,
     /// Directions in which nothing arrives.
     pub(super) cut: BTreeSet<(MemberId, MemberId)>,
+    /// A member whose appends are lost, while its other messages pass.
+    pub(super) loses_appends: Option<MemberId>,
     pub(super) leaders: BTreeMap<u64, MemberId>,
     /// Every entry that any member gave to its committer.
     pub(super) committed: BTreeMap<u64, LogEntry>,
@@ -76,7 +78,9 @@ impl SimPort<'_> {
             }
             _ => {}
         }
-        self.network.flying.push((self.id, to, message));
+        if plain.msg_type != MessageType::MsgAppend || self.network.loses_appends != Some(self.id) {
+            self.network.flying.push((self.id, to, message));
+        }
     }
 }
 

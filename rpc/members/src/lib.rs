@@ -26,6 +26,8 @@
 //!   `cluster`).
 //! - **The leader's disk is slow.** The leader transfers the leadership if a quorum of followers is much faster
 //!   (`node/pace.rs` in `cluster`).
+//! - **The leader's link passes heartbeats, but no writes.** The leader resigns, and abstains from the next election
+//!   (`node/resignation.rs` in `cluster`).
 //! - **A clock is wrong.** Members use the median of their clocks (`transport/cluster_clock.rs`).
 //! - **An empty directory has a member's address.** The new server gives way to the cluster that calls it
 //!   (`running/displacement.rs`).

@@ -6,7 +6,7 @@ use kit::support::recording::Recording;
 use kit::{Rng, seed, size};
 use rustix::process::Signal;
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, eventually};
 
 /// A short tail of the log, so that absent members often need the state of another.
 const HURRIED: &[&str] =
@@ -71,6 +71,27 @@ async fn clients_of_three_members_see_one_history_through_all_faults() {
     let report = recording.check().await;
     assert!(report.unknown_not_found > 0 && report.watch_events > 1000, "{report:?}");
     fleet.check_equal(&[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_behind_a_small_mtu_is_replaced_and_leads_again_once_it_is_mended() {
+    let fleet = Fleet::bootstrap("http", &["--heartbeat-interval=50", "--election-timeout=500"]).await;
+    let [old, one, two] = fleet.roles().await;
+    let large = "x".repeat(100_000);
+
+    fleet.wiring.send_modify(|wiring| wiring.small_mtu = Some(old));
+    let mut client = fleet.client(old).await;
+    let stuck = tokio::spawn(async move { client.put("stuck", "x".repeat(100_000), None).await });
+    fleet.leader_among(&[one, two]).await;
+    fleet.put(one, "large", &large).await;
+    fleet.await_readiness(old, "linearizable_read failed").await;
+    assert!(stuck.await.unwrap().is_err());
+
+    fleet.wiring.send_modify(|wiring| wiring.small_mtu = None);
+    let id = fleet.id(old).await;
+    eventually(async || fleet.client(fleet.roles().await[0]).await.move_leader(id).await).await;
+    fleet.put(old, "large", &large).await;
+    fleet.await_readiness(old, "ok").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,6 +8,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+/// A message of this size does not pass a small MTU.
+const LARGE_BYTES: usize = 8 << 10;
+
 /// The state of the network.
 #[derive(Default)]
 pub(super) struct Wiring {
@@ -15,6 +18,8 @@ pub(super) struct Wiring {
     pub(super) urls: Vec<String>,
     /// Senders and receivers between which nothing passes.
     pub(super) cuts: BTreeSet<(usize, usize)>,
+    /// A member whose connections stall at their first large message, as behind a wrong MTU.
+    pub(super) small_mtu: Option<usize>,
 }
 
 /// Passes connections on to member `to` at `port`.
@@ -42,7 +47,11 @@ async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch:
             if let Some((_, from)) = from {
                 caller_nth.get_or_init(|| from);
             }
-            drop(wiring.wait_for(|now| from.is_none_or(|(_, from)| !now.cuts.contains(&(from, to)))).await);
+            let stalls = |now: &Wiring, from| {
+                let is_too_large = len >= LARGE_BYTES && now.small_mtu.is_some_and(|nth| nth == from || nth == to);
+                is_too_large || now.cuts.contains(&(from, to))
+            };
+            drop(wiring.wait_for(|now| from.is_none_or(|(_, from)| !stalls(now, from))).await);
             onward.write_all(&buffer[..len]).await?;
         }
         Ok(())

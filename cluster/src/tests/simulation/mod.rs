@@ -1,5 +1,5 @@
 //! Random lives of clusters: loss, delay, duplicates, partitions, late and failed fsyncs, power cuts at writes and
-//! fsyncs, full volumes, changes of members, members that are outvoted.
+//! fsyncs, full volumes, changes of members, members that are outvoted, leaders whose entries are lost.
 
 mod reads;
 
@@ -331,6 +331,29 @@ impl SimCluster<'_> {
         }
     }
 
+    /// While the appends of the leader are lost, the other voters commit a frame that it has never sent.
+    fn block_leader(&mut self, trouble: u64) {
+        let Some((_, &leader)) = self.network.leaders.last_key_value() else { return };
+        self.network.loses_appends = Some(leader);
+
+        for round in 0.. {
+            assert!(round < 2000, "a leader whose appends are lost stops all writes");
+            let needs_leader = |member: &SimMember| !member.node.view.table.majority(|id| id != leader);
+            if self.members.values().any(needs_leader) || !self.stateless.is_empty() {
+                break;
+            }
+            if self.network.committed.values().rev().take(20).any(|entry| entry.content == "blocked") {
+                self.count("blocked leaders replaced");
+                break;
+            }
+
+            let id = self.anyone();
+            self.submit(id, NodeInput::Propose("blocked".into()));
+            self.round(trouble);
+        }
+        self.network.loses_appends = None;
+    }
+
     /// Once the trouble is over, every member applies a new frame.
     fn heal(&mut self) {
         self.network.cut.clear();
@@ -383,6 +406,10 @@ fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
         cluster.act();
     }
     cluster.heal();
+    if cluster.random.chance(30) {
+        cluster.block_leader(trouble / 2);
+        cluster.heal();
+    }
     (1..cluster.network.leaders.len()).for_each(|_| cluster.count("changes of the leader"));
 }
 
@@ -411,5 +438,5 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
         }
     });
     println!("{seeds} clusters: {seen:?}");
-    assert!(seen.len() == 10 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
+    assert!(seen.len() == 11 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
 }

@@ -31,9 +31,12 @@ impl Membership {
         *self.stall.borrow()
     }
 
-    /// What probes, `status` and the metric report. It includes a trouble of the disk that ends no service.
+    /// What probes, `status` and the metric report. It includes troubles that end no service: of the disk, and of
+    /// writes that do not commit.
     pub(super) fn stall_reason(&self) -> Option<String> {
-        disk_trouble(&self.keyspace).or_else(|| self.stall().map(|stall| stall.to_string()))
+        let stall = || self.stall().map(|stall| stall.to_string());
+        let blockage = || self.handle.write_blockage().map(|blockage| blockage.to_string());
+        disk_trouble(&self.keyspace).or_else(stall).or_else(blockage)
     }
 
     /// Sends a client elsewhere. Without another member that serves, its call waits, as on a single node.

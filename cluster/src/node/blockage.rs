@@ -1,0 +1,115 @@
+//! Notices that writes do not commit although there is a leader.
+//!
+//! Heartbeats and reads are small, and have their own connection. They pass where entries and proposals do not, and they
+//! need no disk. So each member watches the writes themselves: its commit, and the return of its own proposals.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use raft::prelude::Entry;
+
+use super::RaftNode;
+
+/// The election timeouts for which writes may make no progress.
+pub(super) const BLOCKED_ELECTIONS: usize = 5;
+/// The committer has up to eight frames in flight, and a fence.
+const AWAITED_MAX: usize = 9;
+
+/// Why the writes of a member that knows a leader do not commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteBlockage {
+    /// No quorum confirms the entries in its log.
+    #[error("writes do not commit; check the disks of the other members, and the links between the members")]
+    NoCommit,
+    /// Its proposals do not come back from the leader.
+    #[error("the writes of this member do not come back from the leader; check the link between them, and its MTU")]
+    LostProposals,
+}
+
+/// The waits of one member, in ticks.
+#[derive(Default)]
+pub(super) struct WriteWaits {
+    committed: u64,
+    /// For how long the commit has stayed there, although an entry waits.
+    commit_ticks: usize,
+    /// The last frames that this member has proposed since one came back.
+    awaited: VecDeque<Bytes>,
+    first_proposed_at: usize,
+    last_proposed_at: usize,
+}
+
+impl RaftNode {
+    /// `None` without a leader, which is reason enough.
+    pub(crate) fn write_blockage(&self) -> Option<WriteBlockage> {
+        self.view.standing.leader?;
+        if self.has_commit_waited(BLOCKED_ELECTIONS) {
+            Some(WriteBlockage::NoCommit)
+        } else if self.has_lost_proposals() {
+            Some(WriteBlockage::LostProposals)
+        } else {
+            None
+        }
+    }
+
+    /// True if an entry has waited for so many election timeouts, and none was committed meanwhile.
+    pub(super) fn has_commit_waited(&self, elections: usize) -> bool {
+        self.write_waits.commit_ticks >= elections * self.settings.election_ticks
+    }
+
+    /// The committer repeats a proposal until it comes back. So only the time up to the last repetition counts.
+    pub(super) fn has_lost_proposals(&self) -> bool {
+        let waits = &self.write_waits;
+        !waits.awaited.is_empty() && waits.last_proposed_at - waits.first_proposed_at >= self.return_ticks_max()
+    }
+
+    /// Records a proposal of this member.
+    pub(super) fn await_return(&mut self, frame: &Bytes) {
+        if self.leads() {
+            return;
+        }
+
+        let waits = &mut self.write_waits;
+        if waits.awaited.is_empty() {
+            waits.first_proposed_at = self.ticks;
+        }
+        waits.last_proposed_at = self.ticks;
+        if !waits.awaited.contains(frame) {
+            waits.awaited.truncate(AWAITED_MAX - 1);
+            waits.awaited.push_front(frame.clone());
+        }
+    }
+
+    /// Looks for this member's proposals among the leader's entries.
+    pub(super) fn record_returns(&mut self, entries: &[Entry]) {
+        let awaited = &mut self.write_waits.awaited;
+        if entries.iter().any(|entry| awaited.contains(&entry.data)) {
+            awaited.clear();
+        }
+    }
+
+    /// Call this on each tick.
+    pub(super) fn time_writes(&mut self) {
+        let raft = &self.raw.raft;
+        let committed = raft.raft_log.committed;
+        // Each term begins with an entry, which this member may not have received.
+        let is_waiting = raft.raft_log.last_index() > committed || !raft.commit_to_current_term();
+        let waits = &mut self.write_waits;
+        let has_stayed = std::mem::replace(&mut waits.committed, committed) == committed;
+        waits.commit_ticks = if is_waiting && has_stayed { waits.commit_ticks + 1 } else { 0 };
+
+        // While a disk pauses, the committer repeats frames that have come back long ago.
+        let has_other_cause = self.has_commit_waited(1) || self.has_write_older_than(1);
+        let is_follower = self.view.standing.leader.is_some() && !self.leads();
+        let is_given_up = self.ticks - self.write_waits.last_proposed_at > self.return_ticks_max();
+        if has_other_cause || !is_follower || is_given_up {
+            self.write_waits.awaited.clear();
+        }
+    }
+
+    /// A frame travels to the leader, and from there to every follower.
+    fn return_ticks_max(&self) -> usize {
+        let bytes = self.write_waits.awaited.iter().map(Bytes::len).max().unwrap_or(0);
+        BLOCKED_ELECTIONS * self.settings.election_ticks + self.travel_ticks(bytes) * self.view.table.members.len()
+    }
+}

@@ -1,0 +1,170 @@
+//! Makes a leader *resign* if the network keeps writes from committing, although its heartbeats pass.
+//!
+//! Raft deposes only a leader that no quorum answers. Behind a wrong MTU, the answers arrive and the entries do not. So
+//! each answer to a heartbeat tells whether the follower is waiting for its disk, and whether its proposals get lost. The
+//! leader resigns in two cases:
+//!
+//! - A quorum could confirm its entries at once, and does not. A quorum that waits for disks is no reason: every other
+//!   leader would need those disks too.
+//! - The proposals of a quorum get lost, although the leader commits whatever it has.
+//!
+//! A transfer would fail, because no successor can catch up. So the leader becomes a follower, and the others elect a new
+//! one. Its log is the longest, so it *abstains* meanwhile: it neither asks for votes nor refuses them. The abstention has
+//! an end, because the others may be no quorum.
+
+use std::collections::BTreeMap;
+
+use raft::prelude::Message;
+use storage::MemberId;
+use tracing::warn;
+
+use super::RaftNode;
+use super::adapter::APPEND_BYTES_MAX;
+use super::blockage::BLOCKED_ELECTIONS;
+use super::notes::FollowerReport;
+
+/// The longest abstention, in election timeouts. Even a reluctant member campaigns within this time.
+const ABSTAIN_ELECTIONS: usize = 6;
+/// The time for large entries doubles with each resignation that no commit follows, up to so many times. Otherwise they
+/// would never pass a very slow link to a follower that every quorum needs.
+const DOUBLINGS_MAX: u32 = 5;
+
+/// The evidence against a leader in its term.
+#[derive(Default)]
+pub(super) struct LeaderTrouble {
+    /// From each follower's last answer to a heartbeat.
+    reports: BTreeMap<MemberId, FollowerReport>,
+    /// An entry of this term that is not committed yet.
+    awaited: u64,
+    /// The sum of the voters' confirmed indexes, each counted up to `awaited`.
+    progress: u64,
+    /// The ticks since the last progress in which a quorum could have confirmed that entry.
+    undelivered_ticks: usize,
+    /// The ticks in a row in which a quorum has reported lost proposals.
+    complaint_ticks: usize,
+}
+
+/// A member's last resignation.
+#[derive(Default)]
+pub(super) struct Resignation {
+    /// The tick at which the abstention ends.
+    abstains_until: usize,
+    committed: u64,
+    /// The resignations at that commit.
+    count: u32,
+}
+
+impl RaftNode {
+    pub(super) fn record_report(&mut self, from: MemberId, report: FollowerReport) {
+        self.trouble.reports.insert(from, report);
+    }
+
+    pub(super) fn own_report(&self) -> FollowerReport {
+        FollowerReport {
+            is_synced: self.store.last_synced() >= self.raw.raft.raft_log.last_index(),
+            has_lost_proposals: self.has_lost_proposals(),
+        }
+    }
+
+    /// Call this on each tick.
+    pub(super) fn resign_if_blocked(&mut self) {
+        if self.raw.raft.leader_id != raft::INVALID_ID {
+            self.resignation.abstains_until = 0;
+        }
+        if !self.leads() {
+            self.trouble = LeaderTrouble::default();
+            return;
+        }
+
+        self.time_delivery();
+        self.time_complaints();
+        if self.is_delivery_overdue() {
+            self.resign("its entries do not reach a quorum");
+        } else if self.trouble.complaint_ticks >= self.settings.election_ticks {
+            self.resign("the writes of a quorum do not reach it");
+        }
+    }
+
+    /// True from a resignation until there is a leader, or the others have had their time.
+    pub(super) fn abstains(&self) -> bool {
+        self.ticks < self.resignation.abstains_until
+    }
+
+    /// True if this member abstains, and the candidate lacks none of its committed entries.
+    pub(super) fn lets_pass(&self, request: &Message) -> bool {
+        let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
+        self.abstains() && (request.log_term, request.index) >= (committed_term, committed)
+    }
+
+    fn time_delivery(&mut self) {
+        let log = &self.raw.raft.raft_log;
+        if log.committed >= self.trouble.awaited {
+            self.trouble.awaited = log.last_index();
+            self.trouble.undelivered_ticks = 0;
+        }
+
+        let awaited = self.trouble.awaited;
+        let progress = self.view.table.voters().map(|id| self.matched(id).min(awaited)).fold(0, u64::wrapping_add);
+        let could_confirm = |id| self.matched(id) >= awaited || self.live_report(id).is_synced;
+        let is_undelivered = log.committed < awaited && self.view.table.majority(could_confirm);
+
+        if std::mem::replace(&mut self.trouble.progress, progress) != progress {
+            self.trouble.undelivered_ticks = 0;
+        } else if is_undelivered {
+            self.trouble.undelivered_ticks += 1;
+        }
+    }
+
+    /// Proposals also come back late if they wait behind a large entry, but then the commit waits too.
+    fn time_complaints(&mut self) {
+        let has_quorum = self.view.table.majority(|id| self.live_report(id).has_lost_proposals);
+        let counts = has_quorum && !self.has_commit_waited(1);
+        self.trouble.complaint_ticks = if counts { self.trouble.complaint_ticks + 1 } else { 0 };
+    }
+
+    fn is_delivery_overdue(&self) -> bool {
+        let election = self.settings.election_ticks;
+        let Some(extra_ticks) = self.trouble.undelivered_ticks.checked_sub(BLOCKED_ELECTIONS * election) else {
+            return false;
+        };
+        // The size may have to be read from the disk, so not on each tick.
+        if !extra_ticks.is_multiple_of(election.div_ceil(4)) {
+            return false;
+        }
+
+        let doublings = self.fruitless_resignations().min(DOUBLINGS_MAX);
+        extra_ticks >= self.travel_ticks(self.bytes_on_their_way()) << doublings
+    }
+
+    /// The size of the next append to each live follower that lacks the awaited entry. They share the leader's link.
+    fn bytes_on_their_way(&self) -> usize {
+        let log = &self.raw.raft.raft_log;
+        let lacking = self.view.table.members.keys().copied().filter(|id| self.live_report(*id).is_synced);
+        let appends = lacking.filter_map(|id| {
+            let progress = self.raw.raft.prs().get(id.0).filter(|progress| progress.matched < self.trouble.awaited)?;
+            // Raft knows of no matching entry until the follower's first confirmation in this term.
+            let first = if progress.matched > 0 { progress.matched + 1 } else { progress.next_idx };
+            log.entries(first, APPEND_BYTES_MAX, raft::GetEntriesContext::empty(false)).ok()
+        });
+        appends.flatten().map(|entry| entry.data.len()).sum()
+    }
+
+    fn resign(&mut self, reason: &str) {
+        warn!("this member gives up the leadership, because {reason}; check its link, and the MTU");
+        self.resignation = Resignation {
+            abstains_until: self.ticks + ABSTAIN_ELECTIONS * self.settings.election_ticks,
+            committed: self.raw.raft.raft_log.committed,
+            count: self.fruitless_resignations().saturating_add(1),
+        };
+        self.raw.become_follower();
+    }
+
+    fn fruitless_resignations(&self) -> u32 {
+        if self.resignation.committed == self.raw.raft.raft_log.committed { self.resignation.count } else { 0 }
+    }
+
+    /// Tells nothing for a silent member, and for the leader itself.
+    fn live_report(&self, id: MemberId) -> FollowerReport {
+        if self.is_alive(id) { self.trouble.reports.get(&id).copied().unwrap_or_default() } else { Default::default() }
+    }
+}
