@@ -13,7 +13,7 @@ use super::RaftNode;
 /// The election timeouts for which writes may make no progress.
 pub(super) const BLOCKED_ELECTIONS: usize = 5;
 /// The committer has up to eight frames in flight, and a fence.
-const AWAITED_MAX: usize = 9;
+const PROPOSED_MAX: usize = 9;
 
 /// Why the writes of a member that knows a leader do not commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,10 +33,17 @@ pub(super) struct WriteWaits {
     committed: u64,
     /// For how long the commit has stayed there, although an entry waits.
     commit_ticks: usize,
-    /// The last frames that this member has proposed since one came back.
-    awaited: VecDeque<Bytes>,
-    first_proposed_at: usize,
+    /// The last frames that this member has proposed, newest first.
+    proposed: VecDeque<OwnFrame>,
+    /// When it first proposed a frame after the last one came back.
+    waiting_since: Option<usize>,
     last_proposed_at: usize,
+}
+
+struct OwnFrame {
+    bytes: Bytes,
+    /// The committer repeats a frame until it has applied it, which on a full volume is long after its return.
+    is_back: bool,
 }
 
 impl RaftNode {
@@ -60,7 +67,7 @@ impl RaftNode {
     /// The committer repeats a proposal until it comes back. So only the time up to the last repetition counts.
     pub(super) fn has_lost_proposals(&self) -> bool {
         let waits = &self.write_waits;
-        !waits.awaited.is_empty() && waits.last_proposed_at - waits.first_proposed_at >= self.return_ticks_max()
+        waits.waiting_since.is_some_and(|since| waits.last_proposed_at - since >= self.return_ticks_max())
     }
 
     /// Records a proposal of this member.
@@ -70,21 +77,26 @@ impl RaftNode {
         }
 
         let waits = &mut self.write_waits;
-        if waits.awaited.is_empty() {
-            waits.first_proposed_at = self.ticks;
-        }
         waits.last_proposed_at = self.ticks;
-        if !waits.awaited.contains(frame) {
-            waits.awaited.truncate(AWAITED_MAX - 1);
-            waits.awaited.push_front(frame.clone());
+        match waits.proposed.iter().find(|own| own.bytes == *frame) {
+            Some(own) if own.is_back => return,
+            Some(_) => {}
+            None => {
+                waits.proposed.truncate(PROPOSED_MAX - 1);
+                waits.proposed.push_front(OwnFrame { bytes: frame.clone(), is_back: false });
+            }
         }
+        waits.waiting_since.get_or_insert(self.ticks);
     }
 
     /// Looks for this member's proposals among the leader's entries.
     pub(super) fn record_returns(&mut self, entries: &[Entry]) {
-        let awaited = &mut self.write_waits.awaited;
-        if entries.iter().any(|entry| awaited.contains(&entry.data)) {
-            awaited.clear();
+        let waits = &mut self.write_waits;
+        for own in waits.proposed.iter_mut().filter(|own| !own.is_back) {
+            if entries.iter().any(|entry| entry.data == own.bytes) {
+                own.is_back = true;
+                waits.waiting_since = None;
+            }
         }
     }
 
@@ -98,18 +110,22 @@ impl RaftNode {
         let has_stayed = std::mem::replace(&mut waits.committed, committed) == committed;
         waits.commit_ticks = if is_waiting && has_stayed { waits.commit_ticks + 1 } else { 0 };
 
-        // While a disk pauses, the committer repeats frames that have come back long ago.
+        // Proposals also wait behind a paused disk or a large entry.
         let has_other_cause = self.has_commit_waited(1) || self.has_write_older_than(1);
         let is_follower = self.view.standing.leader.is_some() && !self.leads();
         let is_given_up = self.ticks - self.write_waits.last_proposed_at > self.return_ticks_max();
         if has_other_cause || !is_follower || is_given_up {
-            self.write_waits.awaited.clear();
+            self.write_waits.waiting_since = None;
+        }
+        if is_given_up {
+            self.write_waits.proposed.clear();
         }
     }
 
     /// A frame travels to the leader, and from there to every follower.
     fn return_ticks_max(&self) -> usize {
-        let bytes = self.write_waits.awaited.iter().map(Bytes::len).max().unwrap_or(0);
+        let awaited = self.write_waits.proposed.iter().filter(|own| !own.is_back);
+        let bytes = awaited.map(|own| own.bytes.len()).max().unwrap_or(0);
         BLOCKED_ELECTIONS * self.settings.election_ticks + self.travel_ticks(bytes) * self.view.table.members.len()
     }
 }

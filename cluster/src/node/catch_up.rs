@@ -41,7 +41,7 @@ impl RaftNode {
     }
 
     /// The next entry for a follower of this leader, if only the disk has it.
-    fn next_old_entry(&self, id: MemberId) -> Option<u64> {
+    pub(super) fn next_old_entry(&self, id: MemberId) -> Option<u64> {
         let next = self.raw.raft.prs().get(id.0).filter(|_| self.leads())?.next_idx;
         self.store.is_only_on_disk(next).then_some(next)
     }

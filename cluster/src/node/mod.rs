@@ -402,7 +402,7 @@ impl RaftNode {
                 pin: self.pins.name_one(self.leads(), self.ticks),
             },
             MessageType::MsgHeartbeatResponse => MessageNotes::HeartbeatAnswer {
-                is_reluctant: self.reluctant.contains(self.settings.id),
+                is_reluctant: self.reluctant.contains(self.settings.id) || self.has_resigned_lately(),
                 report: self.own_report(),
                 pin: self.pins.name_one(false, self.ticks),
             },

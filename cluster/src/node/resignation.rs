@@ -25,6 +25,8 @@ use super::notes::FollowerReport;
 
 /// The longest abstention, in election timeouts. Even a reluctant member campaigns within this time.
 const ABSTAIN_ELECTIONS: usize = 6;
+/// For so many election timeouts after a resignation, the member is a leader's last choice for a transfer.
+const RELUCTANT_ELECTIONS: usize = 60;
 /// The time for large entries doubles with each resignation that no commit follows, up to so many times. Otherwise they
 /// would never pass a very slow link to a follower that every quorum needs.
 const DOUBLINGS_MAX: u32 = 5;
@@ -49,6 +51,7 @@ pub(super) struct LeaderTrouble {
 pub(super) struct Resignation {
     /// The tick at which the abstention ends.
     abstains_until: usize,
+    reluctant_until: usize,
     committed: u64,
     /// The resignations at that commit.
     count: u32,
@@ -78,9 +81,14 @@ impl RaftNode {
 
         self.time_delivery();
         self.time_complaints();
-        if self.is_delivery_overdue() {
+
+        // One of two voters can have no successor, and as the leader it still serves reads and renewals.
+        let can_be_replaced = self.view.table.majority(|id| id != self.settings.id);
+        // A commit that waits for one election timeout ends the complaints, so they must last longer.
+        let complaint_ticks_max = self.settings.election_ticks * 3 / 2;
+        if can_be_replaced && self.is_delivery_overdue() {
             self.resign("its entries do not reach a quorum");
-        } else if self.trouble.complaint_ticks >= self.settings.election_ticks {
+        } else if self.trouble.complaint_ticks >= complaint_ticks_max {
             self.resign("the writes of a quorum do not reach it");
         }
     }
@@ -88,6 +96,11 @@ impl RaftNode {
     /// True from a resignation until there is a leader, or the others have had their time.
     pub(super) fn abstains(&self) -> bool {
         self.ticks < self.resignation.abstains_until
+    }
+
+    /// True while its link may still be the one that made it resign.
+    pub(super) fn has_resigned_lately(&self) -> bool {
+        self.ticks < self.resignation.reluctant_until
     }
 
     /// True if this member abstains, and the candidate lacks none of its committed entries.
@@ -105,7 +118,7 @@ impl RaftNode {
 
         let awaited = self.trouble.awaited;
         let progress = self.view.table.voters().map(|id| self.matched(id).min(awaited)).fold(0, u64::wrapping_add);
-        let could_confirm = |id| self.matched(id) >= awaited || self.live_report(id).is_synced;
+        let could_confirm = |id| self.matched(id) >= awaited || self.waits_for_no_disk(id);
         let is_undelivered = log.committed < awaited && self.view.table.majority(could_confirm);
 
         if std::mem::replace(&mut self.trouble.progress, progress) != progress {
@@ -139,7 +152,7 @@ impl RaftNode {
     /// The size of the next append to each live follower that lacks the awaited entry. They share the leader's link.
     fn bytes_on_their_way(&self) -> usize {
         let log = &self.raw.raft.raft_log;
-        let lacking = self.view.table.members.keys().copied().filter(|id| self.live_report(*id).is_synced);
+        let lacking = self.view.table.members.keys().copied().filter(|id| self.waits_for_no_disk(*id));
         let appends = lacking.filter_map(|id| {
             let progress = self.raw.raft.prs().get(id.0).filter(|progress| progress.matched < self.trouble.awaited)?;
             // Raft knows of no matching entry until the follower's first confirmation in this term.
@@ -153,6 +166,7 @@ impl RaftNode {
         warn!("this member gives up the leadership, because {reason}; check its link, and the MTU");
         self.resignation = Resignation {
             abstains_until: self.ticks + ABSTAIN_ELECTIONS * self.settings.election_ticks,
+            reluctant_until: self.ticks + RELUCTANT_ELECTIONS * self.settings.election_ticks,
             committed: self.raw.raft.raft_log.committed,
             count: self.fruitless_resignations().saturating_add(1),
         };
@@ -161,6 +175,11 @@ impl RaftNode {
 
     fn fruitless_resignations(&self) -> u32 {
         if self.resignation.committed == self.raw.raft.raft_log.committed { self.resignation.count } else { 0 }
+    }
+
+    /// True for a live follower that waits neither for its own disk, nor for old entries from the leader's.
+    fn waits_for_no_disk(&self, id: MemberId) -> bool {
+        self.live_report(id).is_synced && self.next_old_entry(id).is_none()
     }
 
     /// Tells nothing for a silent member, and for the leader itself.

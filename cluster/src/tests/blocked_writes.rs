@@ -168,6 +168,47 @@ fn one_follower_behind_a_bad_link_ends_no_term() {
     assert_eq!((term(&bench), blockages(&bench)), (first_term, vec![None, None, Some(LostProposals)]));
 }
 
+/// As when their volumes are too full to apply them.
+#[test]
+fn followers_that_repeat_committed_frames_end_no_term() {
+    let mut bench = Bench::new();
+    let first_term = term(&bench);
+    let writes = [(B, "first of b"), (B, "second of b"), (C, "of c")];
+    keep_proposing(&mut bench, &writes, 1);
+
+    for _ in 0..30 {
+        for (id, frame) in writes {
+            bench.propose(id, frame);
+        }
+        bench.pass(ELECTION_TICKS);
+        assert_eq!((term(&bench), blockages(&bench)), (first_term, vec![None; 3]));
+    }
+}
+
+#[test]
+fn the_leader_of_two_voters_stays() {
+    let mut bench = Bench::of(&[A, B], None);
+    let first_term = term(&bench);
+    bench.delays = exceeds_mtu_of_a;
+    bench.propose(A, &large("a"));
+
+    bench.pass(20 * ELECTION_TICKS);
+    assert_eq!((bench.leader_of(B), term(&bench), blockages(&bench)[0]), (Some(A), first_term, Some(NoCommit)));
+}
+
+#[test]
+fn a_leader_that_has_resigned_is_the_last_choice_for_a_while() {
+    let mut bench = Bench::new();
+    bench.delays = exceeds_mtu_of_a;
+    bench.propose(A, &large("a"));
+    bench.pass(10 * ELECTION_TICKS);
+
+    let successor = bench.leader_of(B).unwrap();
+    assert!(bench.nodes[&successor].reluctant.contains(A));
+    bench.pass(60 * ELECTION_TICKS);
+    assert!(!bench.nodes[&successor].reluctant.contains(A));
+}
+
 #[test]
 fn a_large_entry_has_time_for_a_slow_link() {
     let mut bench = Bench::new();
