@@ -18,7 +18,7 @@ const BATCH: usize = 250;
 const CONNECTIONS: usize = 24;
 const BATCHES: usize = 20;
 
-/// How a stream ends whose request never does.
+/// How a stream ends.
 #[derive(Clone, Copy, PartialEq)]
 enum Ending {
     /// The server answers, and sends RST_STREAM.
@@ -29,6 +29,8 @@ enum Ending {
     RefusedTunnel,
     /// The server resets a watch for a protocol error: a window that is too large.
     Broken,
+    /// The same error in a whole request, whose answer waits for its window.
+    BrokenAfterItsEnd,
     /// The client cancels a watch.
     Cancelled,
 }
@@ -44,6 +46,9 @@ async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Op
         Ending::Refused => (|id| call(id, "/no.such/Method"), RST_STREAM),
         Ending::AnsweredAndCancelled => (|id| frame(HEADERS, END_HEADERS, id, b"\x82\x86\x04\x08/version"), DATA),
         Ending::RefusedTunnel => (|id| frame(HEADERS, END_HEADERS, id, b"\x02\x07CONNECT\x01\x03a:1"), HEADERS),
+        Ending::BrokenAfterItsEnd => {
+            (|id| frame(HEADERS, END_HEADERS | END_STREAM, id, b"\x82\x86\x04\x08/version"), DATA)
+        }
         Ending::Cancelled | Ending::Broken => (|id| call(id, "/etcdserverpb.Watch/Watch"), HEADERS),
     };
     let ids: Vec<u32> = (3..).step_by(2).take(batches * BATCH).collect();
@@ -53,13 +58,16 @@ async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Op
             while frame_or_end(&mut stream).await?.0 != awaited {}
         }
 
-        if ending == Ending::Broken {
-            let errors = batch.iter().map(|id| frame(WINDOW_UPDATE, 0, *id, &u32::MAX.to_be_bytes()));
-            stream.write_all(&Vec::from_iter(errors).concat()).await.ok()?;
-        } else if ending != Ending::Refused {
-            let cancels = batch.iter().map(|id| frame(RST_STREAM, 0, *id, &CANCEL));
-            stream.write_all(&Vec::from_iter(cancels).concat()).await.ok()?;
-        }
+        let error = |id| frame(WINDOW_UPDATE, 0, id, &u32::MAX.to_be_bytes());
+        let cancel = |id| frame(RST_STREAM, 0, id, &CANCEL);
+        let ends = batch.iter().flat_map(|&id| match ending {
+            Ending::Refused => Vec::new(),
+            Ending::Broken => error(id),
+            // The answer has emptied the window, so one update still fits.
+            Ending::BrokenAfterItsEnd => error(id).repeat(2),
+            Ending::AnsweredAndCancelled | Ending::RefusedTunnel | Ending::Cancelled => cancel(id),
+        });
+        stream.write_all(&Vec::from_iter(ends)).await.ok()?;
     }
     Some(stream.into_inner())
 }
@@ -100,9 +108,13 @@ mod slow {
     }
 
     #[tokio::test]
-    #[ignore = "after a login, a stream whose body fails is taken for one that the client has cancelled"]
-    async fn known_fault_protocol_errors_count_against_the_memory() {
+    async fn protocol_errors_count_against_the_memory() {
         check_charged(Ending::Broken, 130, 4).await;
+    }
+
+    #[tokio::test]
+    async fn protocol_errors_after_the_end_of_a_request_count_against_the_memory() {
+        check_charged(Ending::BrokenAfterItsEnd, 130, 4).await;
     }
 
     #[tokio::test]

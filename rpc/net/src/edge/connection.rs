@@ -358,7 +358,7 @@ async fn close_request(slot: &ConnectionSlot, mut stop: watch::Receiver<bool>, s
 }
 
 /// The socket as the HTTP library sees it. It counts the bytes read and written, and passes the input through the
-/// `FrameReader`.
+/// `FrameReader`, and the output of HTTP/2 through its writer.
 struct MeteredStream<S> {
     stream: S,
     reader: FrameReader,
@@ -368,16 +368,7 @@ struct MeteredStream<S> {
     refuses_http2: bool,
 }
 
-impl<S> MeteredStream<S> {
-    fn count(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let (Some(unsent), Poll::Ready(Ok(bytes))) = (&self.unsent, &written) {
-            unsent.wrote(*bytes);
-        }
-        written
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for MeteredStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -406,6 +397,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
             return Poll::Ready(Err(io::Error::other("HTTP/2 is not served now")));
         }
 
+        // A write that fails here fails for the library too.
+        drop(reader.writer.poll_updates(stream, context));
+
         let frames = reader.take_counts();
         unread.count_small_frames(frames.small_frames);
         input.add(buffer.filled().len() - before, frames);
@@ -414,9 +408,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.count(written)
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -424,8 +417,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.count(written)
+        let MeteredStream { stream, reader, input, unsent, .. } = &mut *self;
+        let written = if reader.is_http2() {
+            reader.writer.poll_write(stream, context, slices)
+        } else {
+            Pin::new(stream).poll_write_vectored(context, slices)
+        };
+
+        input.add_error_resets(reader.writer.take_error_resets());
+        if let (Some(unsent), Poll::Ready(Ok(bytes))) = (unsent, &written) {
+            unsent.wrote(*bytes);
+        }
+        written
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -433,7 +436,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let MeteredStream { stream, reader, .. } = &mut *self;
+        std::task::ready!(reader.writer.poll_updates(stream, context))?;
+        Pin::new(stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

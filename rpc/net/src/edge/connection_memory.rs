@@ -51,6 +51,8 @@ pub(super) struct InputMeter {
     opened_streams: AtomicUsize,
     /// Those among them that do not count as reset; `reset_streams.rs` has the rule.
     excused_streams: AtomicUsize,
+    /// The resets for protocol errors that the server has sent.
+    error_resets: AtomicUsize,
     is_http1: AtomicBool,
     has_sent_request: AtomicBool,
 }
@@ -86,8 +88,13 @@ impl InputMeter {
         request.map(|body| Body::new(MeteredBody { body, input: Arc::clone(self), must_end: is_excused }))
     }
 
+    pub(super) fn add_error_resets(&self, resets: usize) {
+        self.error_resets.fetch_add(resets, Ordering::Relaxed);
+    }
+
     fn reset_streams(&self) -> usize {
-        self.opened_streams.load(Ordering::Relaxed).saturating_sub(self.excused_streams.load(Ordering::Relaxed))
+        let opened = self.opened_streams.load(Ordering::Relaxed);
+        opened.saturating_sub(self.excused_streams.load(Ordering::Relaxed)) + self.error_resets.load(Ordering::Relaxed)
     }
 
     fn delivered(&self, body_bytes: usize) {

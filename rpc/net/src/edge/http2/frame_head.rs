@@ -7,9 +7,15 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const HEAD_BYTES: usize = 9;
 /// The largest payload that the library accepts.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 16_384;
+/// The longest padding, with the byte that gives its length.
+const PADDING_BYTES_MAX: usize = 256;
+/// The place of the flags in a head.
+pub(super) const FLAGS_AT: usize = 4;
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
+pub(super) const RST_STREAM: u8 = 3;
+pub(super) const WINDOW_UPDATE: u8 = 8;
 pub(super) const CONTINUATION: u8 = 9;
 
 pub(super) const END_STREAM: u8 = 0x1;
@@ -39,6 +45,12 @@ impl FrameHead {
     /// True for a DATA frame of a stream that has neither payload nor a defined flag, and so means nothing.
     pub(super) fn is_empty_data(&self) -> bool {
         self.kind == DATA && self.length == 0 && !self.has(END_STREAM | PADDED) && self.stream != [0; 4]
+    }
+
+    /// True for a DATA frame of a stream that does not end it, and is short enough to contain only padding.
+    pub(super) fn may_be_padding(&self) -> bool {
+        let is_padded = self.kind == DATA && self.has(PADDED) && !self.has(END_STREAM);
+        is_padded && (1..=PADDING_BYTES_MAX).contains(&self.length) && self.stream != [0; 4]
     }
 
     pub(super) fn frame_bytes(&self) -> usize {

@@ -1,7 +1,7 @@
 //! Our own HTTP/2 code, which stands between the socket and the library `h2`.
 //!
 //! `reader.rs` follows a connection's frames once. It gives headers to `authority.rs` and DATA frames to `small_frames.rs`, and
-//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`.
+//! reports its counts to `unread_bodies.rs` and `connection_memory.rs`. `writer.rs` follows the output.
 //!
 //! This code relies on the following behaviour of h2 0.4.21, as hyper sets it up. The tests are in `edge/tests/`, and those marked
 //! "server" in `tests/server/entrances/`.
@@ -14,7 +14,8 @@
 //! | refuses a table of headers above 4,096 bytes | 128 bits describe the table | the same |
 //! | closes a connection whose unread DATA frames below 256 bytes exceed half the window, at up to 256 bytes each | frames are merged, and bodies drained | `h2_allows_small_frames_for_half_its_window` |
 //! | does not count the last frame of a stream | neither does the reader | the same |
-//! | closes a connection at its 101st empty DATA frame, not counting one behind each frame with data | the reader drops those without padding | `empty_data_frames_end_no_connection` |
+//! | closes a connection at its 101st empty DATA frame, whatever its padding | the reader drops them, and the writer reopens the windows | `empty_data_frames_end_no_connection` |
+//! | discards a small frame of a reset stream, and counts it as unread for ever unless it ends the stream | the reader marks it as the last | `messages_behind_refusals_end_no_connection` |
 //! | remembers twice as many reset streams as may be open, or 8,192 if no limit is advertised | the default advertises none | `h2_remembers_a_bounded_number_of_reset_streams` |
 //! | remembers them for 5 s, in a table that never shrinks | the peak is charged | `reset_streams_count_against_the_memory` (server) |
 //! | stops counting a frame when its body yields it | draining lowers the count | `stalled_streams_keep_all_their_tiny_messages_in_order` |
@@ -32,6 +33,7 @@ mod small_frames;
 #[cfg(test)]
 mod tests;
 mod unread_bodies;
+mod writer;
 
 pub use ban::Http2Ban;
 pub(super) use reader::{FrameCounts, FrameReader};

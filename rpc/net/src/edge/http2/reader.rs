@@ -1,7 +1,7 @@
 //! Follows the frames of a connection's input, and repairs, merges and counts them in the library's own read buffer.
 //!
-//! Only the head of a frame or a block of headers is buffered, if a read cuts it off. All other bytes pass as they
-//! arrive.
+//! Only the head of a frame, a short padded frame or a block of headers is buffered, if a read cuts it off. All other
+//! bytes pass as they arrive.
 
 use std::io;
 use std::pin::Pin;
@@ -10,8 +10,11 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::authority::HeaderTable;
-use super::frame_head::{CONTINUATION, DATA, END_HEADERS, FrameHead, HEAD_BYTES, HEADERS, PAYLOAD_BYTES_MAX, PREFACE};
-use super::small_frames::FrameMerger;
+use super::frame_head::{
+    CONTINUATION, DATA, END_HEADERS, END_STREAM, FLAGS_AT, FrameHead, HEAD_BYTES, HEADERS, PAYLOAD_BYTES_MAX, PREFACE,
+};
+use super::small_frames::{FrameMerger, may_be_small};
+use super::writer::FrameWriter;
 
 /// A block of headers is buffered until it is whole, or has this many bytes or frames.
 const PENDING_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX;
@@ -20,6 +23,8 @@ const PENDING_FRAMES_MAX: usize = 64;
 /// Reads a connection for the HTTP library.
 #[derive(Default)]
 pub(in crate::edge) struct FrameReader {
+    /// The output of the same connection.
+    pub(in crate::edge) writer: FrameWriter,
     position: Position,
     table: HeaderTable,
     counts: FrameCounts,
@@ -164,11 +169,16 @@ impl FrameReader {
 
     /// Inspects the next frame. A block of headers passes like one frame.
     fn begin_frame(&mut self, merger: &mut FrameMerger<'_>) -> Option<Position> {
-        let head = FrameHead::parse(merger.unread())?;
+        let mut head = FrameHead::parse(merger.unread())?;
         // Within a block of headers the frame is an error, which the library must see.
-        if head.is_empty_data() && !self.is_within_block {
-            merger.skip(HEAD_BYTES);
+        if !self.is_within_block && self.discards(merger.unread(), head)? {
+            merger.skip(head.frame_bytes());
             return Some(Position::Head);
+        }
+
+        if may_be_small(&head) && self.writer.has_reset(head.stream) {
+            head.flags |= END_STREAM;
+            *merger.unread().get_mut(FLAGS_AT)? = head.flags;
         }
 
         let mut left = head.frame_bytes();
@@ -186,6 +196,16 @@ impl FrameReader {
             left -= HEAD_BYTES;
         }
         Some(Position::Frame { left, ends_block: head.kind == CONTINUATION && head.has(END_HEADERS) })
+    }
+
+    /// True if the frame at the start of `bytes` is a DATA frame without data. `None` until enough of it has arrived.
+    fn discards(&mut self, bytes: &[u8], head: FrameHead) -> Option<bool> {
+        if !head.may_be_padding() {
+            return Some(head.is_empty_data());
+        }
+
+        let (padding_bytes, rest) = bytes.get(HEAD_BYTES..head.frame_bytes())?.split_first()?;
+        Some(usize::from(*padding_bytes) == rest.len() && self.writer.refund(head))
     }
 
     /// Repairs the block at the start of `bytes`, and returns the length of its frames. `None` until they have arrived.

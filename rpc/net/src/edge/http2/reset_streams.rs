@@ -6,17 +6,18 @@
 //!
 //! The output does not show every reset: a client that cancels in time gets no RST_STREAM. So the input is counted. Each stream
 //! counts, unless it becomes a request of a client that has logged in, and its body ends or fails before the server drops it.
-//! So the protocol errors of such a client are missed; `Limits::local_resets_max` bounds those.
+//! The protocol errors of such a client are counted in the output. A client can hide one by cancelling the stream at once: the
+//! library then reports only the cancellation. `Limits::local_resets_max` bounds those.
 
 use std::time::{Duration, Instant};
 
 use crate::edge::limits::Limits;
 
 /// How long the library remembers a reset stream.
-const RETENTION: Duration = Duration::from_secs(5);
+pub(super) const RETENTION: Duration = Duration::from_secs(5);
 /// How many it remembers if no limit of streams is advertised. Otherwise it is twice that limit.
 pub(in crate::edge) const DEFAULT_RESETS_MAX: usize = 8192;
-/// The memory of one, with the spare capacity of the table.
+/// The memory of one, with the spare capacity of the table and its entry in `writer.rs`.
 const STREAM_BYTES: usize = 640;
 
 /// The reset streams of one connection. Each remembered stream was reset in the current period or in the last one.

@@ -1,15 +1,19 @@
-//! The frame reader, without a socket or the library.
+//! The frame reader and its writer, without a socket or the library.
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
+use axum::body::Body;
+use http::{Request, Version};
 use kit::{Rng, seed, size};
-use tokio::io::ReadBuf;
+use tokio::io::{AsyncWrite, ReadBuf};
 
 use super::frame_head::*;
 use super::small_frames::may_be_small;
-use super::{FrameCounts, FrameReader};
+use super::{FrameCounts, FrameReader, UnreadBodies};
 use crate::edge::tests::frames::frame;
+use crate::edge::tests::limits;
 
 /// A capacity for any input of these tests.
 const WHOLE: usize = 1 << 20;
@@ -72,7 +76,12 @@ type FrameKey = (u8, u8, [u8; 4]);
 /// The key and payload of each frame, without empty DATA frames and the borders between a stream's plain ones.
 fn meaning(bytes: &[u8]) -> Vec<(FrameKey, Vec<u8>)> {
     let mut found: Vec<(_, Vec<u8>)> = Vec::new();
-    for (head, payload) in frames(bytes).into_iter().filter(|(head, _)| !head.is_empty_data()) {
+    for (head, payload) in frames(bytes) {
+        let is_padding =
+            head.may_be_padding() && payload.first().map(|bytes| usize::from(*bytes) + 1) == Some(head.length);
+        if head.is_empty_data() || is_padding {
+            continue;
+        }
         let key = (head.kind, head.flags, head.stream);
         match found.last_mut() {
             Some((last, bytes)) if *last == key && (head.kind, head.flags) == (DATA, 0) => bytes.extend(payload),
@@ -205,7 +214,11 @@ fn any_input_keeps_its_meaning_however_it_is_cut() {
         };
 
         assert_eq!(meaning_without_headers(&output), meaning_without_headers(&input));
-        assert_eq!(counts.small_frames, frames(&output).iter().filter(|(head, _)| may_be_small(head)).count());
+        // A padded frame that the end of the input cuts off may pass uncounted.
+        let sent = frames(&output);
+        let is_cut = sent.last().is_some_and(|(head, payload)| head.may_be_padding() && payload.len() < head.length);
+        let small_frames = sent.iter().filter(|(head, _)| may_be_small(head)).count();
+        assert!((small_frames - usize::from(is_cut)..=small_frames).contains(&counts.small_frames));
         let oversized = |bytes| frames(bytes).iter().filter(|(head, _)| head.length > PAYLOAD_BYTES_MAX).count();
         assert_eq!(oversized(&output), oversized(&input));
     }
@@ -247,4 +260,100 @@ fn no_headers_make_it_panic() {
             assert_eq!(output.len(), input.len());
         }
     }
+}
+
+/// A socket that takes a few bytes of each write, or none.
+struct NarrowSocket {
+    rng: Rng,
+    written: Vec<u8>,
+}
+
+impl AsyncWrite for NarrowSocket {
+    fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let taken = self.rng.below(30).min(bytes.len());
+        self.written.extend(bytes.split_at(taken).0);
+        if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[test]
+fn however_the_output_is_cut_it_stays_whole_and_returns_all_padding_and_its_resets_are_known() {
+    let context = &mut Context::from_waker(Waker::noop());
+    let mut rng = Rng::new(seed());
+    let choices = [
+        frame(DATA, 0, 1, &[3; 40]),
+        frame(DATA, END_STREAM, 1, &[]),
+        [frame(HEADERS, 0, 1, &[3; 4]), frame(CONTINUATION, END_HEADERS, 1, &[3])].concat(),
+        frame(RST_STREAM, 0, 3, &[0, 0, 0, 0]),
+        frame(RST_STREAM, 0, 5, &[0, 0, 0, 1]),
+    ];
+    for _ in 0..size(500, 5000, 50_000) {
+        let mut output = frame(4, 0, 0, &[]);
+        (0..rng.below(10)).for_each(|_| output.extend(rng.pick(&choices)));
+        let mut socket = NarrowSocket { rng: Rng::new(rng.number()), written: PREFACE.to_vec() };
+        let mut reader = FrameReader::default();
+        read(&mut reader, &mut { PREFACE }, WHOLE).expect("no headers");
+
+        let mut padding_bytes = 0;
+        let mut rest = output.as_slice();
+        while !rest.is_empty() {
+            if rng.chance(50) {
+                let padding = frame(DATA, PADDED, 1, &[2, 0, 0]);
+                assert_eq!(read(&mut reader, &mut padding.as_slice(), WHOLE).expect("no headers"), b"");
+                padding_bytes += 3;
+            }
+            if let Poll::Ready(written) = reader.writer.poll_write(&mut socket, context, &[IoSlice::new(rest)]) {
+                rest = rest.split_at(written.expect("a sound socket")).1;
+            }
+        }
+        while reader.writer.poll_updates(&mut socket, context).is_pending() {}
+
+        let sent = frames(&socket.written);
+        assert!(sent.first().is_some_and(|(head, _)| head.kind != WINDOW_UPDATE));
+        assert!(sent.is_sorted_by(|(head, _), (next, _)| head.kind != HEADERS || next.kind == CONTINUATION));
+        let (updates, others): (Vec<_>, Vec<_>) = sent.into_iter().partition(|(head, _)| head.kind == WINDOW_UPDATE);
+        let whole = |(head, payload): &(FrameHead, &[u8])| {
+            frame(head.kind, head.flags, u32::from_be_bytes(head.stream), payload)
+        };
+        assert_eq!(others.iter().flat_map(whole).collect::<Vec<u8>>(), output);
+
+        for stream in [0, 1].map(u32::to_be_bytes) {
+            let own = updates.iter().filter(|(head, _)| head.stream == stream);
+            let reopened: u32 =
+                own.map(|(_, bytes)| u32::from_be_bytes((*bytes).try_into().expect("an increment"))).sum();
+            assert_eq!(reopened, padding_bytes);
+        }
+
+        let resets = |stream: u32| others.iter().filter(|(head, _)| head.stream == stream.to_be_bytes()).count();
+        assert_eq!(reader.writer.take_error_resets(), resets(5));
+        let late = read(&mut reader, &mut frame(DATA, 0, 3, &[7]).as_slice(), WHOLE).expect("no headers");
+        assert_eq!(late, frame(DATA, if resets(3) > 0 { END_STREAM } else { 0 }, 3, &[7]));
+    }
+}
+
+#[test]
+fn padding_reaches_the_library_once_too_many_windows_are_owed() {
+    let padding: Vec<u8> = (1..2000).flat_map(|stream| frame(DATA, PADDED, stream, &[0])).collect();
+    assert_eq!(passed(&padding), padding.split_at(1023 * (HEAD_BYTES + 1)).1);
+}
+
+#[test]
+fn a_body_that_is_dropped_before_its_end_pauses_the_input_for_one_cycle() {
+    let unread = UnreadBodies::new(&limits());
+    let request = Request::builder().version(Version::HTTP_2).body(Body::from("unread")).expect("a request");
+    let request = unread.register(request);
+    assert!(!unread.pause_if_due());
+
+    drop(request);
+    assert!(unread.pause_if_due());
+    unread.drain_if_due(&Context::from_waker(Waker::noop()));
+    assert!(!unread.pause_if_due());
 }

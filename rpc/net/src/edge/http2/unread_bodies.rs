@@ -3,6 +3,9 @@
 //! Tiny messages pile up while a stream waits for a leader, the disk or its own client. `small_frames.rs` merges those that arrive
 //! together. When too many others are unread, the connection stops reading and drains every body into a compact backlog.
 //! Draining reopens the client's window, so flow control cannot bound the backlogs. At their limit, only the longest one's call ends.
+//!
+//! The connection also stops reading when a body is dropped before its end. The library then resets that stream, and `writer.rs`
+//! must see the reset before the stream's next frame is read.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -50,6 +53,8 @@ struct UnreadCounts {
     /// The small frames in the library. It discards some silently, so this may be too high.
     small_frames: AtomicUsize,
     backlog_bytes: AtomicUsize,
+    /// A body was dropped before its end, in this poll cycle or since the last.
+    is_reset_due: AtomicBool,
 }
 
 impl UnreadBodies {
@@ -96,19 +101,31 @@ impl UnreadBodies {
 
     /// True if the library must get no input before `drain_if_due`, which wakes the task.
     pub(in crate::edge) fn pause_if_due(&self) -> bool {
-        let is_due = self.counts.small_frames.load(Ordering::Relaxed) >= self.small_frames_max;
+        let is_due = self.has_too_many_frames() || self.counts.is_reset_due.load(Ordering::Relaxed);
         if is_due {
             self.is_paused.store(true, Ordering::Relaxed);
         }
         is_due
     }
 
+    fn has_too_many_frames(&self) -> bool {
+        self.counts.small_frames.load(Ordering::Relaxed) >= self.small_frames_max
+    }
+
     /// Ends a pause. Call it after polling the connection, when the library has handed over all requests that it has read.
     pub(in crate::edge) fn drain_if_due(&self, task: &Context<'_>) {
+        self.counts.is_reset_due.store(false, Ordering::Relaxed);
         if !self.is_paused.swap(false, Ordering::Relaxed) {
             return;
         }
 
+        if self.has_too_many_frames() {
+            self.drain();
+        }
+        task.waker().wake_by_ref();
+    }
+
+    fn drain(&self) {
         let bodies: Vec<_> = self.bodies.lock().iter().filter_map(Weak::upgrade).collect();
         bodies.iter().for_each(|body| body.lock().drain());
         self.counts.small_frames.store(0, Ordering::Relaxed);
@@ -118,7 +135,6 @@ impl UnreadBodies {
         {
             longest.lock().overflow();
         }
-        task.waker().wake_by_ref();
     }
 
     /// The memory of all backlogs.
@@ -235,6 +251,9 @@ impl BufferedBody {
 
 impl Drop for BufferedBody {
     fn drop(&mut self) {
+        if !self.source.is_end_stream() {
+            self.counts.is_reset_due.store(true, Ordering::Relaxed);
+        }
         self.release(self.backlog_bytes);
     }
 }

@@ -35,8 +35,8 @@ async fn calls_are_answered_whatever_their_authority() {
     }
 }
 
-/// Makes calls with empty DATA frames around the message, and with so many that contain only padding behind it.
-async fn check_empty_frames(padded_frames: usize) {
+#[tokio::test]
+async fn empty_data_frames_end_no_connection() {
     let server = start(loopback(), limits()).await;
     let mut stream = connect(&server.address).await;
     stream.write_all(GREETING).await.expect("an open connection");
@@ -44,7 +44,7 @@ async fn check_empty_frames(padded_frames: usize) {
     let headers = [&[0x83, 0x86][..], &header(4, CHECK), &header(31, "application/grpc")].concat();
     for call in (1..).step_by(2).take(150) {
         let empty = frame(DATA, 0, call, &[]).repeat(2);
-        let only_padding = frame(DATA, PADDED, call, &[1, 0]).repeat(padded_frames);
+        let only_padding = frame(DATA, PADDED, call, &[1, 0]).repeat(3);
         let body = [empty.clone(), frame(DATA, 0, call, &[0; 5]), only_padding, empty].concat();
         let request = [frame(HEADERS, END_HEADERS, call, &headers), body, frame(DATA, END_STREAM, call, &[])];
         stream.write_all(&request.concat()).await.expect("an open connection");
@@ -60,25 +60,38 @@ async fn check_empty_frames(padded_frames: usize) {
 }
 
 #[tokio::test]
-async fn empty_data_frames_end_no_connection() {
-    check_empty_frames(1).await;
+async fn padding_returns_to_both_windows_although_the_server_has_nothing_else_to_send() {
+    const FRAMES: u32 = 200;
+    let server = start(loopback(), Limits { connection_window_bytes: 65_535, ..limits() }).await;
+    let mut stream = connect(&server.address).await;
+    let headers = [&[0x83, 0x86][..], &header(4, CHECK), &header(31, "application/grpc")].concat();
+    stream.write_all(&[GREETING, &frame(HEADERS, END_HEADERS, 1, &headers)].concat()).await.expect("a connection");
+
+    let padding = frame(DATA, PADDED, 1, &[&[255][..], &[0; 255]].concat()).repeat(FRAMES as usize);
+    for _ in 0..3 {
+        stream.write_all(&padding).await.expect("an open connection");
+        let mut reopened = [0; 2];
+        while reopened != [256 * FRAMES; 2] {
+            let sent = next_frame(&mut stream).await.expect("an open connection");
+            assert!(sent.kind != RST_STREAM && sent.kind != GOAWAY, "{:?}", sent.payload);
+            if sent.kind == WINDOW_UPDATE {
+                let window = reopened.get_mut(sent.stream as usize).expect("the connection or its stream");
+                *window += u32::from_be_bytes(sent.payload.try_into().expect("an increment"));
+                assert!(*window <= 256 * FRAMES);
+            }
+        }
+    }
 }
 
 #[tokio::test]
-#[ignore = "h2 excuses one behind each message, and the reader cannot drop a frame that uses the window"]
-async fn known_fault_several_frames_of_padding_end_no_connection() {
-    check_empty_frames(2).await;
-}
-
-#[tokio::test]
-#[ignore = "h2 counts a small frame of a reset stream as unread for ever"]
-async fn known_fault_messages_behind_refusals_end_no_connection() {
+async fn messages_behind_refusals_end_no_connection() {
     let server = start(loopback(), limits()).await;
     let mut stream = connect(&server.address).await;
     let headers = [&[0x83, 0x86][..], &header(4, "/no.such/Method"), &header(31, "application/grpc")].concat();
 
     let mut unsent = GREETING.to_vec();
-    for call in (1..).step_by(2).take(20_000) {
+    // Twice as many as the library allows.
+    for call in (1..).step_by(2).take(limits().connection_window_bytes as usize / 256) {
         unsent.extend(frame(HEADERS, END_HEADERS, call, &headers));
         stream.write_all(&unsent).await.expect("an open connection");
         while next_frame(&mut stream).await.expect("an open connection").kind != RST_STREAM {}
