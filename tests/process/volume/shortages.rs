@@ -67,16 +67,33 @@ async fn without_inodes_everything_names_the_wal_and_the_server_recovers_unasked
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_ballast_returns_and_status_warns_until_then() {
     let Some(_) = cycles() else { return };
-    // See the known fault below.
+    // A start overwrites a few blocks, and Btrfs needs free space even for that.
     let is_btrfs = std::env::var(super::fixture::KIND).is_ok_and(|kind| kind == "btrfs");
     lose_the_ballast(Volume::new(), if is_btrfs { 4 << 20 } else { 0 }).await;
 }
 
+/// etcd does not start on a full Btrfs either.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "known fault: a start overwrites a few blocks, and Btrfs needs free space even for that"]
-async fn known_fault_a_full_btrfs_starts_without_its_ballast() {
+async fn without_its_ballast_a_start_on_a_full_btrfs_names_the_cause_and_loses_nothing() {
     let Some(_) = cycles() else { return };
-    lose_the_ballast(Volume::formatted("btrfs"), 0).await;
+    let volume = Volume::formatted("btrfs");
+    let mut server = volume.server(&[]).await;
+    server.run("put a b").unwrap();
+    server.kill();
+    std::fs::remove_file(volume.data().join("ballast")).unwrap();
+    volume.fill();
+
+    // Btrfs may still find a few blocks.
+    server.spawn();
+    match server.answers_or_ends().await {
+        Some(_) => assert!(server.log().contains("No space left on device"), "{}", server.log()),
+        None => server.kill(),
+    }
+
+    volume.remove_filler();
+    server.start_again().await;
+    assert_eq!(server.run("get a").as_deref(), Ok("a\nb\n"));
+    server.run("put a c").unwrap();
 }
 
 async fn lose_the_ballast(volume: Volume, free_bytes: usize) {

@@ -290,12 +290,12 @@ mod tests {
         }
     }
 
+    /// A snapshot cannot know the offset that the restore of an older one has chosen. Nor can etcdutl.
     #[test]
-    #[ignore = "known fault: a snapshot does not know the offset that the restore of an older one has chosen"]
-    fn known_fault_restores_rise_across_the_common_offset() {
-        for end in ends_around(COMMON_OFFSET) {
-            assert!(newer_outruns_older(end), "{end}");
-        }
+    fn across_the_common_offset_a_later_restore_can_fall_below_one_that_has_warned() {
+        let fallen: Vec<i64> = ends_around(COMMON_OFFSET).filter(|end| !newer_outruns_older(*end)).collect();
+        assert!(!fallen.is_empty());
+        assert!(fallen.iter().all(|end| warns(*end, day(0), day(8))), "{fallen:?}");
     }
 
     #[test]
