@@ -1,5 +1,6 @@
 //! The commands for keys and for maintenance, and the server's hints at its ways in.
 
+mod files;
 mod reading;
 mod running;
 mod watching;

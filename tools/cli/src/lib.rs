@@ -8,7 +8,7 @@
 //! | `command_line.rs` | the parsing of a line as etcdctl does it |
 //! | `client/` | the client that the commands share: it chooses an endpoint, logs in and reconnects |
 //! | `error.rs` | the failures of all commands, and their exit codes |
-//! | `keys/` | `put`, `get`, `del` and `watch` |
+//! | `keys/` | `put`, `get`, `del`, `watch`, `ls`, `dump` and `load` |
 //! | `status/`, `top/` | `status` and `top` |
 //! | `maintenance/` | `compact`, `defrag` and `alarm` |
 //! | `history/` | `history`, `show`, `diff`, `undo` and `forget`, built on `tools/history-client` |
@@ -76,6 +76,12 @@ enum ParsedCommand {
     Del(keys::del::DelArgs),
     /// Print the changes of a key or a range as they happen
     Watch(keys::watch::WatchArgs),
+    /// List the keys and folders directly below a prefix
+    Ls(keys::ls::LsArgs),
+    /// Print the keys of a prefix as JSON that you can edit
+    Dump(keys::dump::DumpArgs),
+    /// Write the keys of a dump, or of etcdctl's JSON
+    Load(keys::load::LoadArgs),
     /// Show members, space, alarms, backup and certificates
     Status(status::StatusArgs),
     /// Compact the revisions below the current or a given one
@@ -129,11 +135,13 @@ enum ParsedCommand {
 }
 
 /// The lines of `-h` that several commands share, or that are shortened, so that it fits a screen.
-const SHORT_LINES: [(&[&str], &str); 10] = [
+const SHORT_LINES: [(&[&str], &str); 12] = [
     (&["put", "get", "del", "watch"], "Write, read, delete and watch keys"),
+    (&["ls", "dump", "load"], "List a folder; save keys as JSON, and write them back"),
     (&["compact", "defrag"], "Free the space of old revisions"),
     (&["alarm", "lease", "member"], "Manage alarms, leases and members, as etcdctl does"),
     (&["history", "show", "diff"], "List changes, print old values, compare moments"),
+    (&["snapshot", "backup"], "Manage snapshots and continuous backups"),
     (&["import", "export"], "Migrate from etcd, k3s or kine; export to etcd"),
     (&["hand-back"], "Turn a data directory into etcd's"),
     (&["verify"], "Check a data directory for corruption, or salvage it"),
@@ -153,6 +161,9 @@ impl ParsedCommand {
             ParsedCommand::Get(args) => keys::get::run(args),
             ParsedCommand::Del(args) => keys::del::run(args),
             ParsedCommand::Watch(args) => keys::watch::run(args),
+            ParsedCommand::Ls(args) => keys::ls::run(args),
+            ParsedCommand::Dump(args) => keys::dump::run(args),
+            ParsedCommand::Load(args) => keys::load::run(args),
             ParsedCommand::Status(args) => status::run(args),
             ParsedCommand::Compact(args) => maintenance::compact::run(args),
             ParsedCommand::Defrag(args) => maintenance::defrag::run(args),

@@ -1,13 +1,18 @@
-//! The commands that write, read, delete and watch keys, on Sternpost or etcd.
+//! The commands that write, read, delete, watch, list, dump and load keys, on Sternpost or etcd.
 
 pub(super) mod del;
+pub(super) mod dump;
+mod file;
 pub(super) mod get;
 mod json;
+pub(super) mod load;
+pub(super) mod ls;
 mod output;
 mod pages;
 mod program;
 pub(super) mod put;
 mod range;
+mod spool;
 mod table;
 mod undo_hint;
 pub(super) mod watch;

@@ -33,12 +33,12 @@ impl KeyPrinter {
         self.out.write_all(line.as_ref()).and_then(|()| self.out.write_all(b"\n")).map_err(CommandError::Output)
     }
 
+    pub(super) fn key(&mut self, key: &[u8]) -> Result<(), CommandError> {
+        if self.is_terminal { self.line(escaped_line(key)) } else { self.line(key) }
+    }
+
     pub(super) fn key_and_value(&mut self, stored: &KeyValue) -> Result<(), CommandError> {
-        if self.is_terminal {
-            self.line(escaped_line(&stored.key))?;
-        } else {
-            self.line(&stored.key)?;
-        }
+        self.key(&stored.key)?;
         self.value(stored)
     }
 

@@ -34,6 +34,11 @@ impl RangePages {
         RangePages { rest: request, keys_left, page_keys: FIRST_PAGE_KEYS, has_begun: false }
     }
 
+    /// The revision of all pages, once the first is read.
+    pub(super) fn revision(&self) -> i64 {
+        self.rest.revision
+    }
+
     pub(super) async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, CommandError> {
         if self.keys_left <= 0 {
             return Ok(None);

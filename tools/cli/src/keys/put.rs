@@ -151,15 +151,20 @@ async fn write(client: &Client, put: PutRequest, expected: Option<i64>) -> Resul
     }
 }
 
-/// A missing key compares as revision 0. After a conflict, the same transaction reads the current revision.
-fn compare_and_swap(put: PutRequest, expected: i64) -> TxnRequest {
-    let compare = Compare {
-        key: put.key.clone(),
+/// A missing key compares as revision 0.
+pub(super) fn revision_is(key: Bytes, mod_revision: i64) -> Compare {
+    Compare {
+        key,
         result: CompareResult::Equal.into(),
         target: CompareTarget::Mod.into(),
-        target_union: Some(TargetUnion::ModRevision(expected)),
+        target_union: Some(TargetUnion::ModRevision(mod_revision)),
         ..Compare::default()
-    };
+    }
+}
+
+/// After a conflict, the same transaction reads the current revision.
+fn compare_and_swap(put: PutRequest, expected: i64) -> TxnRequest {
+    let compare = revision_is(put.key.clone(), expected);
     let read = RangeRequest { key: put.key.clone(), keys_only: true, ..RangeRequest::default() };
 
     TxnRequest {

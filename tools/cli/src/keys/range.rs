@@ -35,14 +35,17 @@ impl WireRange {
     pub(super) fn of(args: &RangeArgs) -> WireRange {
         let key = Bytes::from(args.key.clone());
 
-        let end = if args.prefix {
-            prefix_end(&key)
+        if args.prefix {
+            WireRange::prefix(key)
         } else if args.from_key {
-            ZERO
+            WireRange { key: if key.is_empty() { ZERO } else { key }, end: ZERO }
         } else {
-            return WireRange { key, end: args.range_end.clone().unwrap_or_default().into() };
-        };
-        WireRange { key: if key.is_empty() { ZERO } else { key }, end }
+            WireRange { key, end: args.range_end.clone().unwrap_or_default().into() }
+        }
+    }
+
+    pub(super) fn prefix(prefix: Bytes) -> WireRange {
+        if prefix.is_empty() { WireRange::ALL } else { WireRange { end: prefix_end(&prefix), key: prefix } }
     }
 
     pub(super) fn request(&self) -> RangeRequest {
