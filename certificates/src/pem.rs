@@ -1,9 +1,13 @@
 //! Finds certificates and keys in PEM by their content. As in Go, labels may vary, and a corrupt block hides no other.
 
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::certificate::CertificateSummary;
+
+const BEGIN: &[u8] = b"-----BEGIN ";
+const END: &[u8] = b"-----END ";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The blocks of a file. It has no `Debug`, which would show keys.
 pub struct PemBlocks<'a> {
@@ -15,12 +19,17 @@ pub struct PemBlocks<'a> {
 impl<'a> PemBlocks<'a> {
     /// Leaves out text between blocks, and blocks that are corrupt or encrypted.
     pub fn parse(text: &'a [u8]) -> PemBlocks<'a> {
-        let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
+        let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
+        let lines: Vec<&[u8]> = lines.flat_map(split_joint).flatten().collect();
         let mut found = PemBlocks { blocks: Vec::new(), is_corrupt: false };
 
-        for section in lines.chunk_by(|_, next| !next.starts_with(b"-----BEGIN ")) {
+        for section in lines.chunk_by(|_, next| !next.starts_with(BEGIN)) {
             let [first, rest @ ..] = section else { continue };
-            let Some(label) = first.strip_prefix(b"-----BEGIN ") else { continue };
+            // A further end belongs to a block whose first line is lost, or is joined to other text.
+            let ends = section.iter().filter(|line| line.starts_with(END)).count();
+            found.is_corrupt |= ends > usize::from(first.starts_with(BEGIN));
+
+            let Some(label) = first.strip_prefix(BEGIN) else { continue };
             let is_locked = |line: &&[u8]| line.starts_with(b"Proc-Type:") && line.ends_with(b"ENCRYPTED");
             if label.starts_with(b"ENCRYPTED ") || rest.first().is_some_and(is_locked) {
                 continue;
@@ -51,6 +60,12 @@ impl<'a> PemBlocks<'a> {
         found.map(|(_, bytes)| bytes.clone().into()).collect()
     }
 
+    /// The lists of revoked certificates.
+    pub fn revocation_lists(&self) -> Vec<CertificateRevocationListDer<'static>> {
+        let found = self.blocks.iter().filter(|(label, _)| *label == b"X509 CRL");
+        found.map(|(_, bytes)| bytes.clone().into()).collect()
+    }
+
     /// The first private key, in the format that its content has. Unknown content counts as PKCS#8, and fails at its use.
     pub fn private_key(&self) -> Option<PrivateKeyDer<'static>> {
         let (_, bytes) = self.blocks.iter().find(|(label, _)| label.ends_with(b"PRIVATE KEY"))?;
@@ -58,9 +73,23 @@ impl<'a> PemBlocks<'a> {
     }
 }
 
+/// `cat` joins the end of one block and the beginning of the next if the first file lacks its last newline.
+fn split_joint(line: &[u8]) -> [Option<&[u8]>; 2] {
+    if line.starts_with(END)
+        && let Some(joint) = line.windows(BEGIN.len()).position(|window| window == BEGIN)
+    {
+        let (end, beginning) = line.split_at(joint);
+        let end = end.strip_suffix(BYTE_ORDER_MARK).unwrap_or(end).trim_ascii_end();
+        if end.ends_with(b"-----") {
+            return [Some(end), Some(beginning)];
+        }
+    }
+    [Some(line), None]
+}
+
 /// Decodes the lines up to the end of a block, without its headers.
 fn content(label: &[u8], lines: &[&[u8]]) -> Option<Vec<u8>> {
-    let last_line = [b"-----END ", label, b"-----"].concat();
+    let last_line = [END, label, b"-----"].concat();
     let length = lines.iter().position(|line| line.starts_with(&last_line))?;
     let encoded = lines.iter().take(length).skip_while(|line| line.contains(&b':'));
 

@@ -36,6 +36,9 @@ impl CaFile {
         if blocks.may_have_lost(in_use) {
             return Err(format!("{} is damaged", file.display()));
         }
+        if blocks.is_corrupt() {
+            tracing::warn!(file = %file.display(), "a PEM block of the bucket's CAs is damaged; repair or remove it");
+        }
 
         let listed = TrustedCertificates::new(found);
         let listed =

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use archive::TypedFile;
 use certificates::PemBlocks;
-use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use tracing::warn;
 
@@ -82,15 +81,16 @@ impl Named<'_> {
     pub(super) fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
         let file = TypedFile::read(self.path).map_err(|error| self.refuse(error))?;
         let bytes = file.pem().map_err(|error| self.refuse(error))?;
-        let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
-        let mut found = found.map_err(|error| self.refuse(not_pem(&error)))?;
+        let blocks = PemBlocks::parse(&bytes);
+        // A lost list would let its certificates in.
+        if blocks.is_corrupt() {
+            return Err(self.refuse(CORRUPT));
+        }
+
+        let mut found = blocks.revocation_lists();
         if found.is_empty() {
             found.push(file.into_bytes().into());
         }
         Ok(found)
     }
-}
-
-fn not_pem(error: &Error) -> String {
-    format!("it is damaged: {error}").replace('\n', " ")
 }

@@ -95,6 +95,36 @@ fn a_ca_file_counts_by_its_whole_certificates() {
 }
 
 #[test]
+fn files_that_were_joined_without_a_newline_are_read_whole() {
+    let [old, new] = ["old", "new"].map(kit::pki::TestCa::new);
+    let own = new.server();
+    let list = String::from_utf8(named(&fixture("keytool", "crl")).read().unwrap()).unwrap();
+
+    for gap in ["", " ", "\u{feff}", "\r", "subject=next\n"] {
+        let joined =
+            |files: &[&str]| file_with(&files.iter().map(|file| file.trim_end()).collect::<Vec<_>>().join(gap));
+
+        let cas = named(joined(&[&old.pem, &new.pem]).path()).certificates();
+        assert_eq!(cas, Ok(vec![kit::pki::der(&old.pem), kit::pki::der(&new.pem)]), "{gap:?}");
+
+        let all = joined(&[&own.cert, &own.key, &new.pem]);
+        let pair = named(all.path()).with_key(named(all.path()), &default_provider());
+        assert_eq!(pair.map(|pair| pair.cert.len()), Ok(2), "{gap:?}");
+
+        let lists = named(joined(&[&list, &list]).path()).revocation_lists();
+        assert_eq!(lists.map(|lists| lists.len()), Ok(2), "{gap:?}");
+    }
+}
+
+#[test]
+fn a_block_that_is_joined_to_other_text_counts_as_damage() {
+    let list = fs::read_to_string(fixture("keytool", "crl")).unwrap();
+    for text in [format!("{list}# the end{list}"), format!("{}# {list}", list.trim_end())] {
+        assert!(named(file_with(&text).path()).revocation_lists().unwrap_err().contains("it is damaged"), "{text}");
+    }
+}
+
+#[test]
 fn a_half_written_chain_does_not_replace_the_whole_one() {
     let ca = kit::pki::TestCa::new("ca");
     let own = ca.server();
