@@ -55,8 +55,8 @@ pub(super) fn build(level: &str, format: &str, outputs: &str, obstacles: &mut Ob
     for output in outputs.split(',').map(str::trim) {
         match output {
             // systemd passes a service's stderr to the journal.
-            "default" | "stderr" | "systemd/journal" => settings.to_stderr = true,
-            "stdout" => settings.to_stdout = true,
+            "default" | "stderr" | "/dev/stderr" | "systemd/journal" => settings.to_stderr = true,
+            "stdout" | "/dev/stdout" => settings.to_stdout = true,
             _ => {
                 let path = output.strip_prefix("file://").unwrap_or(output);
                 if path.is_empty() || path.contains("://") {

@@ -1,9 +1,12 @@
 //! The audit log, and the server's lines about denied calls.
 
 use std::io::{BufRead, BufReader};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use etcd_client::{Client, Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
 use kit::support::audit::await_line;
@@ -106,6 +109,10 @@ async fn every_door_is_recorded_and_a_skipped_user_keeps_denials_and_administrat
     ask_with(&ui, &head, r#"{"login":{"name":"root","password":"hunter6"}}"#).await;
 
     root.put("/ann/a", "2", None).await.unwrap();
+    root.delete("/gone", None).await.unwrap();
+    for range in [None, Some(DeleteOptions::new().with_prefix())] {
+        root.txn(Txn::new().and_then([TxnOp::delete("/gone", range)])).await.unwrap();
+    }
     let snapshot = format!("snapshot save {}/snapshot", server.scratch().display());
     for line in ["undo /ann/a --to 2 --changed --yes", "forget /ann/a --yes", &snapshot] {
         server.run(&format!("{line} --user root:hunter2")).unwrap();
@@ -122,6 +129,8 @@ async fn every_door_is_recorded_and_a_skipped_user_keeps_denials_and_administrat
         "- Auth/Authenticate denied",
         "- KV/Put denied",
         "root Auth/Authenticate denied",
+        "root KV/DeleteRange ok",
+        "root KV/Txn ok",
         "root KV/Txn ok",
         "root History/Forget ok",
         "root Maintenance/Snapshot ok",
@@ -228,4 +237,24 @@ async fn denials_are_logged_and_counted_without_an_audit_log() {
     let put = server.await_line(r#"KV/Put" reason="etcdserver: permission denied" user="ann" from=127.0.0.1:"#).await;
     assert!(put.contains("WARN denied a call") && !server.log().contains("hunter"), "{}", server.log());
     assert_eq!(Metrics::of(&server.url()).await.value(r#"sternpost_denied_calls_total{reason="login"}"#), 3.0);
+}
+
+#[test]
+fn the_log_reaches_a_stdout_that_is_a_socket_as_under_systemd() {
+    for name in ["stdout", "/dev/stdout"] {
+        let server = Server::prepare(&[]);
+        let (journal, stdout) = UnixStream::pair().unwrap();
+        journal.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut command = sternpost(&format!("--audit-log={name} --listen-client-urls={} --data-dir", server.url()));
+        let mut process =
+            command.arg(server.data()).stdout(OwnedFd::from(stdout)).stderr(Stdio::null()).spawn().unwrap();
+
+        while server.run("put colour blue").is_err() {
+            assert_eq!(process.try_wait().unwrap(), None, "the server has ended");
+        }
+        let line = BufReader::new(journal).lines().next();
+        process.kill().unwrap();
+        process.wait().unwrap();
+        assert!(line.unwrap().unwrap().contains(r#""call":"KV/Put""#));
+    }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde_json::Value;
-use storage::{Committed, KeyRange, LeaseId, Op, OpReply, Put, PutLease, Revision, Txn, TxnReply};
+use storage::{Committed, KeyRange, LeaseId, Op, OpReply, Put, PutLease, RangeEnd, Revision, Txn, TxnReply};
 
 use super::AuditLevel;
 
@@ -127,7 +127,13 @@ impl CallFacts {
     fn write(&mut self, op: &Op) {
         match op {
             Op::Put(put) => self.put(put),
-            Op::DeleteRange(delete) => self.range("delete", &delete.range),
+            Op::DeleteRange(delete) => {
+                // An apiserver deletes one key at a time.
+                if delete.range.end != RangeEnd::SingleKey {
+                    self.level = AuditLevel::Administration;
+                }
+                self.range("delete", &delete.range);
+            }
             Op::Range(_) | Op::Txn(_) => {}
         }
     }

@@ -2,6 +2,7 @@
 
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,8 +48,10 @@ struct Waiting {
 
 impl AuditFile {
     pub(super) fn open(path: &Path, dropped_total: IntCounter) -> io::Result<AuditFile> {
+        let inherited = standard_stream(path);
         let output = Output {
-            file: open(path)?,
+            is_inherited: inherited.is_some(),
+            file: inherited.unwrap_or_else(|| open(path))?,
             path: path.to_owned(),
             unreported: 0,
             is_mid_line: ends_mid_line(path),
@@ -112,6 +115,8 @@ impl Queue {
 struct Output {
     path: PathBuf,
     file: File,
+    /// True for stdout and stderr, which other writers may share.
+    is_inherited: bool,
     /// The dropped lines that the file does not tell of yet.
     unreported: u64,
     /// True if the file ends with part of a line.
@@ -141,7 +146,7 @@ impl Output {
     /// Opens the path again if the file was renamed or deleted.
     fn follow_rotation(&mut self) -> io::Result<()> {
         let identity = |metadata: Metadata| (metadata.dev(), metadata.ino());
-        if self.path.metadata().map(identity).ok() != Some(identity(self.file.metadata()?)) {
+        if !self.is_inherited && self.path.metadata().map(identity).ok() != Some(identity(self.file.metadata()?)) {
             thread::sleep(ROTATION);
             self.file = open(&self.path)?;
             self.is_mid_line = ends_mid_line(&self.path);
@@ -180,8 +185,8 @@ impl Output {
         // A full disk may have taken part of a line. A pipe, or a file that only allows appending, keeps that part.
         let part = all.iter().take(all.len() - rest.len()).rev().take_while(|byte| **byte != b'\n').count() as u64;
         if part > 0 {
-            let cut = self.file.metadata().and_then(|file| self.file.set_len(file.len().saturating_sub(part)));
-            self.is_mid_line = cut.is_err();
+            let cut = || self.file.metadata().and_then(|file| self.file.set_len(file.len().saturating_sub(part)));
+            self.is_mid_line = self.is_inherited || cut().is_err();
         }
         Err(error)
     }
@@ -192,6 +197,16 @@ fn ends_mid_line(path: &Path) -> bool {
     let Some(file) = path.metadata().ok().filter(|file| file.is_file() && file.len() > 0) else { return false };
     let mut last = [0];
     File::open(path).and_then(|open| open.read_exact_at(&mut last, file.len() - 1)).is_ok() && last != *b"\n"
+}
+
+/// Duplicates the descriptor that the path names. Under systemd it is a socket, which cannot be opened by a path.
+fn standard_stream(path: &Path) -> Option<io::Result<File>> {
+    let duplicate = match path.to_str()? {
+        "/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1" => io::stdout().as_fd().try_clone_to_owned(),
+        "/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2" => io::stderr().as_fd().try_clone_to_owned(),
+        _ => return None,
+    };
+    Some(duplicate.map(File::from))
 }
 
 fn open(path: &Path) -> io::Result<File> {

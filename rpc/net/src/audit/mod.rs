@@ -72,6 +72,8 @@ impl AuditLevel {
             | ("sternpost.v1.Activity", "Top" | "Overview")
             | ("grpc.health.v1.Health", _)
             | (_, "ServerReflectionInfo") => AuditLevel::Read,
+            // An apiserver deletes only in transactions, so this call is a person's.
+            ("etcdserverpb.KV", "DeleteRange") => AuditLevel::Administration,
             ("etcdserverpb.KV" | "etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => {
                 AuditLevel::Write
             }
