@@ -31,6 +31,8 @@ const DELETIONS_AT_ONCE: usize = 8;
 const BLOCKING_THREADS_MAX: usize = 16;
 /// An error may quote a whole answer.
 const ERROR_CHARS_MAX: usize = 500;
+const CHECKSUM_ADVICE: &str = "; if the bucket refuses the checksum, set AWS_CHECKSUM_ALGORITHM to another of sha256 \
+                               (the default), crc64nvme and none";
 
 /// Apart from the server's threads, so that TLS and signatures delay no request.
 static RUNTIME: OnceLock<io::Result<Runtime>> = OnceLock::new();
@@ -131,11 +133,22 @@ pub(super) fn one_line(error: &object_store::Error) -> String {
         }
     }
 
+    let advice = if may_concern_checksum(error, &line) { CHECKSUM_ADVICE } else { "" };
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last().map(ToString::to_string);
     match cause.filter(|cause| !line.contains(cause)) {
-        Some(cause) => format!("{}: {}", shortened(line), shortened(cause)),
-        None => shortened(line),
+        Some(cause) => format!("{}: {}{advice}", shortened(line), shortened(cause)),
+        None => shortened(line) + advice,
     }
+}
+
+/// True if S3 has refused an upload in a way that other makes use for a checksum which they lack.
+fn may_concern_checksum(error: &object_store::Error, line: &str) -> bool {
+    let line = line.to_ascii_lowercase();
+    let has_any = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
+
+    matches!(error, object_store::Error::Generic { store: "S3", .. })
+        && has_any(&["performing put", "performing post"])
+        && has_any(&["checksum", "notimplemented", "not implemented"])
 }
 
 fn unless_missing<T>(outcome: object_store::Result<T>) -> object_store::Result<Option<T>> {
@@ -385,5 +398,24 @@ pub(super) mod as_metadata {
         let Some(until) = attributes.get(&Attribute::Metadata(NAME.into())) else { return Retention::None };
         let until_ms = until.parse::<jiff::Timestamp>().ok().and_then(|time| time.as_millisecond().try_into().ok());
         until_ms.map_or(Retention::Version, Retention::LockedVersion)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refused_checksum_of_s3_names_its_setting() {
+        for (store, answer, is_named) in [
+            ("S3", "PUT http://b/k?partNumber=1: 501 Not Implemented: <Code>NotImplemented</Code>", true),
+            ("S3", "POST http://b/k?uploads: 400 Bad Request: unsupported x-amz-checksum-algorithm", true),
+            ("S3", "PUT http://b/k: 500 Internal Server Error", false),
+            ("S3", "GET http://b/: 501 Not Implemented", false),
+            ("GCS", "PUT http://b/k: 501 Not Implemented", false),
+        ] {
+            let error = object_store::Error::Generic { store, source: format!("Error performing {answer}").into() };
+            assert_eq!(one_line(&error).contains("AWS_CHECKSUM_ALGORITHM"), is_named, "{answer}");
+        }
     }
 }
