@@ -10,6 +10,7 @@ use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use rpc_wire::status;
 
+use super::grpc_message;
 use super::message_size::Messages;
 use crate::audit::AuditedCall;
 use crate::meters::Call;
@@ -24,16 +25,17 @@ struct Metered {
 }
 
 /// Counts the reply of a call. A call that failed at once has its code in the head and no body.
-pub(super) fn count(mut call: Call, mut audited: AuditedCall, response: Response) -> Response {
-    if end(&mut call, &mut audited, response.headers()) {
+pub(super) fn count(mut call: Call, mut audited: AuditedCall, mut response: Response) -> Response {
+    if end(&mut call, &mut audited, response.headers_mut()) {
         return response;
     }
     response.map(|body| Body::new(Metered { body, messages: Messages::new(usize::MAX), call, audited }))
 }
 
 /// False if the headers have no gRPC code.
-fn end(call: &mut Call, audited: &mut AuditedCall, headers: &HeaderMap) -> bool {
+fn end(call: &mut Call, audited: &mut AuditedCall, headers: &mut HeaderMap) -> bool {
     let Some(code) = code(headers) else { return false };
+    grpc_message::respell(headers);
     call.end(code);
     // Parsing a status allocates.
     audited.end(if code == Some(0) { None } else { status::failure_in(headers) });
@@ -53,15 +55,15 @@ impl HttpBody for Metered {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = ready!(Pin::new(&mut self.body).poll_frame(context));
-        if let Some(Ok(frame)) = &polled {
+        let mut polled = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &mut polled {
             if let Some(data) = frame.data_ref() {
                 // Nothing that we encoded is too large or compressed.
                 let _ = self.messages.scan(data);
                 let (messages, bytes) = self.messages.take_counted();
                 self.call.sent(messages, bytes);
             }
-            if let Some(trailers) = frame.trailers_ref() {
+            if let Some(trailers) = frame.trailers_mut() {
                 let Metered { call, audited, .. } = &mut *self;
                 end(call, audited, trailers);
             }

@@ -25,6 +25,7 @@ mod connection_slots;
 mod descriptors;
 mod endpoint;
 mod gateway;
+mod grpc_message;
 mod gzip;
 mod handlers;
 mod http2;

@@ -21,6 +21,7 @@ use crate::edge::call_budget::{CallBudget, OpenCalls};
 use crate::edge::connection_memory::body_budget;
 use crate::edge::connection_slots::Occupant;
 use crate::edge::endpoint::{Endpoint, Serves};
+use crate::edge::grpc_message;
 use crate::edge::http2::Http2Ban;
 use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
@@ -206,7 +207,7 @@ impl Grpc {
             .and_then(|()| message_size::check_encoding(request.headers()))
             .and_then(|()| message_size::check_client_version(request.headers()));
         if let Err(status) = refused {
-            return status.into_http();
+            return grpc_message::refusal(status);
         }
         if let Some(preparation) = self.gate.prepare(&mut request) {
             preparation.await;
@@ -235,14 +236,14 @@ impl Grpc {
     async fn route(&self, admitted: Result<(), Status>, request: Request<Body>) -> Response {
         match admitted {
             Ok(()) => raw_reply::unwrap(oneshot(&self.routes, request).await),
-            Err(refusal) => refusal.into_http(),
+            Err(refusal) => grpc_message::refusal(refusal),
         }
     }
 }
 
 /// Builds the refusal of a request that is not routed: a gRPC status for a gRPC call, and JSON for any other request.
 pub(super) fn refuse(request: &Request<Body>, status: Status) -> Response {
-    if is_grpc(request) { status.into_http() } else { gateway::refusal(&status, false) }
+    if is_grpc(request) { grpc_message::refusal(status) } else { gateway::refusal(&status, false) }
 }
 
 async fn oneshot(router: &Router, request: Request<Body>) -> Response {

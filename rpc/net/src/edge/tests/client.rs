@@ -132,8 +132,7 @@ impl Replies {
 }
 
 fn text(headers: &HeaderMap, name: &str) -> String {
-    let value = headers.get(name).map_or("", |value| value.to_str().expect("ASCII"));
-    value.replace("%20", " ").replace("%22", "\"").replace("%27", "'")
+    headers.get(name).map_or("", |value| value.to_str().expect("ASCII")).to_owned()
 }
 
 /// Sends bytes and reads the reply until the server closes.
