@@ -38,6 +38,12 @@ async fn check_no_start(server: &mut Server, reason: &str) {
     assert!(server.log().contains(reason), "{}", server.log());
 }
 
+/// Leaves only etcd's files in the directory.
+fn turn_into_etcds(data: &Path, flags: &[&str]) {
+    sternpost("hand-back --data-dir").arg(data).args(flags).run().printed();
+    fs::remove_dir_all(data.join("sternpost-data")).unwrap();
+}
+
 fn names(dir: &Path) -> Vec<String> {
     fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
@@ -143,12 +149,36 @@ async fn a_single_node_keeps_its_peer_url_there_and_back() {
     let stored = fs::read_to_string(server.data().join("member/own-member")).unwrap();
     assert_eq!(stored, format!(r#"{{"name":"one","peer_urls":["{moved}"]}}"#));
 
-    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    turn_into_etcds(&server.data(), &[]);
     assert!(server.data().join("member/snap/db").is_file());
     for flag in [advertise.as_str(), "--replicated"] {
         server.give(&[flag]);
         assert_eq!(listed_after_a_start(&mut server).await.peer_urls(), [moved.as_str()]);
         server.kill();
+    }
+}
+
+#[tokio::test]
+async fn a_start_after_a_hand_back_names_both_ways_on_and_the_undo_works() {
+    for first_flags in [&[ADOPT_FLAG][..], &[]] {
+        let mut server = stopped_with_a_key(first_flags).await;
+        let data = server.data();
+        sternpost("hand-back --data-dir").arg(&data).run().printed();
+        sternpost("hand-back --data-dir").arg(&data).run().check_refusal("so start etcd");
+        let table = sternpost("check-migration --data-dir").arg(&data).run();
+        assert!(table.stdout.contains("obstacle  folder   it was handed back to etcd"), "{table:?}");
+
+        for _ in 0..2 {
+            check_no_start(&mut server, "start etcd on all members").await;
+            assert!(server.log().contains("undo the hand-back"), "{}", server.log());
+            assert!(data.join("member/snap/db").is_file() && names(&data).len() == 2);
+            server.give(&[ADOPT_FLAG]);
+        }
+
+        fs::remove_dir_all(data.join("member")).unwrap();
+        fs::rename(data.join("sternpost-data"), data.join("member")).unwrap();
+        assert_eq!(keys_after_a_start(&mut server).await, 1);
+        assert!(data.join("member/snap").is_file(), "etcd would start empty");
     }
 }
 
@@ -177,7 +207,7 @@ async fn the_manuals_downgrade_moves_only_our_folder() {
     let line = include_str!("../../docs/operate/upgrade.md").lines().find_map(|line| line.strip_prefix("cd DIR && "));
     let moves_up = || Command::new("sh").args(["-c", line.unwrap()]).current_dir(&data).status().unwrap().success();
 
-    sternpost("hand-back --data-dir").arg(&data).run().printed();
+    turn_into_etcds(&data, &[]);
     assert!(!moves_up());
     assert_eq!(keys_after_a_start(&mut server).await, 1);
 
@@ -259,7 +289,7 @@ async fn no_empty_store_begins_beside_etcds_separate_wal() {
     let wal_dir = server.scratch().join("wal");
     let flag = format!("--wal-dir={}", wal_dir.display());
     fs::create_dir(&wal_dir).unwrap();
-    sternpost("hand-back --data-dir").arg(server.data()).arg(&flag).run().printed();
+    turn_into_etcds(&server.data(), &[&flag]);
     server.give(&[&flag]);
     for _ in 0..2 {
         assert_eq!(keys_after_a_start(&mut server).await, 1);
@@ -277,7 +307,7 @@ async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
     let server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let folder = server.data().join("member");
     let target = server.scratch().join("elsewhere");
-    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    turn_into_etcds(&server.data(), &[]);
     fs::rename(&folder, &target).unwrap();
     std::os::unix::fs::symlink(&target, &folder).unwrap();
 
@@ -290,7 +320,7 @@ async fn the_check_names_a_database_file_without_keys_as_empty() {
     let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     fs::remove_dir_all(server.data()).unwrap();
     assert_eq!(keys_after_a_start(&mut server).await, 0);
-    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    turn_into_etcds(&server.data(), &[]);
 
     let table = sternpost("check-migration --data-dir").arg(server.data()).run().printed();
     assert!(table.contains("free space is needed for an empty database file"), "{table}");
@@ -299,7 +329,7 @@ async fn the_check_names_a_database_file_without_keys_as_empty() {
 #[tokio::test]
 async fn the_check_lists_all_obstacles_in_one_run() {
     let server = stopped_with_a_key(&[ADOPT_FLAG]).await;
-    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    turn_into_etcds(&server.data(), &[]);
     let file = server.scratch().join("etcd.yml");
     let faults = "nam: a\nproxy: 'on'\nmax-txn-ops: many\nstrict-reconfig-check: false\nrecent-bytes: 1000000000000000";
     fs::write(&file, format!("data-dir: {}\n{faults}\n", server.data().display())).unwrap();
@@ -341,7 +371,7 @@ async fn a_mount_point_is_refused_before_any_work() {
     check_refused("hand-back", "member");
     assert_eq!(names(&server.data()), ["member"]);
 
-    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    turn_into_etcds(&server.data(), &[]);
     for folder in ["member", "member/wal", "member/snap"] {
         check_refused("check-migration", folder);
     }
@@ -352,8 +382,7 @@ async fn no_empty_store_begins_beside_the_files_of_a_migrated_etcd() {
     for flags in [&[][..], &["--replicated", "--listen-peer-urls=http://127.0.0.1:0"]] {
         let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
         let data = server.data();
-        sternpost("hand-back --data-dir").arg(&data).run().printed();
-        fs::remove_dir_all(data.join("sternpost-data")).unwrap();
+        turn_into_etcds(&data, &[]);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
 
         fs::remove_dir_all(data.join("member")).unwrap();
@@ -384,7 +413,7 @@ async fn a_nested_default_directory_gets_a_guard_that_hinders_no_later_start() {
         assert!(server.scratch().join("default.sternpost").is_file());
     }
 
-    sternpost("hand-back --data-dir").arg(&data).run().printed();
+    turn_into_etcds(&data, &[]);
     check_no_start(&mut server, "--adopt-etcd-data").await;
     use_default_dir(&mut server, true);
     assert_eq!(keys_after_a_start(&mut server).await, 1);

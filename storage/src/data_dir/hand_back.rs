@@ -39,7 +39,11 @@ impl<'a> HandBack<'a> {
         let lock = lock_for_moves(fs, dir)?;
         MemberFolder { fs, dir }.settle().map_err(|error| Error::io(&doing, &error))?;
         if inspect(fs, dir).etcd != EtcdFolder::Missing {
-            let reason = format!("{} is etcd's folder already; to write it again, move it away", member.display());
+            let reason = format!(
+                "{} is etcd's folder already, so start etcd; to write it again without any writes that etcd has taken \
+                 there, move it out of the directory",
+                member.display()
+            );
             return Err(Error::Io { doing, reason });
         }
 
@@ -52,6 +56,20 @@ impl<'a> HandBack<'a> {
             hand_back.move_own_files().map_err(|error| Error::io(doing, &error))?;
         }
         Ok(hand_back)
+    }
+
+    /// The two ways on from etcd's folder in `dir`, if a hand-back has kept our files beside it.
+    pub fn ways_on(fs: &dyn FileSystem, dir: &Path) -> Option<String> {
+        let kept = Entry::HandedBack.path(dir);
+        exists(fs, &Entry::Identity.path(&kept)).then(|| {
+            format!(
+                "it was handed back to etcd; start etcd on all members, and once they are healthy, --adopt-etcd-data \
+                 migrates them again; or, only if etcd has served on no member since, undo the hand-back: move {} out \
+                 of the directory, and rename {} to member",
+                Entry::EtcdMember.path(dir).display(),
+                kept.display()
+            )
+        })
     }
 
     /// The directory that has our files now.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, Fate, SORT_FILE_PREFIX};
 use super::files::{exists, is_plain_file, parent};
+use super::hand_back::HandBack;
 use super::identity::{IDENTITY_LEN, MAGIC};
 use super::layout::{has_snap_guard, locate};
 use super::member_folder::is_etcds;
@@ -144,13 +145,9 @@ pub fn former_member_folder(fs: &dyn FileSystem, dir: &Path) -> Option<PathBuf> 
 pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let exists = |file: &Path| fs.metadata(file).is_ok_and(|found| found.is_some());
     let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(fs, &path.join(name));
-    let folders = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
-    if let Some(file) = folders().map(|folder| folder.join(ETCD_FILE)).find(|file| exists(file)) {
-        let command = format!("sternpost import etcd {} --data-dir NEW", file.display());
-        return Some(format!(
-            "it holds the data of an etcd; {command} makes a data directory of it, \
-             and --adopt-etcd-data takes it over in place"
-        ));
+    let mut folders = std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
+    if let Some(etcd_dir) = folders.find(|folder| exists(&folder.join(ETCD_FILE))) {
+        return Some(advice_on_etcd(fs, path, &etcd_dir));
     }
     if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
         return Some(format!("it holds {name}, the data of {store}; choose another directory"));
@@ -176,6 +173,23 @@ pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Op
     }
     let name = reserved_name(fs, path, names)?;
     Some(format!("it holds {name}, a name that the server reserves; move that file, or choose another directory"))
+}
+
+/// What to do about the data directory of an etcd, which is `path` or a folder in it.
+fn advice_on_etcd(fs: &dyn FileSystem, path: &Path, etcd_dir: &Path) -> String {
+    if etcd_dir == Entry::HandingBack.path(path) {
+        return "its hand-back to etcd was interrupted; run `sternpost hand-back` again".to_owned();
+    }
+
+    let command = format!("sternpost import etcd {} --data-dir NEW", etcd_dir.join(ETCD_FILE).display());
+    let import = format!("it holds the data of an etcd; {command} makes a data directory of it");
+    if etcd_dir != path {
+        return format!(
+            "{import}, and --adopt-etcd-data with --data-dir {} takes it over in place",
+            etcd_dir.display()
+        );
+    }
+    HandBack::ways_on(fs, path).unwrap_or_else(|| format!("{import}, and --adopt-etcd-data takes it over in place"))
 }
 
 /// The database file, or else a file of a log.

@@ -101,11 +101,19 @@ impl SnapshotStream {
 
     /// Turns the snapshot into the file `member/snap/db` of an etcd with these members: it has no hash, and no alarms,
     /// which may name other members. Call it before the first chunk. Errors: as `next_piece`.
+    ///
+    /// Each member writes this file for itself, and all must get the same state. So the file has nothing that depends
+    /// on the clock or on its writer: no ids, no creation time, no marks, and each lease has its whole TTL.
     pub fn into_etcd_database(mut self, members: &EtcdMembers) -> Result<SnapshotStream, Error> {
-        let stored = self.origin.view(&self.state)?.0.sizes(self.state.compacted);
+        let mut stored = self.origin.view(&self.state)?.0.sizes(self.state.compacted);
+        stored.marks = 0;
+        self.marks_left = 0;
+
         self.state.alarms.clear();
+        self.state.leases.iter_mut().for_each(|lease| lease.remaining = lease.ttl);
+        self.state = SavedState { cluster: 0, member: MemberId(0), created_ms: 0, ..self.state };
+
         self.writer = EtcdWriter::new(&self.state, stored, members);
-        self.marks_left = usize::try_from(stored.marks).unwrap_or(usize::MAX);
         Ok(self.without_hash())
     }
 

@@ -19,8 +19,9 @@ pub(super) fn snapshot(connection: &Connection, file: &Path) -> Result<SnapshotI
         runtime.block_on(async {
             let mut messages =
                 client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
-            while let Some(pb::SnapshotResponse { blob, .. }) = messages.message().await.map_err(refused)? {
-                append(&blob)?;
+            while let Some(chunk) = messages.message().await.map_err(refused)? {
+                let pb::SnapshotResponse { blob, remaining_bytes, .. } = chunk;
+                append(&blob, remaining_bytes)?;
             }
             Ok(())
         })

@@ -31,7 +31,7 @@ pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir }: &ExportCommand) -
     let (mut stream, member_log) = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
     let info = snapshot_file::write(file, move |append| {
         while let Some(chunk) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
-            append(&chunk)?;
+            append(&chunk, stream.remaining_bytes())?;
         }
         Ok(())
     })?;

@@ -17,8 +17,9 @@ use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
 use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 
-use super::{export, verify};
+use super::{export, import, verify};
 use crate::error::CommandError;
+use crate::progress::SnapshotProgress;
 
 /// In etcd's `--wal-dir`: the WAL that was there before.
 const KEPT_LOG: &str = "before-hand-back";
@@ -169,7 +170,7 @@ impl OwnData {
     }
 
     /// Writes etcd's folder into the staging directory, and returns the figures for the summary.
-    fn write(self, staging_dir: &Path, snapshot: Option<&PathBuf>) -> Result<String, Error> {
+    fn write(self, staging_dir: &Path, snapshot: Option<&PathBuf>) -> Result<String, CommandError> {
         let OwnData { state: own_state, bootstrap, log } = self;
         let state = match snapshot {
             Some(file) => state_of_snapshot(file, &staging_dir.join("snapshot"), own_state.revision().0)?,
@@ -177,7 +178,9 @@ impl OwnData {
         };
         check_space(staging_dir, state.remaining_bytes())?;
 
-        let (info, cluster) = bootstrap.write(&Entry::EtcdMember.path(staging_dir), state)?;
+        let mut progress = SnapshotProgress::new();
+        let show = move |chunk_bytes, remaining_bytes| progress.add(chunk_bytes, remaining_bytes);
+        let (info, cluster) = bootstrap.write(&Entry::EtcdMember.path(staging_dir), state, show)?;
         export::name_quota_for(&info);
         let members = bootstrap.table.members.len();
         if members > 1 && snapshot.is_none() {
@@ -212,16 +215,15 @@ fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
 }
 
 /// Restores a snapshot into a scratch directory, from which etcd's file is written.
-fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, Error> {
-    let environment = Environment::system();
+fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, CommandError> {
     let file = SnapshotFile::open(&RealFs, path, false)?;
     let revision = file.info().revision.0;
     if revision < own_revision {
         eprintln!("sternpost: warning: the snapshot has revision {revision}, and this directory has {own_revision}");
     }
     check_space(scratch, file.info().size_bytes)?;
-    file.restore(scratch, 0, &Options::for_directory(&RealFs, scratch), &environment)?;
-    SnapshotStream::of_directory(scratch, &environment)
+    import::restore(&file, scratch, 0, &Options::for_directory(&RealFs, scratch))?;
+    Ok(SnapshotStream::of_directory(scratch, &Environment::system())?)
 }
 
 /// The metadata of a file that belongs to the user as whom etcd will run: etcd's kept folder, or else the file

@@ -39,3 +39,27 @@ impl Drop for ProgressLine {
         }
     }
 }
+
+/// Counts the bytes of a snapshot that is written, and then verified.
+pub(super) struct SnapshotProgress {
+    line: ProgressLine,
+    written_bytes: u64,
+}
+
+impl SnapshotProgress {
+    pub(super) fn new() -> SnapshotProgress {
+        SnapshotProgress { line: ProgressLine::new("wrote", "KiB"), written_bytes: 0 }
+    }
+
+    pub(super) fn add(&mut self, chunk_bytes: usize, remaining_bytes: u64) {
+        let kib = |bytes: u64| usize::try_from(bytes >> 10).unwrap_or(usize::MAX);
+        self.written_bytes += chunk_bytes as u64;
+        self.line.show(kib(self.written_bytes), Some(kib(self.written_bytes.saturating_add(remaining_bytes))));
+
+        if remaining_bytes == 0 && self.line.shown > 0 {
+            // This clears a terminal's line, and the hash that may follow is too short to show another.
+            *self = SnapshotProgress::new();
+            drop(writeln!(stderr(), "verifying the file"));
+        }
+    }
+}

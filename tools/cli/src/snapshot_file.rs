@@ -6,9 +6,10 @@ use storage::fs::{FileSystem, OpenMode, RealFs};
 use storage::{SnapshotFile, SnapshotInfo};
 
 use crate::error::CommandError;
+use crate::progress::SnapshotProgress;
 
-/// Appends bytes to the file.
-pub(super) type AppendBytes<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), CommandError>;
+/// Appends a chunk to the file. The number is that of the bytes which remain, for the progress line.
+pub(super) type AppendBytes<'a> = &'a mut dyn FnMut(&[u8], u64) -> Result<(), CommandError>;
 
 /// Lets `fill` write a temporary file, fsyncs and checks that file, and renames it to `file`.
 pub(super) fn write(
@@ -45,9 +46,11 @@ fn write_part(part: &Path, fill: impl FnOnce(AppendBytes<'_>) -> Result<(), Comm
     }
     let file = RealFs.open(part, OpenMode::CreateNew).map_err(writing)?;
     let mut offset = 0;
-    fill(&mut |bytes| {
+    let mut progress = SnapshotProgress::new();
+    fill(&mut |bytes, remaining_bytes| {
         file.write_at(offset, bytes).map_err(writing)?;
         offset += bytes.len() as u64;
+        progress.add(bytes.len(), remaining_bytes);
         Ok(())
     })?;
     file.sync().map_err(writing)

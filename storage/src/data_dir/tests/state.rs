@@ -46,6 +46,21 @@ fn only_the_leftovers_of_a_start_and_hidden_files_allow_a_restore() {
 }
 
 #[test]
+fn the_advice_on_the_files_of_an_etcd_fits_their_place() {
+    let inner = format!("--adopt-etcd-data with --data-dir {} takes it", dir().join("default.etcd").display());
+    for (paths, advice) in [
+        (&["member/snap/db"][..], "and --adopt-etcd-data takes it over"),
+        (&["default.etcd/member/snap/db"], &inner),
+        (&["member/snap/db", "sternpost-data/identity"], "undo the hand-back"),
+        (&["member", "handing-back/member/snap/db", "sternpost-data/identity"], "run `sternpost hand-back` again"),
+    ] {
+        let disk = disk_with(&files("", paths));
+        let refusal = crate::data_dir::listing::obstacle(&disk, dir(), &disk.list(dir()).unwrap()).unwrap();
+        assert!(refusal.contains(advice), "{refusal}");
+    }
+}
+
+#[test]
 fn each_name_belongs_to_one_entry() {
     for entry in Entry::all_with(|_| true) {
         assert_eq!(Entry::named(entry.name()), Some(entry));

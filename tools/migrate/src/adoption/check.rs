@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use storage::data_dir::Entry;
+use storage::data_dir::{Entry, HandBack};
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, LogKind, estimate_import};
 use storage::{AlarmKind, Error, MemberId, Options};
@@ -92,6 +92,7 @@ impl MigrationCheck<'_> {
     /// All that the directory and the flags tell.
     pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
         let mut findings = vec![version(etcd)];
+        findings.extend(self.unused_hand_back(etcd));
         findings.extend(old_clients(etcd.file.release));
         findings.extend(self.member_flags(etcd));
         findings.extend([alarms(etcd), self.v2_keys(etcd)]);
@@ -121,6 +122,15 @@ impl MigrationCheck<'_> {
         } else {
             Topic::Space.fine(figures)
         })
+    }
+
+    /// Such a start is a slip, such as a unit that was not reloaded. A migration would give this member another cluster
+    /// id, and a second hand-back could then not join the other etcds.
+    fn unused_hand_back(&self, etcd: &EtcdMember) -> Option<Finding> {
+        if !etcd.log.is_as_handed_back() {
+            return None;
+        }
+        HandBack::ways_on(&RealFs, self.dir).map(|ways_on| Topic::Folder.obstacle(ways_on))
     }
 
     fn folder(&self) -> Option<Finding> {
@@ -241,8 +251,10 @@ fn version(etcd: &EtcdMember) -> Finding {
 fn old_clients(release: Option<(u64, u64)>) -> Option<Finding> {
     let (major, minor) = release.filter(|release| *release < PRESENT_API)?;
     Some(Topic::Clients.warning(format!(
-        "the clients of etcd {major}.{minor} will meet the API of etcd 3.7: with RBAC, MemberList needs a login, and \
-         the JSON gateway's refusals lack the field `error`. That stops Patroni 4.0 with RBAC; upgrade such clients first"
+        "the clients of etcd {major}.{minor} will meet the API of etcd 3.7: with RBAC, MemberList, Status and lease \
+         renewals need a valid login, and the JSON gateway's refusals lack the field `error`. With RBAC, Patroni 4.0 \
+         stops, eetcd (in RabbitMQ) cannot connect, and a jetcd client that only renews a lease loses it; upgrade \
+         Patroni, and try the others first, see docs/migrate/try-it-first.md"
     )))
 }
 
@@ -276,5 +288,13 @@ mod tests {
     fn only_the_clients_of_an_etcd_before_3_6_get_a_warning() {
         let severities = [4, 5, 6, 7].map(|minor| old_clients(Some((3, minor))).map(|finding| finding.severity));
         assert_eq!(severities, [Some(Severity::Warning), Some(Severity::Warning), None, None]);
+    }
+
+    #[test]
+    fn the_warning_names_each_call_and_library() {
+        let text = old_clients(Some((3, 5))).expect("a warning").text;
+        for name in ["MemberList", "Status", "renewals", "Patroni", "eetcd", "jetcd"] {
+            assert!(text.contains(name), "{name}");
+        }
     }
 }

@@ -28,8 +28,9 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// The limits of the pause before a member that has failed offers the state again. It doubles with each failure.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
-const OF_OTHER_CLUSTER: &str = "it belongs to another cluster; if it has adopted a restored directory alone, restore \
-    this member too, or take that one back to its folder etcd-member and start etcd on all members";
+const OF_OTHER_CLUSTER: &str = "it belongs to another cluster; if it was left out of a hand-back, hand it back with the \
+    same snapshot, and start etcd on all members; if it has adopted a restored directory alone, restore this member \
+    too, or take that one back to its folder etcd-member and start etcd on all members";
 /// A silent member may have taken over, so no other one can supply the state. Its removal needs a quorum of etcds, and
 /// those are members that have not copied its state.
 const IF_GONE: &str = "if a member is gone for good, start etcd on the others again, remove that member with \

@@ -38,13 +38,21 @@ impl EtcdBootstrap {
     ///
     /// That id follows from the state and the members. etcd takes equal logs for equal states, so members that stopped
     /// with different writes or tables must refuse each other.
-    pub fn write(&self, folder: &Path, state: SnapshotStream) -> Result<(SnapshotInfo, u64), Error> {
+    ///
+    /// `progress` gets the length of each chunk of the database file, and the bytes that remain.
+    pub fn write(
+        &self,
+        folder: &Path,
+        state: SnapshotStream,
+        mut progress: impl FnMut(usize, u64),
+    ) -> Result<(SnapshotInfo, u64), Error> {
         let failure = |error| Error::io(format!("writing {}", folder.display()), &error);
         let database = folder.join(DATABASE_FILE);
         let mut file = create(&database).map_err(failure)?;
         let mut stream = state.into_etcd_database(&self.members())?;
         while let Some(chunk) = stream.next_piece()? {
             file.write_all(&chunk).map_err(failure)?;
+            progress(chunk.len(), stream.remaining_bytes());
         }
         file.sync_all().map_err(failure)?;
         let checked = SnapshotFile::open_database(&RealFs, &database, false)?;

@@ -32,6 +32,7 @@ pub(crate) struct WalEnding {
     own_terms: BTreeSet<u64>,
     is_closed: bool,
     has_snapshot: bool,
+    has_entry: bool,
     kept_bytes: u64,
 }
 
@@ -62,6 +63,11 @@ impl WalEnding {
     /// True if a restore wrote this log, and no leader has added to it. The first leader has term 2.
     pub(crate) fn is_as_restored(&self) -> bool {
         self.has_snapshot && self.last.term == 1
+    }
+
+    /// The same for a hand-back, which writes no entry. `etcdutl snapshot restore` writes one for each member.
+    pub(crate) fn is_as_handed_back(&self) -> bool {
+        self.is_as_restored() && !self.has_entry
     }
 
     /// True if this member led the entry's term, and stopped in order without having committed the entry.
@@ -98,6 +104,7 @@ impl WalEnding {
 
     fn append(&mut self, entry: RaftEntry) -> Result<(), String> {
         self.last = entry.id();
+        self.has_entry = true;
         // A new leader replaces the entries from this index on.
         self.entries.truncate(self.entries.partition_point(|kept| kept.index < entry.index));
         if entry.index > self.applied.index {
