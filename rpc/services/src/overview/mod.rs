@@ -9,6 +9,7 @@ use std::time::Duration;
 use rpc_members::Attendee;
 use rpc_net::edge::CertificateExpiry;
 use rpc_state::backup::BackupStatus;
+use rpc_state::metrics::data_limit;
 use rpc_wire::pb::sternpost::v1 as pb;
 
 use crate::context::Context;
@@ -68,10 +69,11 @@ impl Overview {
 
     fn space(&self, old: OldRevisions, full_store: String) -> pb::OverviewSpace {
         let space = self.context.keyspace.space_use();
+        let limit = data_limit(&self.context.keyspace, self.context.config.quota_bytes);
         pb::OverviewSpace {
             used_bytes: space.used_bytes,
-            limit_bytes: space.limit.bytes,
-            is_limited_by_volume: space.limit.by_volume,
+            limit_bytes: limit.bytes,
+            is_limited_by_volume: limit.by_volume,
             old_revision_bytes: old.bytes,
             is_counted: old.is_complete,
             history_bytes: space.history_bytes,
