@@ -2,10 +2,12 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,11 +23,13 @@ type story struct {
 }
 
 func main() {
-	group := flag.String("group", "cases", "cases, stops, kills, kubeadm or pause")
+	group := flag.String("group", "cases", "cases, stops, kills, walks, kubeadm or pause")
 	names := flag.String("versions", "3.5,3.6,3.7", "the releases of etcd; the stops take turns with them")
 	only := flag.String("only", "", "runs the checks whose name matches this pattern")
 	together := flag.Int("together", 3, "checks that run at the same time")
 	megabytes := flag.Int("megabytes", 200, "the data of the group pause")
+	seed := flag.Uint64("seed", givenSeed(), "the seed of the first walk; each further one takes the next number")
+	walkCount := flag.Int("walks", 6, "the number of walks")
 	flag.Parse()
 	began := time.Now()
 	var versions []servers.Version
@@ -36,6 +40,7 @@ func main() {
 		"cases":   append(cases(versions), obstacles(versions)...),
 		"stops":   stops(versions),
 		"kills":   kills(versions[len(versions)-1]),
+		"walks":   walks(versions, *seed, *walkCount),
 		"kubeadm": kubeadmStories(versions),
 		"pause":   {pause(versions[len(versions)-1], *megabytes)},
 	}[*group]
@@ -44,6 +49,10 @@ func main() {
 	if failed > 0 || passed == 0 {
 		os.Exit(1)
 	}
+}
+
+func givenSeed() uint64 {
+	return orExit(strconv.ParseUint(cmp.Or(os.Getenv("STERNPOST_TEST_SEED"), "1"), 10, 64))
 }
 
 func runAll(stories []story, only *regexp.Regexp, together int) (int64, int64) {
