@@ -87,8 +87,14 @@ func (w *walk) record(format string, values ...any) {
 }
 
 func (w *walk) adviceTaken() string {
-	advice := slices.DeleteFunc(slices.Clone(w.steps), func(step string) bool { return !strings.HasPrefix(step, "advice") })
-	return fmt.Sprint(advice)
+	counts := map[string]int{}
+	for _, step := range w.steps {
+		if advice, found := strings.CutPrefix(step, "advice: "); found {
+			kind, _, _ := strings.Cut(advice, " on ")
+			counts[kind]++
+		}
+	}
+	return "advice taken: " + strings.TrimPrefix(fmt.Sprint(counts), "map")
 }
 
 // step takes one action on some members. Their choice takes the same random numbers whatever state they are in.
@@ -100,7 +106,7 @@ func (w *walk) step() {
 	var names []string
 	some.each(func(n *node) { names = append(names, n.name) })
 
-	switch w.random.IntN(12) {
+	switch w.random.IntN(14) {
 	case 0, 1, 2:
 		w.record("sternpost on %v", names)
 		some.each(func(n *node) { n.kill(); n.startSternpost() })
@@ -113,14 +119,45 @@ func (w *walk) step() {
 	case 6:
 		w.record("terminate %v", names)
 		some.each((*node).terminate)
-	case 7, 8, 9:
+	case 7:
 		w.record("hand back %v, killed after %v", names, killAfter)
 		w.handBackSome(some, killAfter)
+	case 8, 9:
+		w.record("hand back %v, killed after %v, and start etcd there", names, killAfter)
+		w.handBackSome(some, killAfter)
+		some.each((*node).startEtcd)
+		if len(some) > 1 {
+			some[0].awaitReads()
+		}
 	case 10:
 		w.record("undo on %v", names)
 		w.undoSome(some)
+	case 11, 12:
+		w.record("give a migration up")
+		w.giveMigrationUp()
 	default:
 		w.migrate()
+	}
+}
+
+// giveMigrationUp kills all members as soon as one has taken over, and starts etcd again.
+func (w *walk) giveMigrationUp() {
+	if !slices.ContainsFunc(w.c, (*node).isEtcds) {
+		w.beginHandBack()
+		w.returnToEtcd()
+	}
+	w.c.each((*node).kill)
+	w.c.each((*node).startSternpost)
+	w.t.until("a member has taken over, or gives advice", func() bool {
+		return w.advice() != nil || slices.ContainsFunc(w.c, func(n *node) bool { return !n.isEtcds() })
+	})
+	w.c.each((*node).kill)
+
+	unmoved := slices.DeleteFunc(slices.Clone(w.c), func(n *node) bool { return !n.isEtcds() })
+	w.c.each((*node).startEtcd)
+	// Before that, the files may be from different hand-backs, and form no quorum.
+	if len(unmoved) > 1 && w.hasEtcdServed() {
+		unmoved[0].awaitReads()
 	}
 }
 
@@ -247,7 +284,7 @@ func (w *walk) undoSome(some cluster) {
 		w.t.awaitRefusal(n.process, "only if etcd has served on no member since, undo the hand-back")
 		w.t.holds(listing() == before, "the refused start has changed the directory of %s", n.name)
 
-		w.record("advice: undo %s", n.name)
+		w.record("advice: undo the hand-back on %s", n.name)
 		n.replaceFolder("sternpost-data")
 		delete(w.latest.done, n)
 	}
@@ -324,13 +361,13 @@ func (w *walk) endHandBack() {
 func (w *walk) endPartialMigration(late *node) {
 	migrated := slices.DeleteFunc(slices.Clone(w.c), (*node).isEtcds)
 	if len(migrated) == 1 {
-		w.record("advice: undo the migration of %s", migrated[0].name)
+		w.record("advice: undo the migration on %s", migrated[0].name)
 		migrated[0].replaceFolder("etcd-member")
 		w.returnToEtcd()
 		return
 	}
 
-	w.record("advice: replace %s", late.name)
+	w.record("advice: rejoin on %s", late.name)
 	check(os.RemoveAll(late.dataDir))
 	migrated.each((*node).startSternpost)
 	migrated.each((*node).awaitReads)
