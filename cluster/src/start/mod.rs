@@ -21,6 +21,8 @@ pub struct StartFlags {
     pub must_exist: bool,
     /// `--initial-cluster` names only other members.
     pub is_unlisted: bool,
+    /// `--initial-cluster` names several peers, but the flags make no cluster of them.
+    pub has_stray_peers: bool,
     /// `--adopt-etcd-data`.
     pub adopts: bool,
     /// `--backup-to`.
@@ -183,6 +185,8 @@ pub enum StartRefusal {
     NothingExists,
     /// The directory is empty, and `--initial-cluster` names only other members.
     Unlisted,
+    /// The directory is empty, and would begin a store without the peers that `--initial-cluster` names.
+    StrayPeers,
     /// The directory has no data, but remains of a store, or the bucket has the backup of one.
     BesideFormerStore,
     /// `--force-new-cluster` is given to a member that lacks its state.
@@ -229,7 +233,7 @@ impl Start<'_> {
     }
 
     fn before_lock(&self) -> Result<StartStep, StartRefusal> {
-        for part in [Start::migration, Start::restore, Start::former_store, Start::rejoin] {
+        for part in [Start::migration, Start::member_list, Start::restore, Start::former_store, Start::rejoin] {
             if let Some(step) = part(self)? {
                 return Ok(step);
             }
@@ -287,6 +291,13 @@ impl Start<'_> {
             // The open refuses the directory, and names the flag.
             (false, false) => Ok(None),
         }
+    }
+
+    /// Each server with such a list would begin a store of its own, empty or from the backup.
+    fn member_list(&self) -> Decision {
+        let lacks_data = self.dir.is_new() || self.dir.contents == Contents::Filling;
+        let joins = self.is_member() && self.flags.must_exist;
+        if self.flags.has_stray_peers && lacks_data && !joins { Err(StartRefusal::StrayPeers) } else { Ok(None) }
     }
 
     fn restore(&self) -> Decision {

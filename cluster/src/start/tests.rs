@@ -28,6 +28,13 @@ empty             | existing                     | NothingExists
 empty             | existing unlisted            | NothingExists
 empty             | unlisted                     | Unlisted
 single            | existing unlisted            | ServeAlone
+empty             | stray                        | StrayPeers
+empty             | stray rejoin                 | StrayPeers
+filling           | stray backup restore stored  | StrayPeers
+empty             | stray replicated existing    | Join StartLog RearmForce Serve
+single            | stray                        | ServeAlone
+member            | stray alone                  | LeaveCluster ServeAlone
+foreign etcd      | stray adopt                  | Adopt ServeAlone
 single            | invalid                      | ServeAlone
 member            | invalid                      | InvalidMemberFlags
 member            | alone                        | LeaveCluster ServeAlone
@@ -149,6 +156,7 @@ fn flags(has: impl Fn(&str) -> bool) -> StartFlags {
         replicated: if has("alone") { Some(false) } else { (has("replicated") || has("rejoin")).then_some(true) },
         must_exist: has("existing"),
         is_unlisted: has("unlisted"),
+        has_stray_peers: has("stray"),
         adopts: has("adopt"),
         has_backup: has("backup"),
         restores: has("restore"),

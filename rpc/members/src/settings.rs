@@ -23,6 +23,8 @@ pub struct NodeFlags {
     pub has_peer_urls: bool,
     /// Why a new directory is refused, if `--initial-cluster` names only somebody else.
     pub unlisted: Option<String>,
+    /// What is wrong with an `--initial-cluster` that names several peers, if the flags make no cluster of them.
+    pub stray_peers: Option<String>,
     /// The error stops only a member.
     pub member: Result<MemberSettings, String>,
 }
@@ -47,6 +49,8 @@ pub struct MemberSettings {
     pub initial_cluster: BTreeMap<String, Vec<String>>,
     /// This member's advertised peer URLs, sorted.
     pub peer_urls: Vec<String>,
+    /// False if they are etcd's default, which says nothing about a member that has data.
+    pub are_peer_urls_given: bool,
     pub token: String,
     /// A directory without data joins the others instead of bootstrapping a cluster with them.
     pub joins: bool,

@@ -182,6 +182,8 @@ fn effective(flag: &Flag) -> Arg {
         .value_parser(parser(flag.kind))
         .hide_possible_values(false)
         .ignore_case(flag.name == "log-level");
+    // As in Go, the value of a switch cannot be a word of its own.
+    let arg = if matches!(flag.kind, Kind::Switch) { arg.num_args(0..=1).require_equals(true) } else { arg };
     if flag.default.is_empty() { arg } else { arg.default_value(flag.default) }
 }
 

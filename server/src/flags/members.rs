@@ -1,4 +1,6 @@
 //! The flags for several members. Wrong values do not stop a single node, as start scripts for etcd pass them.
+//!
+//! The exception is a member list that names other servers: it begins no single node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -9,7 +11,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rpc_members::{MemberSettings, NodeFlags, PeerTrust};
-use rpc_net::edge::{Allowed, ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
+use rpc_net::edge::{Allowed, ClientCertificates, Endpoint, Limits, Serves, TlsSettings, peer_urls};
 use rpc_services::is_peer_url;
 use rpc_state::units::duration;
 
@@ -37,6 +39,7 @@ pub(super) fn node_flags(matches: &ArgMatches, data_dir: &Path, limits: Limits) 
         must_exist: text(matches, "initial-cluster-state") == "existing",
         has_peer_urls,
         unlisted: unlisted(matches).filter(|_| has_peer_urls),
+        stray_peers: stray_peers(matches, &member.peer_urls),
         member: obstacles.joined().map_or_else(|| Ok(member.clone()), Err),
     };
     (flags, member)
@@ -57,6 +60,40 @@ fn unlisted(matches: &ArgMatches) -> Option<String> {
              to join those members, list it too and add --initial-cluster-state=existing"
         )
     })
+}
+
+/// What is wrong with a list that names several peers, if the server would run without them.
+fn stray_peers(matches: &ArgMatches, advertised: &[String]) -> Option<String> {
+    let entries = list(matches, "initial-cluster");
+    let whole = entries.join(",");
+    // A wrong separator makes one entry of several peers.
+    let addresses = whole.split([',', ';', ' ', '\t', '\n']).filter(|word| word.contains(':')).count();
+    if entries.len().max(addresses).max(whole.matches("://").count()) < 2 {
+        return None;
+    }
+
+    let listed = initial_cluster(matches);
+    let is_entry = |entry: &&str| entry.split_once('=').is_some_and(|(_, url)| is_peer_url(url));
+    let cause = if listed.len() > 1 {
+        if matches.get_one("replicated") != Some(&false) {
+            return None;
+        }
+        "--replicated=false rules a cluster out; remove that flag, or the other members".to_owned()
+    } else if let Some(entry) = entries.iter().find(|entry| !is_entry(entry) || entry.matches("://").count() > 1) {
+        format!("{entry:?} is not NAME=URL; write a list such as a=https://10.0.0.1:2380,b=https://10.0.0.2:2380")
+    } else {
+        let (name, urls) = listed.first_key_value()?;
+        // One server may have several addresses.
+        if peer_urls::are_same(urls, advertised, Duration::ZERO) == Ok(true) {
+            return None;
+        }
+        format!(
+            "all have the name {name:?}, and --initial-advertise-peer-urls is {}; give each member its own --name, \
+             and list it under that name",
+            advertised.join(",")
+        )
+    };
+    Some(format!("--initial-cluster={} names several peers, but {cause}", whole.escape_debug()))
 }
 
 fn initial_cluster(matches: &ArgMatches) -> BTreeMap<String, Vec<String>> {
@@ -105,6 +142,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         name,
         initial_cluster,
         peer_urls,
+        are_peer_urls_given: matches.value_source("initial-advertise-peer-urls") == Some(ValueSource::CommandLine),
         token: text(matches, "initial-cluster-token").to_owned(),
         joins: text(matches, "initial-cluster-state") == "existing",
         rejoins: is_given(matches, "rejoin") && matches.get_one("replicated") != Some(&false),

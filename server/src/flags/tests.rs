@@ -267,6 +267,39 @@ fn what_must_not_be_ignored_is_refused() {
 }
 
 #[test]
+fn a_list_of_several_peers_that_makes_no_cluster_has_its_cause() {
+    let own = "--initial-advertise-peer-urls=http://10.0.0.1:1";
+    for (list, more, cause) in [
+        ("a=http://10.0.0.1:1,a=http://10.0.0.2:1", own, Some("all have the name \"a\"")),
+        ("a=http://10.0.0.1:1,a=http://10.0.0.2:1", "", Some("all have the name")),
+        ("a=http://10.0.0.1:1,a=http://10.0.0.1:1", own, Some("all have the name")),
+        ("http://10.0.0.1:1,http://10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=http://10.0.0.1:1,http://10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=http://10.0.0.1:1 b=http://10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=http://10.0.0.1:1;b=http://10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=http://10.0.0.1:1|b=http://10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=10.0.0.1:1\nb=10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a,b,c", own, Some("is not NAME=URL")),
+        ("a=http://10.0.0.1:1,b=http://10.0.0.2:1", "--replicated=false", Some("--replicated=false")),
+        ("a=http://10.0.0.1:1,b=http://10.0.0.2:1", own, None),
+        ("a=http://10.0.0.2:1,a=http://10.0.0.1:1", &format!("{own},http://10.0.0.2:1"), None),
+        ("a = http://10.0.0.2:1,", own, None),
+        ("http://10.0.0.1:1", own, None),
+    ] {
+        let settings = read(&format!("--name=a {more}"), &[("ETCD_INITIAL_CLUSTER", list)]).expect("it is read");
+        let found = settings.node.stray_peers;
+        assert_eq!(found.is_some(), cause.is_some(), "{list}: {found:?}");
+        assert!(found.unwrap_or_default().contains(cause.unwrap_or_default()), "{list}");
+    }
+}
+
+#[test]
+fn the_help_shows_a_switch_as_it_must_be_written() {
+    let help = super::grammar::command().render_long_help().to_string();
+    assert!(help.contains("--rejoin[=<BOOL>]") && !help.contains(" <BOOL>"), "{help}");
+}
+
+#[test]
 fn flags_that_etcd_has_dropped_are_accepted_where_they_ask_for_nothing() {
     let line = "--proxy=off --proxy-failure-wait=5000 --enable-v2=false --experimental-enable-lease-checkpoint --debug \
                 --experimental-warning-apply-duration=100ms --quota-backend-bytes=0x10 --log-level=INFO";

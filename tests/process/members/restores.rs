@@ -99,6 +99,7 @@ fn wrong_flags_of_members_are_refused_before_anything_is_read() {
     for (flags, text) in [
         (&[both][..], "lacks this member, which --name calls \"default\""),
         (&[both, "--name=a", "--initial-advertise-peer-urls=http://127.0.0.1:2"], "gives a the peer URLs"),
+        (&["--name=a", "--initial-cluster=a=http://127.0.0.1:1,a=http://127.0.0.2:1"], "give each member its own name"),
         (&["--initial-cluster=a"], "is not NAME=URL"),
         (&["--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:1"], "comes twice"),
     ] {

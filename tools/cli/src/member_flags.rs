@@ -44,7 +44,20 @@ impl MemberFlags {
         advertised.sort();
         let advertised = (!advertised.is_empty()).then_some(advertised.as_slice());
         let member = MemberEntry::among(&initial_members, &self.name, advertised, &self.initial_cluster_token)?;
-        Ok((initial_members.len() > 1).then_some(member))
+        if initial_members.len() > 1 {
+            return Ok(Some(member));
+        }
+
+        // Only the advertised URLs tell one server with several addresses from several servers with one name.
+        if advertised.is_none() && initial_members.values().any(|urls| urls.len() > 1) {
+            return Err(format!(
+                "--initial-cluster has several peer URLs, and only the name {:?}; give each member its own name, or \
+                 give all URLs of a single node as --initial-advertise-peer-urls",
+                self.name
+            )
+            .into());
+        }
+        Ok(None)
     }
 }
 

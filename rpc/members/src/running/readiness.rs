@@ -79,6 +79,10 @@ impl Membership {
     }
 
     fn check_peer_urls(&self) {
+        if !self.peers.settings.are_peer_urls_given {
+            return;
+        }
+
         let of_flag = &self.peers.settings.peer_urls;
         let Some(row) = self.view().table.members.get(&self.id()).cloned() else { return };
         if row.peer_urls.len() != of_flag.len() || !row.peer_urls.iter().all(|url| of_flag.contains(url)) {

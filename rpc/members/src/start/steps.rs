@@ -30,7 +30,8 @@ use crate::stored_row::StoredRow;
 
 /// Why `--initial-cluster-state=existing` does not start.
 const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
-                              is its volume mounted? With --initial-cluster-state=new an empty one is created";
+                              is its volume mounted, and is --data-dir right? With --initial-cluster-state=new an \
+                              empty one is created";
 const MIXED_FOLDER: &str = "its folder member holds both our data and etcd's; move snap/ and wal/ out of it to keep our \
                             data, or all other files to adopt etcd's";
 const BESIDE_ETCD_WAL: &str = "it holds no data, and --wal-dir holds the WAL of an etcd; is its volume mounted? To begin \
@@ -155,6 +156,9 @@ impl<'a> Start<'a> {
 
             match step {
                 StartStep::ServeAlone => {
+                    if let Some(why) = &self.flags.stray_peers {
+                        warn!("this directory is served as a single node, although {why}");
+                    }
                     if state.is_new() {
                         self.warn_of_former_data();
                         self.warn_of_nothing_to_adopt();
@@ -179,6 +183,7 @@ impl<'a> Start<'a> {
             replicated: self.flags.replicated,
             must_exist: self.flags.must_exist,
             is_unlisted: self.flags.unlisted.is_some(),
+            has_stray_peers: self.flags.stray_peers.is_some(),
             adopts: self.adoption.is_wanted(),
             has_backup: self.backup.is_some(),
             restores: self.backup.is_some_and(BackupSource::restores),
@@ -316,6 +321,7 @@ impl<'a> Start<'a> {
             StartRefusal::InvalidMemberFlags => self.flags.member.as_ref().expect_err("the flags are invalid"),
             StartRefusal::NothingExists => NOTHING_EXISTS,
             StartRefusal::Unlisted => self.flags.unlisted.as_ref().expect("the flags have the reason"),
+            StartRefusal::StrayPeers => self.flags.stray_peers.as_ref().expect("the flags have the reason"),
             StartRefusal::BesideFormerStore => {
                 self.former_store_refusal.as_ref().expect("CheckFormerStore has found it")
             }

@@ -214,7 +214,7 @@ impl MigrationCheck<'_> {
         let own = format!("this is member {}", etcd.label(etcd.log.member));
         let stored = etcd.table.members.get(&etcd.log.member).map(|row| &row.peer_urls);
         match &self.flags.member {
-            Ok(settings) if self.flags.has_peer_urls && stored != Some(&settings.peer_urls) => {
+            Ok(settings) if settings.are_peer_urls_given && stored != Some(&settings.peer_urls) => {
                 let advertised = settings.peer_urls.join(",");
                 let severity = if etcd.table.members.len() > 1 { Severity::Warning } else { Severity::Fine };
                 let text = format!(

@@ -86,7 +86,8 @@ impl OpenRecords {
 
 fn error_of_log(error: Error) -> StartError {
     let advice = "if a quorum of the other members is healthy, remove the member, and add it again with an empty \
-                  directory; if not, keep this directory, and save its data with `sternpost verify --salvage NEW DIR`";
+                  directory and --initial-cluster-state=existing; if not, keep this directory, and save its data with \
+                  `sternpost verify --salvage NEW DIR`";
     match error {
         Error::Corrupt { .. } => StartError::Defective { defect: Defect::Unusable, error, advice },
         other => other.into(),

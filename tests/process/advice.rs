@@ -1,0 +1,81 @@
+//! What the program says about ordinary slips and during long commands is true, and its advice works.
+#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
+
+use etcd_client::Client;
+use kit::support::program::{Run, sternpost};
+use kit::support::server::{Server, free_port};
+
+async fn put_mebibytes(server: &Server, count: usize) {
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    for nth in 0..count {
+        client.put(nth.to_string(), vec![7; 1 << 20], None).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_list_with_one_name_for_all_peers_begins_no_store_and_only_warns_beside_data() {
+    let list = "--initial-cluster=default=http://127.0.0.1:1,default=http://127.0.0.2:1";
+    let mut server = Server::prepare(&[list]);
+    server.spawn();
+    assert_eq!(server.wait().await.code(), Some(1));
+    assert!(server.log().contains("give each member its own --name") && !server.data().exists(), "{}", server.log());
+
+    server.take_back(list);
+    server.start_again().await;
+    server.kill();
+
+    server.give(&[list]);
+    server.start_again().await;
+    server.await_line("served as a single node, although --initial-cluster").await;
+}
+
+#[tokio::test]
+async fn only_a_given_peer_url_is_recommended_in_place_of_the_stored_one() {
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let advertise = format!("--initial-advertise-peer-urls={url}");
+    let mut server = Server::start(&["--replicated", "--listen-peer-urls", &url, &advertise]).await;
+    server.kill();
+
+    server.take_back(&advertise);
+    server.start_again().await;
+    // A member compares the URLs before it is ready.
+    while server.run("health").is_err() {
+        assert_eq!(server.exited(), None);
+    }
+    assert!(!server.log().contains("member update"), "{}", server.log());
+    server.kill();
+
+    server.give(&["--initial-advertise-peer-urls=http://127.0.0.1:1"]);
+    server.start_again().await;
+    server.await_line("--peer-urls http://127.0.0.1:1").await;
+}
+
+#[tokio::test]
+async fn a_store_above_its_quota_shows_that_quota() {
+    let mut server = Server::start(&["--compress-values=false"]).await;
+    put_mebibytes(&server, 4).await;
+    server.kill();
+
+    server.give(&["--quota-backend-bytes=2097152"]);
+    server.start_again().await;
+    let screen = server.client_command("status").run().stdout;
+    assert!(screen.contains("% of the 2.0 MiB that the quota allows"), "{screen}");
+}
+
+#[tokio::test]
+async fn the_commands_that_write_a_snapshot_show_their_progress() {
+    let mut server = Server::start(&[]).await;
+    put_mebibytes(&server, 12).await;
+    let file = server.scratch().join("snapshot.db");
+    let saved = server.client_command("snapshot save").arg(&file).run();
+    server.kill();
+    let exported = sternpost("export etcd").arg(&file).arg("--data-dir").arg(server.data()).run();
+    let handed_back = sternpost("hand-back --snapshot").arg(&file).arg("--data-dir").arg(server.data()).run();
+
+    for ended in [saved, exported, handed_back] {
+        let lines: Vec<&str> = ended.stderr.lines().filter(|line| !line.starts_with("sternpost: ")).collect();
+        let [first, .., last] = lines[..] else { panic!("{ended:?}") };
+        assert!(first.starts_with("wrote ") && first.ends_with(" KiB") && last == "verifying the file", "{ended:?}");
+        assert_eq!(ended.printed().lines().count(), 1);
+    }
+}
