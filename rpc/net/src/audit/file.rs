@@ -202,8 +202,8 @@ fn ends_mid_line(path: &Path) -> bool {
 /// Duplicates the descriptor that the path names. Under systemd it is a socket, which cannot be opened by a path.
 fn standard_stream(path: &Path) -> Option<io::Result<File>> {
     let duplicate = match path.to_str()? {
-        "/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1" => io::stdout().as_fd().try_clone_to_owned(),
-        "/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2" => io::stderr().as_fd().try_clone_to_owned(),
+        "/dev/stdout" | "/dev/fd/1" => io::stdout().as_fd().try_clone_to_owned(),
+        "/dev/stderr" | "/dev/fd/2" => io::stderr().as_fd().try_clone_to_owned(),
         _ => return None,
     };
     Some(duplicate.map(File::from))
