@@ -19,7 +19,8 @@ impl Departure {
     pub fn diverged(reason: &str) -> Departure {
         Departure::Failed(format!(
             "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \
-             a folder in diverged/ if there is one; then remove the member, and add it again with an empty directory",
+             a folder in diverged/ if there is one; then remove the member, and add it again with an empty directory \
+             and --initial-cluster-state=existing",
             StartBan::DIVERGED
         ))
     }
@@ -105,7 +106,8 @@ impl RaftNode {
             return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));
         }
         if let Err(error) = self.store.mark_outvoted() {
-            let advice = "remove the member, and add it again with an empty directory";
+            let advice =
+                "remove the member, and add it again with an empty directory and --initial-cluster-state=existing";
             return Departure::Failed(format!("{reason}; {advice} ({error})"));
         }
         error!("{reason}; this member gives its data up, and fetches the state of another");

@@ -92,14 +92,14 @@ pub enum Departure {
     // Start scripts for etcd wait for the words before the semicolon.
     #[error(
         "the member has been permanently removed from the cluster; it can return only through member add, \
-         with an empty directory or with --rejoin. After a --force-new-cluster elsewhere, this directory may \
-         have writes that the cluster lacks"
+         and then with an empty directory and --initial-cluster-state=existing; or with --rejoin. After a \
+         --force-new-cluster elsewhere, this directory may have writes that the cluster lacks"
     )]
     Removed,
     /// It lacks entries that it confirmed: its directory was wiped, or is a copy.
     #[error(
         "this member has already been bootstrapped, and its data directory lacks what it confirmed; \
-         remove the member, and add it again with an empty directory"
+         remove the member, and add it again with an empty directory and --initial-cluster-state=existing"
     )]
     Forgetful,
     /// Anything else, in one line.

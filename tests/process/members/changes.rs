@@ -17,6 +17,7 @@ async fn a_wiped_member_is_refused_and_replaced() {
         std::fs::remove_dir_all(fleet.servers[2].data()).unwrap();
         fleet.servers[2].give(&["--initial-cluster-state", state]);
         fleet.check_no_start(2, "has already been bootstrapped").await;
+        assert!(fleet.servers[2].log().contains("an empty directory and --initial-cluster-state=existing"));
     }
     eventually(async || client.member_remove(id).await).await;
     check_refusal(client.member_remove(id).await, "member not found");
