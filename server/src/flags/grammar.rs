@@ -114,7 +114,7 @@ fn similar_command(word: &str) -> Option<String> {
     let synonym = match word {
         "delete" | "remove" | "rm" => "del",
         "set" => "put",
-        "ls" | "list" => "get '' --prefix --keys-only",
+        "list" => "ls",
         "salvage" => "verify --salvage NEW DIR",
         _ => {
             let mut names = tools_cli::all().map(|command| command.get_name().to_owned());

@@ -153,6 +153,10 @@ async fn load_reads_the_output_of_etcdctl_from_standard_input() {
             .run()
             .check(0, "wrote 1 key");
     }
+
+    let keys_only = r#"{"header":{"revision":2},"kvs":[{"key":"YS9i","version":1}],"count":1}"#;
+    let ended = load(&server, "--overwrite", keys_only).run();
+    assert!(ended.stderr.contains("would empty 1 key"), "{}", ended.stderr);
     check(&server, "get a --from-key", "a/b\nblue\nc/b\nblue\ncopy/a/b\nblue\n");
 }
 

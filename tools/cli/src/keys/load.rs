@@ -19,8 +19,10 @@ use rpc_wire::pb::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 use serde_json::error::Category;
+use tonic::Status;
 
 use super::output::KeyPrinter;
+use super::pages::PAGE_BYTES_MAX;
 use super::put::revision_is;
 use super::spool::KeySpool;
 use super::{KeyFlags, file};
@@ -76,12 +78,19 @@ enum LoadError {
     Content(serde_json::Error),
     #[error("the key {0} stands twice in the file")]
     Repeated(String),
-    #[error("the key {key} does not begin with the prefix '{prefix}'; --prefix moves keys, and '' admits any")]
+    #[error(
+        "the key {key} does not begin with the prefix '{prefix}'; correct the key, the file's prefix or --old-prefix"
+    )]
     Outside { key: String, prefix: String },
     #[error("the key {0} would become empty")]
     Emptied(String),
     #[error("{0} would be overwritten: give --overwrite, or --skip-existing to create only the missing keys")]
     Unconfirmed(String),
+    #[error(
+        "it has no values, as after etcdctl's --keys-only, and would empty {0}; --skip-existing creates only the \
+         missing keys"
+    )]
+    NoValues(String),
     #[error("{0} has changed since it was compared")]
     Conflict(String),
     #[error("{keys}: {cause}")]
@@ -98,6 +107,12 @@ impl From<serde_json::Error> for LoadError {
             Category::Data | Category::Io => LoadError::Content(error),
         }
     }
+}
+
+/// The keys of a checked file, under their new prefix.
+struct WantedKeys {
+    keys: KeySpool,
+    lack_values: bool,
 }
 
 /// What the transactions of a step do with their keys.
@@ -123,8 +138,7 @@ pub(crate) fn run(args: &LoadArgs) -> Result<(), CommandError> {
     })
 }
 
-/// The keys of the file, under their new prefix.
-fn read_file(args: &LoadArgs) -> Result<KeySpool, LoadError> {
+fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     let mut given = KeySpool::new()?;
     let sink = &mut |stored| given.push(&stored);
     let facts = if args.file.as_os_str() == "-" {
@@ -161,10 +175,11 @@ fn read_file(args: &LoadArgs) -> Result<KeySpool, LoadError> {
     if facts.lacks_values {
         note("all values in the file are empty, as after etcdctl's --keys-only");
     }
-    Ok(moved)
+    Ok(WantedKeys { keys: moved, lack_values: facts.lacks_values })
 }
 
-async fn load(client: &Client, mut keys: KeySpool, args: &LoadArgs, written: &mut u64) -> Result<(), LoadError> {
+async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written: &mut u64) -> Result<(), LoadError> {
+    let WantedKeys { mut keys, lack_values } = wanted;
     let (mut changes, overwrites) = compare(client, &mut keys, args).await?;
     let creations = changes.count - overwrites;
     let kept = keys.count - changes.count;
@@ -173,11 +188,16 @@ async fn load(client: &Client, mut keys: KeySpool, args: &LoadArgs, written: &mu
         return Ok(());
     }
 
+    if overwrites > 0 && lack_values {
+        return Err(LoadError::NoValues(counted(overwrites, "key")));
+    }
+    let must_ask = overwrites > 0 && !args.overwrite;
+    if must_ask && !stdin().is_terminal() {
+        return Err(LoadError::Unconfirmed(counted(overwrites, "key")));
+    }
+
     in_transactions(client, &mut changes, LoadStep::Rehearse, |_, _| Ok(())).await?;
-    if overwrites > 0 && !args.overwrite {
-        if !stdin().is_terminal() {
-            return Err(LoadError::Unconfirmed(counted(overwrites, "key")));
-        }
+    if must_ask {
         confirm(&format!("Overwrite {}?", counted(overwrites, "key")), "nothing was written").await?;
     }
 
@@ -194,7 +214,7 @@ async fn load(client: &Client, mut keys: KeySpool, args: &LoadArgs, written: &mu
 }
 
 /// The keys to write, each with the `mod_revision` and lease that it has now, and the number of those that exist.
-async fn compare(client: &Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<(KeySpool, u64), LoadError> {
+async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<(KeySpool, u64), LoadError> {
     let mut changes = KeySpool::new()?;
     let mut overwrites = 0;
     let mut printer = KeyPrinter::new();
@@ -227,7 +247,7 @@ async fn compare(client: &Client, keys: &mut KeySpool, args: &LoadArgs) -> Resul
 
 /// Sends the keys in transactions that the server accepts, and gives each with its reply to `answered`.
 async fn in_transactions(
-    client: &Client,
+    client: &mut Client,
     spool: &mut KeySpool,
     step: LoadStep,
     mut answered: impl FnMut(&[KeyValue], TxnResponse) -> Result<(), LoadError>,
@@ -254,11 +274,11 @@ async fn in_transactions(
 
         let batch = waiting.get(..keys_max).unwrap_or(&waiting);
         let count = batch.len();
+        // Only a comparison has a large reply: the stored values.
+        client.calls.limit_replies(if count > 1 { PAGE_BYTES_MAX } else { usize::MAX });
         match client.ask("/etcdserverpb.KV/Txn", transaction(batch, step)).await {
             Ok(reply) => answered(batch, reply)?,
-            Err(refusal)
-                if count > 1 && (status::is_request_too_large(&refusal) || status::has_too_many_ops(&refusal)) =>
-            {
+            Err(refusal) if count > 1 && is_too_large(&refusal) => {
                 keys_max = count / 2;
                 continue;
             }
@@ -278,6 +298,10 @@ async fn in_transactions(
             progress.show(done, all);
         }
     }
+}
+
+fn is_too_large(refusal: &Status) -> bool {
+    status::is_request_too_large(refusal) || status::has_too_many_ops(refusal) || status::is_reply_too_large(refusal)
 }
 
 fn transaction(batch: &[KeyValue], step: LoadStep) -> TxnRequest {

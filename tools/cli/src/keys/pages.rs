@@ -15,7 +15,7 @@ const PAGE_KEYS_MAX: i64 = 10_000;
 /// The next page is sized for this many bytes, by the keys of the last one.
 const PAGE_BYTES: usize = 4 << 20;
 /// A longer page is not received, but asked for again with fewer keys. One key may have any size.
-const PAGE_BYTES_MAX: usize = 16 << 20;
+pub(super) const PAGE_BYTES_MAX: usize = 16 << 20;
 /// The factor by which a page grows at most, and by which it shrinks after a refusal.
 const PAGE_FACTOR: i64 = 8;
 
