@@ -1,0 +1,366 @@
+//! Calls a server: over a connection, within this process, or joined with a backup. It knows nothing of Kubernetes.
+
+mod local;
+pub(crate) mod splice;
+pub(crate) mod top;
+pub mod when;
+
+use std::fmt;
+
+use bytes::Bytes;
+use futures_util::Stream;
+use futures_util::future::try_join_all;
+use http::uri::PathAndQuery;
+use parking_lot::Mutex;
+use prost::Message;
+use rpc_wire::codec::EtcdCodec;
+use rpc_wire::pb::etcdserverpb::{
+    AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
+};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::{UNDO_HEADER, status};
+use tonic::body::Body;
+use tonic::client::Grpc;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+use tonic::{Request, Status, Streaming};
+use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
+
+use crate::pb;
+
+type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
+const LOGINS_MAX: usize = 3;
+/// The reads that are under way at the same time.
+pub(crate) const READS_AT_ONCE: usize = 16;
+/// The most versions that one call of a backward walk asks for.
+const PAGE_VERSIONS_MAX: u64 = 256;
+
+/// Why a request has no answer. It prints as one escaped line.
+#[derive(Debug)]
+pub enum ClientError {
+    Refused(Status),
+    Other(String),
+}
+
+impl From<Status> for ClientError {
+    fn from(status: Status) -> ClientError {
+        ClientError::Refused(status)
+    }
+}
+
+impl From<String> for ClientError {
+    fn from(line: String) -> ClientError {
+        ClientError::Other(line)
+    }
+}
+
+impl fmt::Display for ClientError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            ClientError::Refused(refusal) => match status::oldest_retained_in(refusal) {
+                Some(oldest) if oldest.time_ms == 0 => format!("history begins at revision {}", oldest.revision),
+                Some(oldest) => {
+                    format!("history begins at revision {}, {}", oldest.revision, when::full(oldest.time_ms))
+                }
+                None => objects::escaped_line(refusal.message()),
+            },
+            ClientError::Other(line) => objects::escaped_line(line),
+        })
+    }
+}
+
+impl ClientError {
+    /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
+    pub fn remedy(&self) -> Option<&'static str> {
+        let ClientError::Refused(refusal) = self else { return None };
+        status::is_no_space(refusal).then_some(
+            "the store is full (NOSPACE), so free space first: delete from the largest prefix in `sternpost top` and run \
+             `sternpost compact`, or raise --quota-backend-bytes; then repeat the undo",
+        )
+    }
+}
+
+pub fn one_key(key: impl Into<Bytes>) -> pb::Keys {
+    pb::Keys { key: key.into(), ..pb::Keys::default() }
+}
+
+/// Copies the bytes, because a key from a reply keeps its whole message in memory.
+pub(crate) fn detached(bytes: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(bytes)
+}
+
+/// `None` if the user lacks the permission.
+pub(crate) fn if_permitted<T>(answer: Result<T, Status>) -> Result<Option<T>, Status> {
+    match answer {
+        Err(refusal) if status::denies_permission(&refusal) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// The calls of one user. A stream that is dropped before its end is reset, and after many resets HTTP/2 closes the
+/// connection: a call that is made for each key reads its answer to the end.
+pub struct ApiClient {
+    transport: Transport,
+    pub token: Option<AsciiMetadataValue>,
+    /// Name and password, for the time when the token has ended.
+    login: Option<AuthenticateRequest>,
+    /// Replaces `token` after another login.
+    renewed: Mutex<Option<AsciiMetadataValue>>,
+    reply_bytes_max: usize,
+}
+
+impl ApiClient {
+    pub fn new<S>(service: S) -> ApiClient
+    where
+        S: tower::Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + Sync + 'static,
+        S::Error: Into<tower::BoxError>,
+        S::Future: Send + 'static,
+    {
+        ApiClient {
+            transport: Transport::new(service.map_err(|error| status::of_transport(error.into()))),
+            token: None,
+            login: None,
+            renewed: Mutex::new(None),
+            reply_bytes_max: usize::MAX,
+        }
+    }
+
+    /// Later calls fail at a longer message, without receiving it.
+    pub fn limit_replies(&mut self, bytes_max: usize) {
+        self.reply_bytes_max = bytes_max;
+    }
+
+    /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
+    pub async fn log_in(&mut self, login: AuthenticateRequest) -> Result<(), Status> {
+        self.token = self.authenticate(&login).await?;
+        self.login = Some(login);
+        Ok(())
+    }
+
+    async fn authenticate(&self, login: &AuthenticateRequest) -> Result<Option<AsciiMetadataValue>, Status> {
+        match self.send("/etcdserverpb.Auth/Authenticate", Request::new(login.clone())).await {
+            Err(refusal) if status::is_auth_disabled(&refusal) => Ok(None),
+            replies => Ok(only_reply::<AuthenticateResponse>(replies?).await?.token.parse().ok()),
+        }
+    }
+
+    async fn send<Q, R>(&self, path: &'static str, request: Request<Q>) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(self.reply_bytes_max);
+        grpc.ready().await?;
+        Ok(grpc.server_streaming(request, PathAndQuery::from_static(path), EtcdCodec::default()).await?.into_inner())
+    }
+
+    /// A call that is refused for its token has had no effect, so it is repeated after a login.
+    async fn send_as_user<Q, R>(
+        &self,
+        path: &'static str,
+        message: Q,
+        headers: MetadataMap,
+    ) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        let mut logins = 0;
+        loop {
+            let mut request = Request::new(message.clone());
+            *request.metadata_mut() = headers.clone();
+            let renewed = self.renewed.lock().clone();
+            if let Some(token) = renewed.or_else(|| self.token.clone()) {
+                request.metadata_mut().insert("token", token);
+            }
+            let login = match (self.send(path, request).await, &self.login) {
+                (Err(refusal), Some(login)) if status::asks_for_login(&refusal) && logins < LOGINS_MAX => login,
+                (outcome, _) => return outcome,
+            };
+            let token = self.authenticate(login).await?;
+            *self.renewed.lock() = token;
+            logins += 1;
+        }
+    }
+
+    pub async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        self.send_as_user(path, message, MetadataMap::new()).await
+    }
+
+    pub async fn call<Q: Message + Clone + 'static, R: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        message: Q,
+    ) -> Result<R, Status> {
+        only_reply(self.stream(path, message).await?).await
+    }
+
+    /// Opens a watch stream, which a member ends when it loses its leader. A void token cancels the watch, not the call.
+    pub async fn watch(
+        &self,
+        requests: impl Stream<Item = WatchRequest> + Send + 'static,
+    ) -> Result<Streaming<WatchResponse>, Status> {
+        let mut request = Request::new(requests);
+        request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+        let renewed = self.renewed.lock().clone();
+        if let Some(token) = renewed.or_else(|| self.token.clone()) {
+            request.metadata_mut().insert("token", token);
+        }
+
+        let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(self.reply_bytes_max);
+        grpc.ready().await?;
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        Ok(grpc.streaming(request, path, EtcdCodec::default()).await?.into_inner())
+    }
+
+    /// A transaction that the server logs as part of an undo to this revision.
+    pub(crate) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
+        let mut headers = MetadataMap::new();
+        headers.insert(UNDO_HEADER, to.into());
+        only_reply(self.send_as_user("/etcdserverpb.KV/Txn", txn, headers).await?).await
+    }
+
+    pub async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {
+        self.call("/sternpost.v1.History/Resolve", request).await
+    }
+
+    pub async fn versions(&self, request: pb::VersionsRequest) -> Result<ChangeReader, Status> {
+        self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
+    }
+
+    /// The changes of a key up to a revision, newest first.
+    pub(crate) fn back_from(&self, key: Bytes, upto: i64) -> BackwardWalk<'_> {
+        let request = pb::VersionsRequest {
+            keys: Some(one_key(key)),
+            upto,
+            limit: 1,
+            newest_first: true,
+            marks_corrupt: true,
+            ..Default::default()
+        };
+        BackwardWalk { client: self, request: Some(request), page: Vec::new().into_iter() }
+    }
+
+    pub async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
+        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false };
+        self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
+    }
+
+    /// Like `differences`, but a corrupt version is marked.
+    pub async fn differences_past_corruption(
+        &self,
+        keys: &pb::Keys,
+        from: i64,
+        to: i64,
+    ) -> Result<ChangeReader, Status> {
+        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: true };
+        self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
+    }
+
+    /// The deletions between two revisions, both included. A corrupt version is marked. An older server sends puts too.
+    pub async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
+        let keys = Some(keys.clone());
+        let request =
+            pb::VersionsRequest { keys, from, upto, deletions_only: true, marks_corrupt: true, ..Default::default() };
+        self.versions(request).await
+    }
+
+    /// The keys at a revision, without values.
+    pub(crate) async fn living(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
+        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: true, with_deleted: false };
+        self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
+    }
+
+    pub(crate) async fn range(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
+        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: false, with_deleted: false };
+        self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
+    }
+
+    /// The keys that have any history, without values.
+    pub async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
+        let request = pb::RangeRequest { keys: Some(keys), revision: 0, keys_only: true, with_deleted: true };
+        self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
+    }
+
+    pub async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
+        Ok(self.range(one_key(key), revision).await?.all().await?.pop().and_then(|found| found.after))
+    }
+
+    /// What `read` makes of each key at its revision; an empty value stands for a missing key.
+    pub(crate) async fn read_each<T>(&self, keys: &[(Bytes, i64)], read: fn(&KeyValue) -> T) -> Result<Vec<T>, Status> {
+        let mut all = Vec::new();
+        for some in keys.chunks(READS_AT_ONCE) {
+            let reads: Vec<_> = some.iter().map(|(key, revision)| self.get(key.clone(), *revision)).collect();
+            all.extend(try_join_all(reads).await?.into_iter().map(|found| read(&found.unwrap_or_default())));
+        }
+        Ok(all)
+    }
+}
+
+/// On the wire a unary call is a stream of one message.
+async fn only_reply<R>(mut replies: Streaming<R>) -> Result<R, Status> {
+    let reply = replies.message().await?;
+    replies.trailers().await?;
+    reply.ok_or_else(status::stopped)
+}
+
+/// Reads a key's changes in whole pages of growing size, so that it can be dropped at any point.
+pub(crate) struct BackwardWalk<'a> {
+    client: &'a ApiClient,
+    /// `None` after the last page.
+    request: Option<pb::VersionsRequest>,
+    page: std::vec::IntoIter<pb::Change>,
+}
+
+impl BackwardWalk<'_> {
+    pub(crate) async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
+        if self.page.len() == 0
+            && let Some(request) = self.request.take()
+        {
+            let page = match self.client.versions(request.clone()).await?.all().await {
+                // The walk has passed the oldest retained revision.
+                Err(refusal) if request.limit > 1 && status::oldest_retained_in(&refusal).is_some() => Vec::new(),
+                page => page?,
+            };
+            let oldest = page.last().filter(|_| page.len() as u64 == request.limit).and_then(|last| last.moment);
+            let limit = (request.limit * 4).min(PAGE_VERSIONS_MAX);
+            self.request = oldest.map(|oldest| pb::VersionsRequest { upto: oldest.revision - 1, limit, ..request });
+            self.page = page.into_iter();
+        }
+        Ok(self.page.next())
+    }
+}
+
+/// The changes of a streamed answer, one by one.
+pub struct ChangeReader {
+    chunks: Streaming<pb::Changes>,
+    chunk: std::vec::IntoIter<pb::Change>,
+}
+
+impl ChangeReader {
+    fn new(chunks: Streaming<pb::Changes>) -> ChangeReader {
+        ChangeReader { chunks, chunk: Vec::new().into_iter() }
+    }
+
+    pub async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
+        while self.chunk.len() == 0 {
+            let Some(chunk) = self.chunks.message().await? else { break };
+            self.chunk = chunk.changes.into_iter();
+        }
+        Ok(self.chunk.next())
+    }
+
+    pub(crate) async fn all(mut self) -> Result<Vec<pb::Change>, Status> {
+        let mut all = Vec::new();
+        while let Some(change) = self.next().await? {
+            all.push(change);
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,201 @@
+//! The metadata of a Kubernetes object that decide whether its change is listed, and what an undo may do with it.
+
+use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
+use serde_json::Value;
+
+use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers};
+use super::key_parts::Ephemeral;
+
+/// What an undo does to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ActionKind {
+    /// The key is deleted or terminating.
+    Revive,
+    Revert,
+    Delete,
+}
+
+/// Why an object is left to Kubernetes, unless the user names it.
+pub(crate) enum Upkeep {
+    Ephemeral(Ephemeral),
+    /// The apiserver makes it again.
+    Repaired,
+    /// With the kind and name of the controller.
+    Controlled(String),
+}
+
+/// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
+pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
+pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
+pub(crate) const VOLUMES: &str = "persistentvolumes";
+/// The objects that a controller makes again without loss.
+const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
+
+pub(crate) fn is_made_again(folder: &str) -> bool {
+    MADE_AGAIN.contains(&folder)
+}
+
+/// True for the objects whose content is lost if a controller makes them anew.
+pub(crate) fn contains_data(folder: &str) -> bool {
+    [CLAIMS, VOLUMES, "secrets"].contains(&folder)
+}
+
+/// False for the types that only contain data: they have neither a status nor a generation.
+pub(crate) fn has_status(folder: &str) -> bool {
+    !["secrets", "configmaps"].contains(&folder)
+}
+
+/// The metadata that decide about an object. A value that is no object has the defaults.
+#[derive(Debug, Default)]
+pub(crate) struct ObjectFacts {
+    pub(crate) is_object: bool,
+    /// An apiserver wrote it, but encrypted, or in an encoding or of a type that is unknown here.
+    pub(crate) is_opaque: bool,
+    pub(crate) is_terminating: bool,
+    pub(crate) has_finalizers: bool,
+    pub(crate) generation: i64,
+    pub(crate) uid: String,
+    pub(crate) owners: Vec<Value>,
+    /// The name of the PersistentVolume that it is or claims.
+    pub(crate) volume: Option<String>,
+    /// As a PersistentVolume, the uid of its claim.
+    pub(crate) claim_uid: String,
+    /// As a ConfigMap, a hash of its data.
+    data_hash: Option<u64>,
+    /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
+    pub(crate) is_account_token: bool,
+    /// As a Job or a CronJob, it is neither finished nor suspended.
+    pub(crate) has_work_left: bool,
+    /// It is a Job or a pod that has ended.
+    pub(crate) is_finished: bool,
+    /// Only Kubernetes' controllers manage its fields.
+    is_generated: bool,
+}
+
+/// One of an object's `ownerReferences`. It prints as kind and name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct OwnerLink {
+    pub(crate) uid: String,
+    pub(crate) name: String,
+    pub(crate) kind: String,
+}
+
+impl fmt::Display for OwnerLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&escaped_line(format!("{} {}", self.kind, self.name)))
+    }
+}
+
+pub(crate) fn text<'a>(object: &'a Value, path: &str) -> &'a str {
+    object.pointer(path).and_then(Value::as_str).unwrap_or_default()
+}
+
+pub(crate) fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
+    object.pointer(path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn owner_name(owner: &Value) -> String {
+    escaped_line(format!("{} {}", text(owner, "/kind"), text(owner, "/name")))
+}
+
+impl ObjectFacts {
+    pub(crate) fn of(stored: &[u8]) -> ObjectFacts {
+        ObjectFacts::in_folder("", stored)
+    }
+
+    /// Like `of`, for a key with this folder of the registry. There, everything but objects and JSON is opaque.
+    pub(crate) fn in_folder(folder: &str, stored: &[u8]) -> ObjectFacts {
+        ObjectFacts::of_readable(folder, stored, &ReadableValue::of(stored))
+    }
+
+    pub(crate) fn of_readable(folder: &str, stored: &[u8], value: &ReadableValue) -> ObjectFacts {
+        let Some(object) = value.object() else {
+            let is_unknown = !folder.is_empty() && !matches!(value, ReadableValue::Json(..));
+            return ObjectFacts { is_opaque: is_unknown || has_kubernetes_magic(stored), ..ObjectFacts::default() };
+        };
+        let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let is_finished = conditions
+            .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
+        let mut managers: Vec<&str> = items(object, MANAGERS).iter().map(|entry| text(entry, "/manager")).collect();
+        managers.retain(|manager| *manager != UNDO_MANAGER);
+
+        ObjectFacts {
+            is_generated: are_controllers(&managers),
+            is_finished: match text(object, "/kind") {
+                "Job" => is_finished,
+                "Pod" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
+                _ => false,
+            },
+            has_work_left: !is_finished && object.pointer("/spec/suspend") != Some(&Value::Bool(true)),
+            is_object: true,
+            is_opaque: false,
+            is_terminating: !text(object, "/metadata/deletionTimestamp").is_empty(),
+            has_finalizers: object.pointer("/metadata/finalizers/0").is_some(),
+            generation: object.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0),
+            uid: text(object, "/metadata/uid").to_owned(),
+            owners: object.pointer("/metadata/ownerReferences").and_then(Value::as_array).cloned().unwrap_or_default(),
+            volume: match text(object, "/kind") {
+                "PersistentVolume" => Some(text(object, "/metadata/name").to_owned()),
+                "PersistentVolumeClaim" => Some(text(object, "/spec/volumeName").to_owned()),
+                _ => None,
+            },
+            claim_uid: text(object, "/spec/claimRef/uid").to_owned(),
+            data_hash: (folder == "configmaps").then(|| {
+                BuildHasherDefault::<DefaultHasher>::new().hash_one([object.get("data"), object.get("binaryData")])
+            }),
+            is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
+        }
+    }
+
+    /// True for an object, readable or not.
+    pub(crate) fn is_of_apiserver(&self) -> bool {
+        self.is_object || self.is_opaque
+    }
+
+    /// False if a uid cannot be read.
+    fn has_uid_of(&self, other: &ObjectFacts) -> bool {
+        !self.is_opaque && !other.is_opaque && self.uid == other.uid
+    }
+
+    /// True if this object's data stay lost beside a new object of its name. Controllers make some ConfigMaps in each
+    /// namespace, with the same data.
+    pub(crate) fn is_displaced_by(&self, new: &ObjectFacts, folder: &str) -> bool {
+        let has_other_data = self.data_hash.zip(new.data_hash).is_some_and(|(old, new)| old != new);
+        (contains_data(folder) || has_other_data) && !self.has_uid_of(new)
+    }
+
+    /// True for an opaque object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
+    pub(crate) fn may_be_routine(&self, folder: &str) -> bool {
+        self.is_opaque && (is_made_again(folder) || folder == "jobs")
+    }
+
+    pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {
+        self.owners.iter().map(|owner| text(owner, "/uid"))
+    }
+
+    pub(crate) fn owner_links(&self) -> Vec<OwnerLink> {
+        let link = |owner| OwnerLink {
+            uid: text(owner, "/uid").to_owned(),
+            name: text(owner, "/name").to_owned(),
+            kind: text(owner, "/kind").to_owned(),
+        };
+        self.owners.iter().map(link).collect()
+    }
+
+    pub(crate) fn upkeep(&self, folder: &str, kind: ActionKind) -> Option<Upkeep> {
+        if let Some(kind) = Ephemeral::in_folder(folder) {
+            return Some(Upkeep::Ephemeral(kind));
+        }
+        let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
+        match folder {
+            "ranges" | "ipaddresses" => Some(Upkeep::Repaired),
+            "services/endpoints" if self.is_generated => Some(Upkeep::Controlled("its Service".to_owned())),
+            _ if kind == ActionKind::Revive && !MADE_AGAIN.contains(&folder) => None,
+            _ if kind == ActionKind::Revert && contains_data(folder) => None,
+            _ => controller.map(|owner| Upkeep::Controlled(owner_name(owner))),
+        }
+    }
+}

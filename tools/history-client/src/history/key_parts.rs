@@ -1,0 +1,61 @@
+//! Splits a key into the parts that a user knows: namespace, type and name.
+
+use objects::escaped_line;
+use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};
+
+/// The segments that make the folder of a key that is no object's.
+const FOLDER_DEPTH: usize = 2;
+/// No command names a longer key.
+pub(crate) const TARGET_BYTES_MAX: usize = 512;
+
+/// The parts of a key. They are escaped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyParts {
+    /// The namespace that the object is in, or that it is.
+    pub namespace: Option<String>,
+    /// A type such as `configmaps`, or a folder such as `/app/users/`.
+    pub kind: String,
+    pub name: String,
+}
+
+/// The objects that Kubernetes writes and deletes all the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ephemeral {
+    Event,
+    Lease,
+}
+
+impl KeyParts {
+    pub fn of(registry: &KubeRegistry, key: &[u8]) -> KeyParts {
+        if let Some(object) = registry.parse(key) {
+            return KeyParts {
+                namespace: object.own_namespace().map(escaped_line),
+                kind: escaped_line(resource_name(object.folder)),
+                name: escaped_line(object.name),
+            };
+        }
+        let folder = folder_of_key(key, 0, FOLDER_DEPTH, b'/');
+        KeyParts {
+            namespace: None,
+            kind: if folder.is_empty() { "(top level)".to_owned() } else { escaped_line(folder) },
+            name: escaped_line(key.strip_prefix(folder).unwrap_or(key)),
+        }
+    }
+}
+
+impl Ephemeral {
+    pub(crate) fn in_folder(folder: &str) -> Option<Ephemeral> {
+        match folder {
+            "events" => Some(Ephemeral::Event),
+            "leases" | "masterleases" | "peerserverleases" => Some(Ephemeral::Lease),
+            _ => None,
+        }
+    }
+}
+
+/// The beginning of a key that prints as it is.
+pub(crate) fn plain_start(key: &[u8]) -> String {
+    let short = key.get(..TARGET_BYTES_MAX).unwrap_or(key);
+    let text = short.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    text.chars().take_while(|letter| escaped_line(letter.to_string()) == letter.to_string()).collect()
+}

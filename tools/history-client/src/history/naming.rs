@@ -1,0 +1,201 @@
+//! Finds the keys that kubectl's words mean: `cm/conf`, `cm conf`, or a type alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
+
+use super::selection::containing;
+use crate::{ApiClient, ClientError, KeySelection};
+
+/// A hint names this many namespaces.
+const HINTED_MAX: usize = 5;
+
+/// What a user has typed.
+#[derive(Clone, Copy, Debug)]
+pub struct TypedName<'a> {
+    /// A key, TYPE/NAME or TYPE.
+    pub word: &'a str,
+    /// The NAME behind a TYPE.
+    pub name: Option<&'a str>,
+    pub namespace: Option<&'a str>,
+    pub all_namespaces: bool,
+    /// A name without a history stands for its likeliest key: files may still contain its values.
+    pub may_have_vanished: bool,
+}
+
+impl TypedName<'_> {
+    /// Takes the word for a key if that key has a history, and otherwise for objects.
+    pub async fn find(&self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, ClientError> {
+        let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
+        let (kind, name) = match (self.word.split_once('/'), self.name) {
+            (Some(_), Some(name)) => {
+                return Err(
+                    format!("{} {name}: name one key, or one object as TYPE NAME or TYPE/NAME", self.word).into()
+                );
+            }
+            (Some(("", _)), None) => return Ok(literal),
+            (Some((kind, name)), None) => (kind, Some(name)),
+            (None, name) => (self.word, name),
+        };
+        let may_be_key = self.may_be_key();
+        if may_be_key && literal.is_known(client).await.unwrap_or(false) {
+            return Ok(literal);
+        }
+        let found = match name {
+            Some(name) => self.object(client, registry, kind, name).await.map(Some),
+            None => self.objects_of_type(client, registry).await,
+        };
+        match found {
+            Ok(Some(selection)) => Ok(selection),
+            // The user need not have the right to read the registry.
+            Ok(None) | Err(ClientError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
+            Ok(None) if literal.is_known(client).await? => Ok(literal),
+            Ok(None) if kind == "all" || kind.contains(',') => {
+                Err(format!("{kind} means several types: name one, or none for the whole namespace").into())
+            }
+            Ok(None) => Err(format!(
+                "the history has no object of a type {kind}: name one type as kubectl does, and check --etcd-prefix"
+            )
+            .into()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn may_be_key(&self) -> bool {
+        self.name.is_none() && self.namespace.is_none() && !self.all_namespaces
+    }
+
+    fn namespace(&self) -> Option<&str> {
+        (!self.all_namespaces).then(|| self.namespace.unwrap_or("default"))
+    }
+
+    fn reaches(&self, object: &ObjectKey<'_>) -> bool {
+        object.namespace.zip(self.namespace()).is_none_or(|(own, asked)| own == asked)
+    }
+
+    async fn object(
+        &self,
+        client: &ApiClient,
+        registry: KubeRegistry,
+        kind: &str,
+        name: &str,
+    ) -> Result<KeySelection, ClientError> {
+        if kind.contains(',') && !self.may_be_key() {
+            return Err(format!("{kind} means several types: name one").into());
+        }
+        let mut known = client.known(containing(&registry, &format!("/{name}"))).await?;
+        let mut named = Vec::new();
+        while let Some(found) = known.next().await? {
+            named.extend(registry.parse(&found.key).is_some_and(|object| object.name == name).then_some(found.key));
+        }
+        let mut found = Vec::new();
+        let mut elsewhere = BTreeSet::new();
+        for key in &named {
+            let Some(object) = registry.parse(key) else { continue };
+            match (has_type(client, &registry, object, kind).await?, self.reaches(&object)) {
+                (true, true) => found.push(key.clone()),
+                (true, false) => elsewhere.extend(object.namespace.map(str::to_owned)),
+                (false, _) => {}
+            }
+        }
+        let searched = self.namespace().map_or("any namespace".to_owned(), |name| format!("the namespace {name}"));
+        let hint = namespace_hint(&elsewhere);
+        match found.as_slice() {
+            [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
+            // Without `-n`, the user more likely means the object of that name in another namespace.
+            [] if self.may_have_vanished && (self.namespace.is_some() || elsewhere.is_empty()) => {
+                let key = match (KubeRegistry::folder_of(kind), self.may_be_key()) {
+                    (None, true) => self.word.to_owned().into(),
+                    (folder, _) => {
+                        let namespace = self.namespace().unwrap_or_default();
+                        registry.key(folder.unwrap_or(kind), &format!("{namespace}/{name}"))
+                    }
+                };
+                Ok(KeySelection::key(registry.clone(), key))
+            }
+            [] => {
+                Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {searched}{hint}").into())
+            }
+            keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
+        }
+    }
+
+    /// `None` if no object anywhere has the type.
+    async fn objects_of_type(
+        &self,
+        client: &ApiClient,
+        registry: KubeRegistry,
+    ) -> Result<Option<KeySelection>, ClientError> {
+        // One key of each folder; one in the namespace if there is any.
+        let mut samples = BTreeMap::<String, Bytes>::new();
+        let mut namespaces = BTreeMap::<String, BTreeSet<String>>::new();
+        let mut known = client.known(containing(&registry, "")).await?;
+        while let Some(found) = known.next().await? {
+            let Some(object) = registry.parse(&found.key) else { continue };
+            if self.reaches(&object) || !samples.contains_key(object.folder) {
+                samples.insert(object.folder.to_owned(), found.key.clone());
+            }
+
+            let of_folder = namespaces.entry(object.folder.to_owned()).or_default();
+            if of_folder.len() <= HINTED_MAX {
+                of_folder.extend(object.namespace.map(str::to_owned));
+            }
+        }
+        let mut of_type = Vec::new();
+        for object in samples.values().filter_map(|key| registry.parse(key)) {
+            of_type.extend(has_type(client, &registry, object, self.word).await?.then_some(object));
+        }
+        let reached: Vec<_> = of_type.iter().filter(|object| self.reaches(object)).collect();
+        let prefix = |object: &ObjectKey<'_>| {
+            let namespace = object.namespace.and(self.namespace()).map(|name| format!("{name}/"));
+            escaped_line(registry.key(object.folder, &namespace.unwrap_or_default()))
+        };
+        match reached.as_slice() {
+            [object] => Ok(Some(KeySelection::prefix(registry.clone(), &prefix(object)))),
+            [] if of_type.is_empty() => Ok(None),
+            [] => {
+                let namespace = self.namespace().unwrap_or_default();
+                let elsewhere = of_type.iter().filter_map(|object| namespaces.get(object.folder)).flatten();
+                let hint = namespace_hint(&elsewhere.cloned().collect());
+                Err(format!("the history has {} only outside the namespace {namespace}{hint}, or -A", self.word).into())
+            }
+            several => {
+                let prefixes: Vec<String> = several.iter().map(|object| prefix(object)).collect();
+                Err(format!("{} has several meanings; give one as --prefix: {}", self.word, prefixes.join(", ")).into())
+            }
+        }
+    }
+}
+
+/// As in `; try -n production or -n staging`. Empty without a namespace.
+fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
+    if namespaces.is_empty() {
+        return String::new();
+    }
+
+    let flags: Vec<String> =
+        namespaces.iter().take(HINTED_MAX).map(|name| format!("-n {}", escaped_line(name))).collect();
+    let more = if namespaces.len() > HINTED_MAX { " (there are more)" } else { "" };
+    format!("; try {}{more}", flags.join(" or "))
+}
+
+/// True if kubectl's TYPE means the object's type. The definition of a custom resource, deleted or not, has further names.
+async fn has_type(
+    client: &ApiClient,
+    registry: &KubeRegistry,
+    object: ObjectKey<'_>,
+    kind: &str,
+) -> Result<bool, ClientError> {
+    let kind = kind.to_lowercase();
+    if object.has_type(&kind) {
+        return Ok(true);
+    }
+    let Some(name) = object.definition() else { return Ok(false) };
+    let last = client.back_from(registry.key(DEFINITIONS, &name), 0).next().await?;
+    let definition =
+        ReadableValue::of(&last.and_then(|last| last.after.or(last.before)).unwrap_or_default().value).json();
+    let short = definition.pointer("/spec/names/shortNames").and_then(|names| names.as_array());
+    Ok(short.into_iter().flatten().chain(definition.pointer("/spec/names/singular")).any(|name| name == kind.as_str()))
+}

@@ -1,0 +1,74 @@
+//! The revisions that an undo reverses, as in `422..457` or `422..430,433..457`.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+/// Ranges of revisions, at least one. Each includes both ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevisionSet(Vec<RangeInclusive<i64>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RevisionSetError {
+    /// The word may be a key.
+    #[error("write revisions as FIRST..LAST")]
+    OtherWord,
+    #[error("a range of revisions is FIRST..LAST, with the lower number first, from 1 on")]
+    EmptyRange,
+}
+
+impl RevisionSet {
+    pub fn span(first: i64, last: i64) -> RevisionSet {
+        assert!(first <= last);
+        RevisionSet(vec![first..=last])
+    }
+
+    /// Adds a revision. The last range grows if it ends at `previous`: nothing between the two matters.
+    pub(crate) fn push(&mut self, previous: i64, revision: i64) {
+        match self.0.last_mut() {
+            Some(last) if *last.end() == previous => *last = *last.start()..=revision,
+            _ => self.0.push(revision..=revision),
+        }
+    }
+
+    pub fn first(&self) -> i64 {
+        self.0.iter().map(|range| *range.start()).min().expect("there is a range")
+    }
+
+    pub fn last(&self) -> i64 {
+        self.0.iter().map(|range| *range.end()).max().expect("there is a range")
+    }
+
+    pub fn contains(&self, revision: i64) -> bool {
+        self.0.iter().any(|range| range.contains(&revision))
+    }
+}
+
+impl FromStr for RevisionSet {
+    type Err = RevisionSetError;
+
+    fn from_str(text: &str) -> Result<RevisionSet, RevisionSetError> {
+        if !text.contains("..") {
+            return Err(RevisionSetError::OtherWord);
+        }
+
+        let number = |digits: &str| digits.parse::<i64>().map_err(|_| RevisionSetError::OtherWord);
+        let mut ranges = Vec::new();
+        for part in text.split(',') {
+            let (first, last) = part.split_once("..").unwrap_or((part, part));
+            ranges.push(number(first)?..=number(last)?);
+        }
+
+        if ranges.iter().any(|range| range.is_empty() || *range.start() < 1) {
+            return Err(RevisionSetError::EmptyRange);
+        }
+        Ok(RevisionSet(ranges))
+    }
+}
+
+impl fmt::Display for RevisionSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges: Vec<String> = self.0.iter().map(|range| format!("{}..{}", range.start(), range.end())).collect();
+        f.write_str(&ranges.join(","))
+    }
+}

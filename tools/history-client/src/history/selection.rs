@@ -1,0 +1,225 @@
+//! The keys that a user means: one key, a prefix, or a namespace or definition with its objects.
+
+use bytes::Bytes;
+use objects::escaped_line;
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
+use storage::{Key, KeyRange, RangeEnd};
+
+use super::key_parts::Ephemeral;
+use crate::{ApiClient, ClientError, one_key, pb, when};
+
+/// A set of keys. The server gets `keys`, and `has` sorts its answer out.
+#[derive(Clone, Debug)]
+pub struct KeySelection {
+    pub keys: pb::Keys,
+    pub(crate) registry: KubeRegistry,
+    /// The key of a namespace or a definition that is selected with all its objects.
+    pub(crate) container: Option<Bytes>,
+}
+
+pub(crate) fn with_prefix(prefix: Bytes) -> pb::Keys {
+    let KeyRange { start, end } = Key::new(prefix).map_or(KeyRange::all(), KeyRange::prefix);
+    let range_end = if let RangeEnd::Before(end) = end { end } else { Bytes::from_static(&[0]) };
+    pb::Keys { range_end, ..one_key(start.bytes().clone()) }
+}
+
+/// The keys of the registry that contain a text.
+pub(crate) fn containing(registry: &KubeRegistry, text: &str) -> pb::Keys {
+    pb::Keys { contains: text.to_owned().into(), ..with_prefix(registry.prefix().to_owned().into()) }
+}
+
+impl KeySelection {
+    pub fn key(registry: KubeRegistry, key: Bytes) -> KeySelection {
+        KeySelection { keys: one_key(key), registry, container: None }
+    }
+
+    pub fn prefix(registry: KubeRegistry, prefix: &str) -> KeySelection {
+        KeySelection { keys: with_prefix(prefix.to_owned().into()), registry, container: None }
+    }
+
+    /// All objects.
+    pub fn registry(registry: KubeRegistry) -> KeySelection {
+        KeySelection { keys: containing(&registry, ""), registry, container: None }
+    }
+
+    pub fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
+        KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
+    }
+
+    /// Widens the key of a namespace or a definition to its objects.
+    pub fn with_contents(self) -> KeySelection {
+        let common = match self.registry.parse(&self.keys.key) {
+            Some(ObjectKey { folder: NAMESPACES, name, .. }) => format!("/{name}"),
+            Some(ObjectKey { folder: DEFINITIONS, name, .. }) => name.split_once('.').unwrap_or_default().1.to_owned(),
+            _ => return self,
+        };
+        KeySelection { keys: containing(&self.registry, &common), container: Some(self.keys.key), ..self }
+    }
+
+    pub fn kube_registry(&self) -> &KubeRegistry {
+        &self.registry
+    }
+
+    pub fn is_one_key(&self) -> bool {
+        self.keys.range_end.is_empty()
+    }
+
+    /// The one key, or the namespace or definition, that the user named.
+    pub fn named_key(&self) -> Option<&Bytes> {
+        if self.is_one_key() { Some(&self.keys.key) } else { self.container.as_ref() }
+    }
+
+    /// True if the user named this very key.
+    pub(crate) fn names(&self, key: &Bytes) -> bool {
+        self.named_key() == Some(key)
+    }
+
+    /// Like `has`, for a key that the server has not chosen by `keys`.
+    pub(crate) fn covers(&self, key: &Bytes) -> bool {
+        let pb::Keys { key: first, range_end, .. } = &self.keys;
+        (key == first || (key > first && (key < range_end || range_end[..] == [0]))) && self.has(key)
+    }
+
+    /// True if every key with this prefix is selected.
+    pub(crate) fn includes_prefix(&self, prefix: &str) -> bool {
+        let inner = with_prefix(prefix.to_owned().into());
+        let is_open = |keys: &pb::Keys| keys.range_end[..] == [0];
+        let ends_within = is_open(&self.keys) || (!is_open(&inner) && inner.range_end <= self.keys.range_end);
+        self.container.is_none() && inner.key >= self.keys.key && ends_within
+    }
+
+    /// True for a namespace, and for all objects.
+    pub fn has_all_dependents(&self) -> bool {
+        match &self.container {
+            Some(container) => self.registry.folder(container) == NAMESPACES,
+            None => self.covers(&containing(&self.registry, "").key) && !self.is_one_key(),
+        }
+    }
+
+    pub fn has(&self, key: &[u8]) -> bool {
+        self.container.as_ref().is_none_or(|container| container == key || self.containers_of(key).contains(container))
+    }
+
+    /// True for an event or a lease of Kubernetes.
+    pub fn is_ephemeral(&self, key: &[u8]) -> bool {
+        Ephemeral::in_folder(self.registry.folder(key)).is_some()
+    }
+
+    /// The keys of an object's namespace and definition.
+    pub(crate) fn containers_of(&self, key: &[u8]) -> Vec<Bytes> {
+        let Some(object) = self.registry.parse(key) else { return Vec::new() };
+        let namespace = object.namespace.map(|name| self.registry.key(NAMESPACES, name));
+        namespace.into_iter().chain(object.definition().map(|name| self.registry.key(DEFINITIONS, &name))).collect()
+    }
+
+    /// True if any of the keys has a history.
+    pub async fn is_known(&self, client: &ApiClient) -> Result<bool, ClientError> {
+        let mut known = client.known(self.keys.clone()).await?;
+        while let Some(found) = known.next().await? {
+            if self.has(&found.key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// True for the empty prefix.
+    pub fn is_whole_store(&self) -> bool {
+        self.keys == with_prefix(Bytes::new())
+    }
+
+    /// The key or prefix, for a message.
+    pub fn label(&self) -> String {
+        if self.is_whole_store() {
+            return "the whole store".to_owned();
+        }
+        escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
+    }
+
+    /// False for the gap of another key, and for a busy prefix within another namespace.
+    fn may_be_in(&self, gap: &pb::Gap) -> bool {
+        if gap.is_single_key {
+            return self.has(&gap.key);
+        }
+
+        let container = self.container.as_ref().and_then(|key| self.registry.parse(key));
+        match (self.registry.parse(&gap.key).filter(|_| gap.is_busy), container) {
+            (Some(ObjectKey { namespace: Some(_), .. }), _) => self.has(&gap.key),
+            // The prefix ends within the name of a namespace.
+            (Some(busy), Some(ObjectKey { folder: NAMESPACES, name, .. })) => name.starts_with(busy.name),
+            _ => true,
+        }
+    }
+
+    /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
+    pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
+        let is_routine = |key: &[u8]| [&b"x"[..], b"x/x"].iter().any(|name| self.is_ephemeral(&[key, name].concat()));
+        gaps.iter().filter(move |gap| {
+            let is_expected = !gap.is_busy && is_routine(&gap.key) && !is_routine(&self.keys.key);
+            gap.begins > from && self.may_be_in(gap) && !is_expected
+        })
+    }
+
+    /// A line for each revision at which a part of the selection begins, if that is after `from`.
+    pub fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
+        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
+        let note = |same: &[&pb::Gap]| {
+            let keys: Vec<String> = same
+                .iter()
+                .map(|gap| {
+                    if gap.key[..] == [0] && !gap.is_single_key {
+                        "all keys".to_owned()
+                    } else {
+                        escaped_line(&gap.key)
+                    }
+                })
+                .collect();
+            let pb::Gap { begins, begins_ms, is_busy, .. } = **same.first()?;
+            let begins = when::moment(pb::Moment { revision: begins, time_ms: begins_ms });
+            let reason = if is_busy { "changed too often to be kept" } else { "skipped or forgotten" };
+            Some(format!("{reason} before {begins}: {}", keys.join(", ")))
+        };
+        gaps.chunk_by(|one, other| (one.begins, one.is_busy) == (other.begins, other.is_busy))
+            .filter_map(note)
+            .collect()
+    }
+}
+
+/// What a resolved moment says about the extent of the kept history.
+pub trait HistoryExtent {
+    /// The note for a moment that lay before the kept history, and was answered with its beginning.
+    fn oldest_retained_note(&self, asked: when::When) -> Option<String>;
+
+    /// Drops the gaps that hide no deletion.
+    fn for_deletions(self) -> Self;
+}
+
+impl HistoryExtent for pb::ResolveResponse {
+    fn oldest_retained_note(&self, asked: when::When) -> Option<String> {
+        let oldest = self.floor.filter(|oldest| oldest.revision > 1 && self.asked == Some(*oldest))?;
+        (asked != when::When::Revision(oldest.revision))
+            .then(|| format!("the retained history begins at {}: earlier changes are unknown", when::moment(oldest)))
+    }
+
+    fn for_deletions(mut self) -> pb::ResolveResponse {
+        self.gaps.retain(|gap| !gap.keeps_deletions);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_prefix_in_another_namespace_is_no_gap_of_this_one() {
+        let shop = KeySelection::namespace(KubeRegistry::new(KubeRegistry::STANDARD), "shop");
+        let is_notable = |prefix: &'static str| {
+            let gap = pb::Gap { key: prefix.into(), begins: 9, is_busy: true, ..pb::Gap::default() };
+            shop.notable_gaps(&[gap], 1).count() == 1
+        };
+
+        assert_eq!(["/registry/pods/ci/", "/registry/pods/ci/p", "/registry/pods/ci-"].map(is_notable), [false; 3]);
+        assert_eq!(["/registry/pods/", "/registry/pods/sh", "/registry/pods/shop/p"].map(is_notable), [true; 3]);
+    }
+}

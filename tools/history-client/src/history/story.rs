@@ -1,0 +1,159 @@
+//! Describes a change: what happened to the key, by which tool, and to which fields.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
+use serde_json::{Value, json};
+
+use super::bookkeeping;
+use super::bookkeeping::{UNDO_MANAGER, undo_time};
+use crate::{pb, when};
+
+/// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
+pub fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
+    let kind = value.and_then(ReadableValue::object).and_then(|object| object.get("kind"));
+    key.split(|byte| *byte == b'/').any(|folder| folder == b"secrets") || kind.is_some_and(|kind| kind == "Secret")
+}
+
+/// A change with its values read and compared.
+#[derive(Debug)]
+pub struct ChangeStory {
+    pub change: pb::Change,
+    /// `created`, `changed` or `deleted`.
+    pub verb: &'static str,
+    pub changes: ValueChanges,
+    pub value: Option<ReadableValue>,
+}
+
+impl ChangeStory {
+    pub fn new(change: pb::Change) -> ChangeStory {
+        let [old, value] =
+            [&change.before, &change.after].map(|side| side.as_ref().map(|kv| ReadableValue::of(&kv.value)));
+        let verb = match &change.after {
+            None => "deleted",
+            Some(after) if old.is_none() && (after.version == 1 || change.moment.is_none()) => "created",
+            Some(_) => "changed",
+        };
+        let mut changes = value.as_ref().map(|new| ValueChanges::between(old.as_ref(), new)).unwrap_or_default();
+        if let Some(plain) = value.as_ref().filter(|value| old.is_none() && value.object().is_none()) {
+            changes.fields.push(FieldChange { path: String::new(), old: None, new: Some(plain.json()) });
+        }
+
+        let undone = value.as_ref().and_then(undo_time);
+        if undone.is_some() && undone != old.as_ref().and_then(undo_time) {
+            changes.authors = vec![UNDO_MANAGER.to_owned()];
+        }
+        ChangeStory { change, verb, changes, value }
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.change.moment.unwrap_or_default().revision
+    }
+
+    /// True if the key had a value before this change, but that version is no longer kept.
+    pub fn lacks_previous_version(&self) -> bool {
+        self.verb == "changed" && self.change.before.is_none()
+    }
+
+    /// False if a value stayed the same, or only its status or the bookkeeping of controllers changed.
+    pub fn is_edit(&self) -> bool {
+        let (Some(before), Some(after)) = (&self.change.before, &self.change.after) else { return false };
+        if self.metadata().is_none() {
+            return before.value != after.value;
+        }
+
+        let Some(new) = &self.value else { return false };
+        if self.changes.fields.iter().any(bookkeeping::is_taint) {
+            let old = ReadableValue::of(&before.value);
+            if bookkeeping::manual_taints(&old) != bookkeeping::manual_taints(new) {
+                return true;
+            }
+        }
+
+        let is_maintained =
+            |field: &FieldChange| bookkeeping::is_taint(field) || bookkeeping::is_aggregated(field, new);
+        if !self.changes.fields.iter().any(is_maintained) {
+            return bookkeeping::is_edit(&self.changes);
+        }
+        let mut others = self.changes.clone();
+        others.fields.retain(|field| !is_maintained(field));
+        bookkeeping::is_edit(&others)
+    }
+
+    /// The story without an object's status; `None` if nothing else changed.
+    pub fn without_status(mut self) -> Option<ChangeStory> {
+        if self.change.before.is_none() || self.value.as_ref().and_then(ReadableValue::object).is_none() {
+            return Some(self);
+        }
+
+        if self.is_edit() {
+            self.changes.fields.retain(|field| !bookkeeping::is_status(field));
+        } else {
+            self.changes.skip_status();
+        }
+        (!self.changes.fields.is_empty()).then_some(self)
+    }
+
+    /// As in `changed by kubectl-set`.
+    pub fn headline(&self) -> String {
+        match self.changes.authors.as_slice() {
+            [] => self.verb.to_owned(),
+            authors => format!("{} by {}", self.verb, escaped_line(authors.join(", "))),
+        }
+    }
+
+    /// The `metadata` of the new version, if it is an object of Kubernetes.
+    fn metadata(&self) -> Option<&Value> {
+        self.value.as_ref()?.object()?.get("metadata")
+    }
+
+    /// `None` for a kind without one, such as a ConfigMap.
+    pub fn generation(&self) -> Option<i64> {
+        self.metadata()?.get("generation")?.as_i64().filter(|generation| *generation > 0)
+    }
+
+    /// The apiserver does not store it: it is the key's `mod_revision`, as a string.
+    fn resource_version(&self) -> Option<String> {
+        self.metadata().and(self.change.after.as_ref()).map(|version| version.mod_revision.to_string())
+    }
+
+    /// The object of `-o json`.
+    pub fn json(&self) -> Value {
+        let fields =
+            self.changes.fields.iter().map(|field| json!({"path": field.path, "old": field.old, "new": field.new}));
+        let key = &self.change.key;
+        let moment = self.change.moment;
+        json!({
+            "key": str::from_utf8(key).map_or_else(|_| escaped_line(key), str::to_owned),
+            "key_base64": BASE64_STANDARD.encode(key),
+            "revision": moment.map(|moment| moment.revision),
+            "time": moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
+            "resource_version": self.resource_version(),
+            "generation": self.generation(),
+            "action": self.verb,
+            "by": self.changes.authors,
+            "changes": fields.collect::<Value>(),
+            "value": self.value.as_ref().map(ReadableValue::json),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rpc_wire::pb::mvccpb::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn only_objects_of_kubernetes_have_a_resource_version_and_a_generation() {
+        for (value, expected) in [
+            (r#"{"apiVersion": "v1", "kind": "Widget", "metadata": {"name": "a", "generation": 3}}"#, json!(["87", 3])),
+            (r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}"#, json!(["87", null])),
+            (r#"{"metadata": {"generation": 3}}"#, json!([null, null])),
+            ("text", json!([null, null])),
+        ] {
+            let after = Some(KeyValue { value: value.into(), mod_revision: 87, ..KeyValue::default() });
+            let printed = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json();
+            assert_eq!(json!([printed.get("resource_version"), printed.get("generation")]), expected, "{value}");
+        }
+    }
+}

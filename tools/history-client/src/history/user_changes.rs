@@ -1,0 +1,84 @@
+//! Tells the changes of people and their tools from the writes of controllers.
+//!
+//! `history`, the web UI and the undo of revisions all ask here, so an undo reverses exactly the listed changes. The
+//! answer depends only on the store at the change's revision.
+
+use objects::ReadableValue;
+use rpc_wire::status;
+use serde_json::Value;
+use tonic::Status;
+
+use super::bookkeeping::{are_controllers, are_manual};
+use super::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts, text};
+use super::selection::with_prefix;
+use crate::{ApiClient, ChangeStory, KeySelection, KubeRegistry, pb};
+
+/// An apiserver writes this key before each compaction.
+const COMPACTION_KEY: &str = "compact_rev_key";
+
+impl ChangeStory {
+    /// True for a creation, an edit or the first write of a deletion, unless Kubernetes made it.
+    pub async fn is_by_user(&self, client: &ApiClient, selection: &KeySelection) -> Result<bool, Status> {
+        Ok(self.seems_by_user(selection) && !self.is_autoscaling(client, &selection.registry).await?)
+    }
+
+    pub(crate) fn seems_by_user(&self, selection: &KeySelection) -> bool {
+        let pb::Change { key, before, after, before_is_corrupt, after_is_corrupt, .. } = &self.change;
+        let folder = selection.registry.folder(key);
+        let [old, new] = [before, after].map(|side| side.as_ref().map(|kv| ObjectFacts::in_folder(folder, &kv.value)));
+        if old.as_ref().is_some_and(|old| old.is_terminating) {
+            return false;
+        }
+
+        let is_deletion = new.as_ref().is_none_or(|new| new.is_terminating);
+        let is_update = old.is_some() && !is_deletion;
+        let is_object = new.as_ref().is_some_and(ObjectFacts::is_of_apiserver);
+        if is_update && is_object && !(self.is_edit() || *before_is_corrupt || *after_is_corrupt) {
+            return false;
+        }
+        let is_manual = is_update && are_manual(&self.changes.authors) && !selection.is_ephemeral(key);
+        if is_manual || selection.names(key) {
+            return true;
+        }
+
+        let facts = new.or(old).unwrap_or_default();
+        let name = selection.registry.parse(key).map_or("", |object| object.name);
+        let is_of_kubernetes = key == COMPACTION_KEY
+            || are_controllers(&self.changes.authors)
+            || facts.upkeep(folder, ActionKind::Delete).is_some()
+            || facts.may_be_routine(folder)
+            || (facts.is_opaque && ["replicasets", "controllerrevisions"].contains(&folder))
+            || (is_deletion && facts.is_finished)
+            || (!is_update && MADE_AT_ONCE.contains(&(folder, name)));
+        !is_of_kubernetes
+    }
+
+    /// A write to `scale` names no manager if nobody owned the replicas. It is an autoscaler's if one had that target,
+    /// and allowed that number.
+    pub(crate) async fn is_autoscaling(&self, client: &ApiClient, registry: &KubeRegistry) -> Result<bool, Status> {
+        let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == "spec.replicas");
+        if !is_scaling || !self.changes.authors.is_empty() {
+            return Ok(false);
+        }
+        let Some(object) = self.value.as_ref().and_then(ReadableValue::object) else { return Ok(false) };
+
+        let prefix = registry.key("horizontalpodautoscalers", &format!("{}/", text(object, "/metadata/namespace")));
+        let mut scalers = match client.range(with_prefix(prefix), self.revision()).await {
+            Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
+                return Ok(false);
+            }
+            scalers => scalers?,
+        };
+        let replicas = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
+        let mut is_target = false;
+        while let Some(found) = scalers.next().await? {
+            let scaler = ReadableValue::of(&found.after.unwrap_or_default().value).json();
+            let bound = |name: &str| scaler.get("spec").and_then(|spec| spec.get(name)?.as_i64());
+            let allowed = bound("minReplicas").unwrap_or(1)..=bound("maxReplicas").unwrap_or(i64::MAX);
+            is_target |= allowed.contains(&replicas)
+                && text(&scaler, "/spec/scaleTargetRef/kind") == text(object, "/kind")
+                && text(&scaler, "/spec/scaleTargetRef/name") == text(object, "/metadata/name");
+        }
+        Ok(is_target)
+    }
+}

@@ -1,0 +1,257 @@
+//! Withholds a Service whose cluster IP or node port another Service uses, and a Node whose pod range is taken.
+//!
+//! Kubernetes allocates them for a new object, and an undo bypasses that.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt;
+
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line};
+use serde_json::Value;
+use tonic::Status;
+
+use super::key_action::KeyAction;
+use super::left_out::LeftOutReason;
+use crate::client::{detached, if_permitted};
+use crate::history::selection::with_prefix;
+use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
+
+const SERVICES: &str = "services/specs";
+const NODES: &str = "minions";
+
+/// What only one object of a cluster may have. A node port is allocated for all protocols at once.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum UniqueAddress {
+    ClusterIp(String),
+    NodePort(i64),
+    PodRange(String),
+}
+
+impl fmt::Display for UniqueAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            UniqueAddress::ClusterIp(ip) => write!(f, "cluster IP {}", escaped_line(ip)),
+            UniqueAddress::NodePort(port) => write!(f, "node port {port}"),
+            UniqueAddress::PodRange(range) => write!(f, "pod range {}", escaped_line(range)),
+        }
+    }
+}
+
+/// Empty for a value that cannot be read.
+fn addresses(stored: Option<&Bytes>) -> Vec<UniqueAddress> {
+    let Some(value) = stored.map(|stored| ReadableValue::of(stored)) else { return Vec::new() };
+    let Some(spec) = value.object().and_then(|object| object.get("spec")) else { return Vec::new() };
+    let list = |name: &str| spec.get(name).and_then(Value::as_array).into_iter().flatten();
+
+    let ips = list("clusterIPs").chain(spec.get("clusterIP")).filter_map(Value::as_str);
+    let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| UniqueAddress::ClusterIp(ip.to_owned()));
+    let ports = list("ports").filter_map(|port| port.get("nodePort")).chain(spec.get("healthCheckNodePort"));
+    let ranges = list("podCIDRs").filter_map(Value::as_str).map(|range| UniqueAddress::PodRange(range.to_owned()));
+    ips.chain(ranges)
+        .chain(ports.filter_map(Value::as_i64).filter(|port| *port > 0).map(UniqueAddress::NodePort))
+        .collect()
+}
+
+/// A Service or Node that the plan writes.
+struct PlannedAddressUser {
+    key: Bytes,
+    /// The addresses that it has now, and those after the action.
+    present: Vec<UniqueAddress>,
+    planned: Vec<UniqueAddress>,
+}
+
+/// The Services or Nodes with which a plan has compared its own.
+#[derive(Debug)]
+pub(super) struct CheckedAddressUsers {
+    prefix: Bytes,
+    revision: i64,
+}
+
+/// The living Services or Nodes that use an address that an action gains, each with that address.
+pub(super) struct AddressUsers {
+    pub(super) folder: &'static str,
+    /// `None` if the user may not read all of them.
+    pub(super) living: Option<Vec<(UniqueAddress, Bytes)>>,
+}
+
+/// For each type in which the actions gain an address.
+pub(super) async fn read_users(
+    client: &ApiClient,
+    scope: &UndoScope,
+    actions: &[KeyAction],
+) -> Result<Vec<AddressUsers>, Status> {
+    let mut all = Vec::new();
+    for folder in [SERVICES, NODES] {
+        let services = planned_in(folder, scope, actions);
+        let wanted: HashSet<&UniqueAddress> = services.iter().flat_map(PlannedAddressUser::gained).collect();
+        if !wanted.is_empty() {
+            all.push(AddressUsers { folder, living: if_permitted(users_of(&wanted, folder, client, scope).await)? });
+        }
+    }
+    Ok(all)
+}
+
+/// Of two restored Services, the one that had the address last comes first, and gets it.
+fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<PlannedAddressUser> {
+    let mut actions: Vec<&KeyAction> =
+        actions.iter().filter(|action| scope.selection.registry.folder(&action.key) == folder).collect();
+    actions.sort_by_key(|action| Reverse(action.as_of));
+    actions.into_iter().map(PlannedAddressUser::of).collect()
+}
+
+/// With `force` the plan only warns.
+pub(super) fn withhold_clashes(scope: &UndoScope, plan: &mut UndoPlan, users: &[AddressUsers]) {
+    let registry = &scope.selection.registry;
+    for (folder, what, kind) in [(SERVICES, "cluster IPs and node ports", "Services"), (NODES, "pod ranges", "Nodes")] {
+        if plan.actions.iter().any(|action| action.facts.is_opaque && registry.folder(&action.key) == folder) {
+            let advice = "look for duplicates with kubectl";
+            plan.notes.push(format!("the {what} of {kind} that cannot be read are not checked: {advice}"));
+        }
+        match users.iter().find(|users| users.folder == folder).map(|users| &users.living) {
+            Some(Some(living)) => withhold_in(folder, scope, plan, living),
+            Some(None) => plan.notes.push(format!("{what} are not checked: that needs the right to read all {kind}")),
+            None => {}
+        }
+    }
+}
+
+fn withhold_in(folder: &str, scope: &UndoScope, plan: &mut UndoPlan, living: &[(UniqueAddress, Bytes)]) {
+    let registry = &scope.selection.registry;
+    let services = planned_in(folder, scope, &plan.actions);
+    let planned = plan.keys();
+    let clashes = clashes(&services, &living.iter().filter(|(_, key)| !planned.contains(key)).cloned().collect());
+    if scope.force {
+        for (key, (address, user)) in clashes {
+            plan.warnings.push((key, format!("it shares its {address} with {}", escaped_line(user))));
+        }
+        return;
+    }
+
+    plan.leave_out(|action| {
+        let (address, user) = clashes.get(&action.key)?;
+        let name = registry.parse(user).map(|user| [user.namespace.unwrap_or_default(), user.name].join("/"));
+        let name = escaped_line(name.unwrap_or_default().trim_start_matches('/'));
+        Some(LeftOutReason::AddressTaken(address.clone(), name))
+    });
+    plan.checked_address_users.push(CheckedAddressUsers { prefix: registry.key(folder, ""), revision: scope.now });
+}
+
+impl UndoPlan {
+    /// Fails if a Service that was written since the plan uses an address that one of the `next` actions gains.
+    pub(super) async fn check_addresses_again(
+        &self,
+        client: &ApiClient,
+        next: &[KeyAction],
+    ) -> Result<(), ClientError> {
+        for checked in &self.checked_address_users {
+            self.check_address_users_again(client, checked, next).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_address_users_again(
+        &self,
+        client: &ApiClient,
+        checked: &CheckedAddressUsers,
+        next: &[KeyAction],
+    ) -> Result<(), ClientError> {
+        let mut wanted = HashMap::new();
+        for action in next.iter().filter(|action| action.key.starts_with(&checked.prefix)) {
+            let service = PlannedAddressUser::of(action);
+            wanted.extend(service.gained().map(|address| (address.clone(), action.key.clone())));
+        }
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let mut newer = BTreeSet::new();
+        let mut living = client.living(with_prefix(checked.prefix.clone()), 0).await?;
+        while let Some(change) = living.next().await? {
+            if change.after.as_ref().is_some_and(|version| version.mod_revision > checked.revision) {
+                newer.insert(detached(&change.key));
+            }
+        }
+        // The plan's own Services have their guards.
+        for action in &self.actions {
+            newer.remove(&action.key);
+        }
+
+        for address_user in newer {
+            let value = client.get(address_user.clone(), 0).await?.map(|version| version.value);
+            for address in addresses(value.as_ref()) {
+                if let Some(key) = wanted.get(&address) {
+                    let [key, address_user] = [escaped_line(key), escaped_line(&address_user)];
+                    return Err(
+                        format!("{address_user} has taken the {address} of {key} since the plan was made").into()
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PlannedAddressUser {
+    fn of(action: &KeyAction) -> PlannedAddressUser {
+        PlannedAddressUser {
+            key: action.key.clone(),
+            present: addresses(action.replaced.as_ref()),
+            planned: addresses(action.value.as_ref()),
+        }
+    }
+
+    fn gained(&self) -> impl Iterator<Item = &UniqueAddress> {
+        self.planned.iter().filter(|address| !self.present.contains(address))
+    }
+}
+
+async fn users_of(
+    wanted: &HashSet<&UniqueAddress>,
+    folder: &str,
+    client: &ApiClient,
+    scope: &UndoScope,
+) -> Result<Vec<(UniqueAddress, Bytes)>, Status> {
+    let mut address_users = Vec::new();
+    let mut living = client.range(with_prefix(scope.selection.registry.key(folder, "")), scope.now).await?;
+    while let Some(change) = living.next().await? {
+        for address in addresses(change.after.as_ref().map(|version| &version.value)) {
+            if wanted.contains(&address) {
+                address_users.push((address, detached(&change.key)));
+            }
+        }
+    }
+    Ok(address_users)
+}
+
+/// The Services that cannot be written, each with an address and the key of the Service that uses it. A withheld
+/// Service keeps the addresses that the plan would have freed, so the search repeats until it finds no further one.
+fn clashes(
+    services: &[PlannedAddressUser],
+    others: &HashMap<UniqueAddress, Bytes>,
+) -> BTreeMap<Bytes, (UniqueAddress, Bytes)> {
+    let mut clashes = BTreeMap::new();
+    loop {
+        let mut address_users = others.clone();
+        for service in services {
+            let stays =
+                |address: &&UniqueAddress| clashes.contains_key(&service.key) || service.planned.contains(address);
+            address_users
+                .extend(service.present.iter().filter(stays).map(|address| (address.clone(), service.key.clone())));
+        }
+
+        let known = clashes.len();
+        for service in services {
+            if clashes.contains_key(&service.key) {
+                continue;
+            }
+            match service.gained().find_map(|address| Some((address.clone(), address_users.get(address)?.clone()))) {
+                Some(clash) => drop(clashes.insert(service.key.clone(), clash)),
+                None => address_users.extend(service.gained().map(|address| (address.clone(), service.key.clone()))),
+            }
+        }
+        if clashes.len() == known {
+            return clashes;
+        }
+    }
+}

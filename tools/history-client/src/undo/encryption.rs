@@ -1,0 +1,158 @@
+//! Leaves out values whose encryption no longer fits their resource.
+//!
+//! One value that an apiserver cannot decrypt fails every list of its resource. The store does not know the apiserver's
+//! configuration, so the stored values are the evidence: the newest write shows the key in use, and every living value
+//! shows a key that can still be read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use objects::{EncryptionKey, escaped_line};
+use rpc_state::registry::resource_name;
+use tonic::Status;
+
+use super::key_action::KeyAction;
+use super::left_out::LeftOutReason;
+use crate::client::if_permitted;
+use crate::history::selection::with_prefix;
+use crate::{ApiClient, KubeRegistry, UndoScope, pb};
+
+/// The key of a value; `None` for plaintext.
+type Encryption = Option<EncryptionKey>;
+
+/// What the values of one resource show.
+#[derive(Default)]
+pub(super) struct ResourceKeys {
+    /// The encryption keys of the values that the undo would write.
+    planned: BTreeSet<Encryption>,
+    /// The encryption keys of the living values that were read.
+    living: BTreeSet<Encryption>,
+    /// The revision and the key of the newest write that is known.
+    pub(super) newest: (i64, Encryption),
+    /// The user may not read all values.
+    is_unchecked: bool,
+}
+
+/// `None` unless the action writes an object.
+fn encryption_of(registry: &KubeRegistry, action: &KeyAction) -> Option<Encryption> {
+    let is_object = action.facts.is_of_apiserver() && !registry.folder(&action.key).is_empty();
+    if is_object { action.value.as_deref().map(EncryptionKey::of) } else { None }
+}
+
+/// By the folders that the actions write to.
+pub(super) async fn read_keys(
+    client: &ApiClient,
+    scope: &UndoScope,
+    actions: &[KeyAction],
+) -> Result<BTreeMap<String, ResourceKeys>, Status> {
+    let registry = &scope.selection.registry;
+    let mut resources = BTreeMap::<String, ResourceKeys>::new();
+    for action in actions {
+        if let Some(encryption) = encryption_of(registry, action) {
+            let keys = resources.entry(registry.folder(&action.key).to_owned()).or_default();
+            keys.planned.insert(encryption.clone());
+            keys.record_write(action.mod_revision, encryption);
+        }
+    }
+
+    for (folder, keys) in &mut resources {
+        let read = keys.read_living(client, with_prefix(registry.key(folder, "")), scope).await;
+        keys.is_unchecked = if_permitted(read)?.is_none();
+    }
+    Ok(resources)
+}
+
+pub(super) fn objection(
+    registry: &KubeRegistry,
+    action: &KeyAction,
+    resources: &BTreeMap<String, ResourceKeys>,
+) -> Option<LeftOutReason> {
+    resources.get(registry.folder(&action.key))?.objection(&encryption_of(registry, action)?)
+}
+
+impl ResourceKeys {
+    fn record_write(&mut self, revision: i64, encryption: Encryption) {
+        if revision > self.newest.0 {
+            self.newest = (revision, encryption);
+        }
+    }
+
+    /// Reads the newest living value, and the others only if it leaves a planned key unconfirmed.
+    async fn read_living(&mut self, client: &ApiClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
+        let now = scope.now;
+        let mut newest = None;
+        let mut listing = client.living(keys.clone(), now).await?;
+        while let Some(pb::Change { key, after, .. }) = listing.next().await? {
+            newest = newest.max(after.map(|version| (version.mod_revision, key)));
+        }
+        let Some((revision, key)) = newest else { return self.read_last_deleted(client, &keys, scope).await };
+
+        let encryption = EncryptionKey::of(&client.get(key, now).await?.unwrap_or_default().value);
+        self.living.insert(encryption.clone());
+        self.record_write(revision, encryption);
+        if self.planned.iter().all(|planned| planned.is_none() || self.living.contains(planned)) {
+            return Ok(());
+        }
+
+        let mut values = client.range(keys, now).await?;
+        while let Some(change) = values.next().await? {
+            self.living.extend(change.after.map(|version| EncryptionKey::of(&version.value)));
+        }
+        Ok(())
+    }
+
+    /// Without a living value, the one that was deleted last may show a rotation since the planned ones.
+    async fn read_last_deleted(
+        &mut self,
+        client: &ApiClient,
+        keys: &pb::Keys,
+        scope: &UndoScope,
+    ) -> Result<(), Status> {
+        let mut last = None;
+        let mut deletions = client.deletions(keys, scope.to + 1, scope.now).await?;
+        while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
+            last = last.max(moment.filter(|_| after.is_none()).map(|moment| (moment.revision, key)));
+        }
+
+        if let Some((revision, key)) = last
+            && let Some(version) = client.get(key, revision - 1).await?
+        {
+            self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
+        }
+        Ok(())
+    }
+
+    fn objection(&self, encryption: &Encryption) -> Option<LeftOutReason> {
+        match encryption {
+            _ if *encryption == self.newest.1 => None,
+            Some(_) if self.living.contains(encryption) => None,
+            Some(key) => Some(LeftOutReason::RetiredKey(key.clone())),
+            None => Some(LeftOutReason::Plaintext),
+        }
+    }
+
+    /// What the user should know about the values that are written.
+    pub(super) fn note(&self, folder: &str) -> Option<String> {
+        let resource = escaped_line(resource_name(folder));
+        if self.is_unchecked {
+            return Some(format!("the encryption key is not checked: that needs the right to read all {resource}"));
+        }
+
+        let current = &self.newest.1;
+        let mut written = self.planned.iter().filter(|planned| self.objection(planned).is_none());
+        if let Some(Some(earlier)) = written.find(|planned| *planned != current) {
+            return Some(format!(
+                "some {resource} return under the earlier encryption key {earlier}: rewrite them before you remove that key"
+            ));
+        }
+
+        let is_unconfirmed = self.planned.contains(current) && !self.living.contains(current);
+        let how = match current {
+            Some(key) => format!("under the key {key}, which the apiserver must still have"),
+            // Most clusters encrypt no other resource.
+            None if folder == "secrets" => "in plaintext".to_owned(),
+            None => return None,
+        };
+        is_unconfirmed
+            .then(|| format!("no living value shows which encryption key is in use for {resource}; they return {how}"))
+    }
+}

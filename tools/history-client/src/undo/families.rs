@@ -1,0 +1,156 @@
+//! Orders the objects of an undo: each behind its owners, and no workload in an earlier transaction than its data or
+//! its ServiceAccount.
+//!
+//! 1. CustomResourceDefinitions.
+//! 2. Namespaces, each in one transaction with its owners, its ServiceAccount `default` and its ConfigMap
+//!    `kube-root-ca.crt`. Kubernetes would otherwise create new ones.
+//! 3. ServiceAccounts, volumes, claims, Secrets and other objects that start nothing.
+//! 4. Opaque Secrets, claims and volumes, in one transaction with the next group if all fit.
+//! 5. Workloads and custom resources.
+//! 6. Other opaque objects.
+//! 7. The token Secrets of ServiceAccounts.
+//! 8. The rollouts that `late_rollouts` defers.
+//!
+//! An object with an owner follows that owner instead, in the same transaction if both fit. Objects that own each other
+//! are restored too.
+
+use std::collections::HashMap;
+
+use super::key_action::{KeyAction, UndoStage};
+use crate::KubeRegistry;
+use crate::history::facts::contains_data;
+
+/// The objects that start pods. One that arrives before its claim or Secret would get an empty one.
+const WORKLOADS: [&str; 8] =
+    ["statefulsets", "deployments", "replicasets", "daemonsets", "jobs", "cronjobs", "controllers", "pods"];
+
+/// What an owner and its dependents are, in the order of writing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FamilyRank {
+    Account,
+    Data,
+    /// Neither data, nor anything that makes them.
+    #[default]
+    Passive,
+    /// Their owners are unknown, so they come just before the likely ones.
+    OpaqueData,
+    /// A custom resource, whose operator would make missing data anew.
+    OperatedData,
+    DataAndWorkload,
+    /// A workload or a custom resource.
+    Active,
+    /// An object that cannot be read may have any other as its owner.
+    Opaque,
+    /// A token follows its ServiceAccount, also one that has an owner.
+    Token,
+}
+
+/// What a branch of a family has, in the order of writing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BranchRank {
+    Data,
+    DataAndWorkload,
+    #[default]
+    NoData,
+}
+
+impl BranchRank {
+    pub(super) fn has_data(self) -> bool {
+        self < BranchRank::NoData
+    }
+}
+
+/// Objects that share a transaction if they fit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ActionGroup<R> {
+    pub(super) rank: R,
+    /// The creation of the first object, if it is opaque: an owner is older than its dependents.
+    created: i64,
+    /// The index of the first object.
+    nth: usize,
+}
+
+/// What an object and its dependents are.
+#[derive(Clone, Copy, Default)]
+struct Contents {
+    has_data: bool,
+    has_workload: bool,
+}
+
+/// Sorts actions that follow their owners already. Each joins the stage and family of its last owner: a controller that
+/// saw the owner alone would make the object anew.
+pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
+    advance_owners(actions);
+
+    let contents = contents(registry, actions);
+    let mut sort_keys = HashMap::<String, (UndoStage, ActionGroup<FamilyRank>, ActionGroup<BranchRank>)>::new();
+    for (nth, (action, contents)) in actions.iter_mut().zip(contents).enumerate() {
+        let branch_rank = match (contents.has_data, WORKLOADS.contains(&registry.folder(&action.key))) {
+            (true, false) => BranchRank::Data,
+            (true, true) => BranchRank::DataAndWorkload,
+            (false, _) => BranchRank::NoData,
+        };
+        let created = action.revives.filter(|_| action.facts.is_opaque).unwrap_or(0);
+        action.family = ActionGroup { rank: family_rank(registry, action, contents), created, nth };
+        action.branch = ActionGroup { rank: branch_rank, created: 0, nth };
+        let last_owner = action.facts.owner_uids().filter_map(|owner| sort_keys.get(owner)).max();
+        if let Some((stage, family, branch)) = last_owner.filter(|(stage, ..)| *stage >= action.stage) {
+            action.stage = stage.clone();
+            action.family = *family;
+            if contents.has_data && branch.rank != BranchRank::Data {
+                action.branch = *branch;
+            }
+        }
+        sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
+    }
+    actions.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
+}
+
+fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -> FamilyRank {
+    let folder = registry.folder(&first.key);
+    let is_custom = registry.parse(&first.key).is_some_and(|object| object.definition().is_some());
+    match contents {
+        _ if folder == "serviceaccounts" => FamilyRank::Account,
+        _ if first.facts.is_account_token => FamilyRank::Token,
+        _ if first.facts.is_opaque && contains_data(folder) => FamilyRank::OpaqueData,
+        Contents { has_data: true, has_workload: true } => FamilyRank::DataAndWorkload,
+        Contents { has_data: true, .. } if is_custom => FamilyRank::OperatedData,
+        Contents { has_data: true, .. } => FamilyRank::Data,
+        _ if contents.has_workload || is_custom => FamilyRank::Active,
+        _ if first.facts.is_opaque => FamilyRank::Opaque,
+        _ => FamilyRank::Passive,
+    }
+}
+
+/// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.
+fn advance_owners(actions: &mut [KeyAction]) {
+    let mut needed_by = HashMap::<String, UndoStage>::new();
+    for action in actions.iter_mut().rev().filter(|action| action.value.is_some()) {
+        if let Some(stage) = needed_by.get(&action.uid).filter(|stage| **stage < action.stage) {
+            action.stage = stage.clone();
+        }
+        for owner in action.facts.owner_uids().filter(|_| action.stage < UndoStage::Content) {
+            let stage = needed_by.entry(owner.to_owned()).or_insert(UndoStage::Content);
+            *stage = action.stage.clone().min(stage.clone());
+        }
+    }
+}
+
+fn contents(registry: &KubeRegistry, actions: &[KeyAction]) -> Vec<Contents> {
+    let mut of_dependents = HashMap::<&str, Contents>::new();
+    let mut all = Vec::new();
+    for action in actions.iter().rev() {
+        let folder = registry.folder(&action.key);
+        let mut own = of_dependents.get(action.uid.as_str()).copied().unwrap_or_default();
+        own.has_data |= contains_data(folder);
+        own.has_workload |= WORKLOADS.contains(&folder);
+        for owner in action.facts.owner_uids() {
+            let of_owner = of_dependents.entry(owner).or_default();
+            of_owner.has_data |= own.has_data;
+            of_owner.has_workload |= own.has_workload;
+        }
+        all.push(own);
+    }
+    all.reverse();
+    all
+}

@@ -1,0 +1,106 @@
+//! The plan of an undo as data: one action for each key that it writes.
+
+use bytes::Bytes;
+
+use super::addresses::CheckedAddressUsers;
+use super::families::{ActionGroup, BranchRank, FamilyRank};
+use super::late_owners::LateOwners;
+use super::left_out::{LeftOutReason, LossReason};
+use crate::history::facts::ObjectFacts;
+use crate::{KubeRegistry, RevisionSet, pb};
+
+/// The writes of an undo, in order, and what the user should know about them.
+#[derive(Debug, Default)]
+pub struct UndoPlan {
+    pub actions: Vec<KeyAction>,
+    /// Keys, each with its reason.
+    pub left_out: Vec<(Bytes, LeftOutReason)>,
+    /// The keys that should be written, but whose values cannot be read.
+    pub lost: Vec<(Bytes, LossReason)>,
+    pub warnings: Vec<(Bytes, String)>,
+    /// Warnings that concern a whole resource, or the whole plan.
+    pub notes: Vec<String>,
+    /// The numbers of keys that the scope spares.
+    pub spared_changed: usize,
+    pub spared_new: usize,
+    /// The objects that differ only in the bookkeeping of controllers.
+    pub same_in_substance: usize,
+    /// The number of actions that are written already.
+    pub written: usize,
+    /// The number of the next actions whose transaction got no clear answer. The server may still commit it.
+    pub in_doubt: usize,
+    /// The keys that the server refused for their size.
+    pub too_large: Vec<Bytes>,
+    /// The rollouts that are not written, because their controllers were faster.
+    pub made_again: Vec<Bytes>,
+    /// The revision that the plan goes back to.
+    pub(super) to: i64,
+    /// The types in which no action may take the address of another object.
+    pub(super) checked_address_users: Vec<CheckedAddressUsers>,
+}
+
+/// One planned write: a put or a deletion of a key.
+#[derive(Debug)]
+pub struct KeyAction {
+    pub key: Bytes,
+    /// `None` deletes the key.
+    pub(super) value: Option<Bytes>,
+    pub(super) facts: ObjectFacts,
+    /// The revision at which the key had the value.
+    pub(super) as_of: i64,
+    /// Like `as_of`, but before the skipped writes. Unlike `mod_revision`, it lies within the kept history.
+    pub(super) valid_at: i64,
+    /// The revision that had written the value.
+    pub(super) mod_revision: i64,
+    /// The deletion that the action reverses, if the undo goes by deletions.
+    pub(super) deleted: Option<pb::Moment>,
+    /// The changes that the action reverses, if the undo goes by changes.
+    pub(super) reverses: Option<RevisionSet>,
+    /// The writes after the value that belong to its deletion.
+    pub(super) skipped_writes: usize,
+    /// The highest generation of the value and of those writes.
+    pub(super) highest_generation: i64,
+    /// The revision of the action's transaction, once it is written.
+    pub(super) written_at: i64,
+    /// The `mod_revision` that the key must still have; 0 if it must be missing.
+    pub(super) guard: i64,
+    /// The action replaces a terminating object, or an opaque one.
+    pub(super) stops_deletion: bool,
+    /// The `create_revision` of the deleted or terminating key that the action brings back.
+    pub(super) revives: Option<i64>,
+    /// The uid that the object has after the action.
+    pub(super) uid: String,
+    pub(super) stage: UndoStage,
+    /// An owner and its dependents.
+    pub(super) family: ActionGroup<FamilyRank>,
+    /// Within a family, a workload and the data that it owns.
+    pub(super) branch: ActionGroup<BranchRank>,
+    /// The value that the action replaces.
+    pub(super) replaced: Option<Bytes>,
+    /// Set until the object has its owners, if its first write lacks them.
+    pub(super) late_owners: Option<LateOwners>,
+}
+
+/// The order of writes. Deletions come last, and their stages in reverse.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum UndoStage {
+    Definition,
+    /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
+    Namespace(String),
+    Content,
+    /// The ReplicaSets and ControllerRevisions that wait for their opaque workloads.
+    Rollout,
+    ContentDeletion,
+    DefinitionDeletion,
+    NamespaceDeletion,
+}
+
+impl KeyAction {
+    /// True if the action writes or deletes a Kubernetes object.
+    pub(super) fn is_object(&self, registry: &KubeRegistry) -> bool {
+        match &self.value {
+            Some(_) => self.facts.is_of_apiserver(),
+            None => registry.parse(&self.key).is_some(),
+        }
+    }
+}

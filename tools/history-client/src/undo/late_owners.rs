@@ -1,0 +1,146 @@
+//! Restores an object that has both an owner and dependents in two writes: first without its `ownerReferences`.
+//!
+//! The garbage collector remembers the uids of deleted owners, and an undo reuses them. Say a custom resource owns a
+//! Deployment, which owns a ReplicaSet. If the collector sees the ReplicaSet before the Deployment, it looks the
+//! Deployment up, finds its owner among the deleted, and deletes it. No order within a transaction prevents that,
+//! because each type has its own watch. Once the collector has seen the Deployment, it no longer examines it.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use objects::{escaped_line, with_owners_of, without_owners};
+use rpc_state::registry::DEFINITIONS;
+
+use super::key_action::KeyAction;
+use super::managers::signed;
+use super::writing::guarded_put;
+use crate::client::READS_AT_ONCE;
+use crate::history::facts::ObjectFacts;
+use crate::{ApiClient, ClientError, KeySelection, SuggestedRetry, UndoPlan};
+
+/// The time that the collector gets to see the objects.
+const DELAY: Duration = Duration::from_secs(2);
+/// It looks for new types every 30 seconds.
+const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
+/// Controllers write the status of a restored object meanwhile.
+const ATTEMPTS_MAX: usize = 20;
+/// The workloads that `late_rollouts` does not protect.
+const WORKLOADS: [&str; 2] = ["cronjobs", "statefulsets"];
+
+/// The owners that an action adds after its first write.
+#[derive(Debug)]
+pub(super) struct LateOwners {
+    /// The value of the first write.
+    pub(super) ownerless: Bytes,
+    pub(super) delay: Duration,
+}
+
+/// Marks the actions. An owner that lives counts too: an earlier undo may have restored it.
+pub(super) fn mark(selection: &KeySelection, actions: &mut [KeyAction]) {
+    let written = || actions.iter().filter(|action| action.value.is_some());
+    let owners: HashSet<String> = written().flat_map(|action| action.facts.owner_uids()).map(str::to_owned).collect();
+    let is_definition =
+        |action: &&KeyAction| action.guard == 0 && selection.registry.folder(&action.key) == DEFINITIONS;
+    let definitions: HashSet<Bytes> = written().filter(is_definition).map(|action| action.key.clone()).collect();
+    // An opaque object hides its owners. Operators often make Secrets, so each custom resource may own it.
+    let has_opaque = written().any(|action| action.guard == 0 && action.facts.is_opaque);
+    let is_custom =
+        |action: &KeyAction| selection.registry.parse(&action.key).is_some_and(|key| key.definition().is_some());
+
+    for action in actions.iter_mut().filter(|action| action.guard == 0) {
+        if !(owners.contains(&action.uid) || (has_opaque && is_custom(action))) {
+            continue;
+        }
+        let Some(value) = &action.value else { continue };
+        if ObjectFacts::of(value).owners.is_empty() {
+            continue;
+        }
+
+        let is_of_new_type = selection.containers_of(&action.key).iter().any(|key| definitions.contains(key));
+        let delay = if is_of_new_type { NEW_TYPE_DELAY } else { DELAY };
+        action.late_owners = without_owners(value).map(|ownerless| LateOwners { ownerless: ownerless.into(), delay });
+    }
+}
+
+impl UndoPlan {
+    /// Warns if a workload that operators often own cannot get its owners late, because it is opaque.
+    pub(super) fn warn_of_opaque_workloads(&mut self, selection: &KeySelection) {
+        let is_workload = |action: &KeyAction| WORKLOADS.contains(&selection.registry.folder(&action.key));
+        if self.actions.iter().any(|action| action.guard == 0 && action.facts.is_opaque && is_workload(action)) {
+            let note = "StatefulSets and CronJobs that cannot be read return in one write: if one has an owner, the \
+                        garbage collector may delete it again, unless you restart kube-controller-manager before the undo";
+            self.notes.push(note.to_owned());
+        }
+    }
+
+    /// True if an object gets its owners in a second write, and does not have them yet.
+    pub fn has_late_owners(&self) -> bool {
+        self.actions.iter().any(|action| action.late_owners.is_some())
+    }
+
+    /// Waits, and gives the written objects their owners. Returns the revision of the last write, or 0 without one.
+    /// It may be repeated, and may follow a write that was cancelled: it looks at each object first.
+    pub async fn add_owners(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
+        if !self.has_late_owners() {
+            return Ok(0);
+        }
+        let delays =
+            self.actions.iter().take(self.written).filter_map(|action| Some(action.late_owners.as_ref()?.delay));
+        let delay = delays.max().unwrap_or(DELAY);
+        tokio::time::sleep(delay).await;
+
+        let to = self.to;
+        let mut newest = 0;
+        let mut waiting: Vec<_> = self.actions.iter_mut().filter(|action| action.late_owners.is_some()).collect();
+        for some in waiting.chunks_mut(READS_AT_ONCE) {
+            let writes: Vec<_> = some.iter_mut().map(|action| add_to_one(client, action, to)).collect();
+            for revision in join_all(writes).await {
+                newest = newest.max(revision?);
+            }
+        }
+        Ok(newest)
+    }
+
+    /// A command for each object that may be written and still lacks its owners.
+    pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
+        let waiting =
+            self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.late_owners.is_some());
+        waiting.filter_map(|action| SuggestedRetry::rewrite(&selection.registry, action)).collect()
+    }
+}
+
+async fn add_to_one(client: &ApiClient, action: &mut KeyAction, to: i64) -> Result<i64, ClientError> {
+    let revision = write_owners(client, action, to).await?;
+    action.late_owners = None;
+    Ok(revision)
+}
+
+async fn write_owners(client: &ApiClient, action: &KeyAction, to: i64) -> Result<i64, ClientError> {
+    let whole = action.value.as_ref().expect("only a put has owners");
+    let key = escaped_line(&action.key);
+    for _ in 0..ATTEMPTS_MAX {
+        // The check names an object that was deleted or replaced meanwhile.
+        let Some(living) = client.get(action.key.clone(), 0).await? else { return Ok(0) };
+        let facts = ObjectFacts::of(&living.value);
+        let is_adopted = action.facts.owner_uids().all(|owner| facts.owner_uids().any(|known| known == owner));
+        if facts.uid != action.uid || is_adopted {
+            return Ok(0);
+        }
+
+        let value = if action.late_owners.as_ref().is_some_and(|late| late.ownerless == living.value) {
+            whole.clone()
+        } else {
+            with_owners_of(&living.value, whole)
+                .ok_or_else(|| format!("{key} is stored in another encoding now"))?
+                .into()
+        };
+        let value = signed(value, Some(&living.value));
+        let reply = client.undo(guarded_put(action.key.clone(), living.mod_revision, value), to).await?;
+        if reply.succeeded {
+            return Ok(reply.header.unwrap_or_default().revision);
+        }
+    }
+    Err(format!("{key} changes too often to get its ownerReferences").into())
+}

@@ -1,0 +1,136 @@
+//! Restores the rollouts of an opaque Deployment or DaemonSet after the garbage collector has seen that workload.
+//!
+//! The collector deletes a restored workload with a restored owner if it sees one of the workload's dependents first
+//! (see `late_owners`). An opaque workload cannot return without its `ownerReferences`, so its dependents wait instead.
+//! They are opaque too, but their names tell: the ReplicaSet `web-7fc574699b` belongs to the Deployment `web`.
+//! Meanwhile the workload's controller may make the current rollout anew, from the same template. That one stays.
+//!
+//! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
+//! update, and start every pod from the new template.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use objects::escaped_line;
+use tonic::Status;
+
+use super::key_action::{KeyAction, UndoStage};
+use super::left_out::LeftOutReason;
+use crate::client::if_permitted;
+use crate::history::selection::containing;
+use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope};
+
+const REPLICA_SETS: &str = "replicasets";
+
+/// The revision at which the newest custom resource of each namespace was created. The empty name stands for the cluster.
+#[derive(Default)]
+pub(super) struct PossibleOwners(HashMap<String, i64>);
+
+impl PossibleOwners {
+    /// The living ones, if an opaque rollout returns: an earlier undo may have restored its owner.
+    pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
+        let registry = &scope.selection.registry;
+        let mut owners = PossibleOwners::default();
+        if opaque_rollouts(registry, actions).is_empty() {
+            return Ok(owners);
+        }
+
+        let living = client.living(containing(registry, ""), scope.now).await;
+        let Some(mut living) = if_permitted(living)? else { return Ok(owners) };
+        while let Some(found) = living.next().await? {
+            owners.add(registry, &found.key, found.after.as_ref().map_or(0, |version| version.create_revision));
+        }
+        Ok(owners)
+    }
+
+    fn add(&mut self, registry: &KubeRegistry, key: &[u8], created: i64) {
+        if let Some(object) = registry.parse(key).filter(|object| object.definition().is_some()) {
+            let newest = self.0.entry(object.namespace.unwrap_or_default().to_owned()).or_default();
+            *newest = created.max(*newest);
+        }
+    }
+
+    /// True if a custom resource that can own the object is newer than a revision.
+    fn have_returned(&self, registry: &KubeRegistry, key: &[u8], since: i64) -> bool {
+        let namespace = registry.parse(key).and_then(|object| object.namespace).unwrap_or_default();
+        [namespace, ""].into_iter().any(|name| self.0.get(name).is_some_and(|created| *created > since))
+    }
+}
+
+/// Moves the rollouts that must wait into their own stage.
+pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: PossibleOwners) {
+    let registry = &scope.selection.registry;
+    for action in plan.actions.iter().filter(|action| action.revives.is_some()) {
+        owners.add(registry, &action.key, i64::MAX);
+    }
+
+    let mut rollouts = opaque_rollouts(registry, &plan.actions);
+    rollouts.retain(|key, as_of| owners.have_returned(registry, key, *as_of));
+    for action in &mut plan.actions {
+        if rollouts.contains_key(&action.key) {
+            action.stage = UndoStage::Rollout;
+        }
+    }
+
+    // Only `--force` restores opaque pods. These would arrive before their owners, which may get other uids.
+    plan.leave_out(|action| {
+        if registry.folder(&action.key) != "pods" || action.guard != 0 || scope.selection.names(&action.key) {
+            return None;
+        }
+        let set = named_after(registry, &action.key, REPLICA_SETS).filter(|set| rollouts.contains_key(set))?;
+        let name = escaped_line(registry.parse(&set)?.name);
+        Some(LeftOutReason::Controlled(format!("ReplicaSet {name}")))
+    });
+}
+
+/// The missing rollouts whose opaque workloads return too, each with the revision of the workload's value.
+fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<Bytes, i64> {
+    let missing = || actions.iter().filter(|action| action.guard == 0);
+    let opaque: HashMap<&Bytes, i64> =
+        missing().filter(|action| action.facts.is_opaque).map(|action| (&action.key, action.as_of)).collect();
+
+    let mut rollouts = HashMap::new();
+    for action in missing() {
+        let folder = match registry.folder(&action.key) {
+            REPLICA_SETS => "deployments",
+            "controllerrevisions" => "daemonsets",
+            _ => continue,
+        };
+        if let Some(workload) = named_after(registry, &action.key, folder)
+            && let Some(as_of) = opaque.get(&workload)
+        {
+            rollouts.insert(action.key.clone(), *as_of);
+        }
+    }
+    rollouts
+}
+
+/// The key in `folder` that has the object's name without its last part.
+fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Bytes> {
+    let object = registry.parse(key)?;
+    let (name, _) = object.name.rsplit_once('-')?;
+    Some(registry.key(folder, &format!("{}/{name}", object.namespace?)))
+}
+
+impl UndoPlan {
+    /// Drops the rollouts among the next `count` actions that exist by now. False if there are none.
+    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
+        let mut keys: Vec<(Bytes, i64)> = Vec::new();
+        for action in self.actions.iter().skip(self.written).take(count) {
+            if action.stage == UndoStage::Rollout && action.guard == 0 {
+                keys.push((action.key.clone(), 0));
+            }
+        }
+        let revisions = client.read_each(&keys, |version| version.mod_revision).await?;
+
+        let mut existing = HashSet::new();
+        for ((key, _), revision) in keys.into_iter().zip(revisions) {
+            if revision != 0 {
+                self.made_again.push(key.clone());
+                existing.insert(key);
+            }
+        }
+        self.actions.retain(|action| !existing.contains(&action.key));
+        Ok(!existing.is_empty())
+    }
+}

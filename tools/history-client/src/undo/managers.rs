@@ -1,0 +1,82 @@
+//! The `managedFields` of an object that an undo writes: who owns its fields, and the undo's own entry.
+//!
+//! Reversed fields return to their earlier managers, so the next server-side apply meets no conflict. The undo's entry
+//! owns no field. It only tells the history who wrote, and an apiserver drops it at its next update.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use objects::ReadableValue;
+use objects::internal::{encoded_like, exact_tree, with_managers_of};
+use serde_json::{Value, json};
+
+use super::merge::Sides;
+use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER, undo_time};
+use crate::history::facts::{items, text};
+
+/// The living entries, without the fields that an edit added to them, and with the fields that it removed from them.
+pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
+    let [before, after, living] = sides.map(|list| {
+        let identity = |entry| ["/operation", "/manager", "/subresource", "/apiVersion"].map(|path| text(entry, path));
+        list.into_iter()
+            .flat_map(|list| items(list, ""))
+            .map(|entry| (identity(entry), entry))
+            .collect::<BTreeMap<_, _>>()
+    });
+
+    let mut entries = Vec::new();
+    for (identity, entry) in before.iter().chain(&living).collect::<BTreeMap<_, _>>() {
+        let [had, got, has] = [&before, &after, &living].map(|side| {
+            side.get(identity).and_then(|entry| entry.get("fieldsV1")).map(field_paths).unwrap_or_default()
+        });
+        let owned = &(&has - &(&got - &had)) | &(&had - &got);
+        if owned.is_empty() {
+            continue;
+        }
+
+        let mut set = json!({});
+        for path in owned {
+            path.into_iter()
+                .try_fold(&mut set, |set, name| Some(set.as_object_mut()?.entry(name).or_insert(json!({}))));
+        }
+        let mut entry = entry.as_object()?.clone();
+        entry.insert("fieldsV1".to_owned(), set);
+        entries.push(Value::from(entry));
+    }
+    if entries.is_empty() { None } else { Some(entries.into()) }
+}
+
+/// The paths to the leaves of a `fieldsV1`.
+fn field_paths(set: &Value) -> BTreeSet<Vec<&str>> {
+    let mut paths = BTreeSet::new();
+    for (name, inner) in set.as_object().into_iter().flatten() {
+        let below = field_paths(inner);
+        if below.is_empty() {
+            paths.insert(vec![name.as_str()]);
+        }
+        paths.extend(below.into_iter().map(|rest| [vec![name.as_str()], rest].concat()));
+    }
+    paths
+}
+
+/// The value with the undo's entry. A value that never had managers stays as it is.
+pub(super) fn signed(value: Bytes, replaced: Option<&Bytes>) -> Bytes {
+    let replaced = ReadableValue::of(replaced.map_or(&[], |replaced| replaced));
+    with_entry(&value, &replaced).map_or(value, Bytes::from)
+}
+
+fn with_entry(value: &[u8], replaced: &ReadableValue) -> Option<Vec<u8>> {
+    let object = exact_tree(value)?;
+    object.pointer(MANAGERS).or_else(|| replaced.object()?.pointer(MANAGERS))?;
+
+    let earliest = undo_time(replaced).map_or(0, |time| time.as_second() + 1);
+    let time = Timestamp::from_second(Timestamp::now().as_second().max(earliest)).ok()?;
+    let mut entries = items(&object, MANAGERS).to_vec();
+    entries.retain(|entry| text(entry, "/manager") != UNDO_MANAGER);
+    entries.push(json!({
+        "manager": UNDO_MANAGER, "operation": "Update", "apiVersion": object.get("apiVersion"),
+        "time": time.to_string(), "fieldsType": "FieldsV1", "fieldsV1": {},
+    }));
+    with_managers_of(value, &encoded_like(&json!({"metadata": {"managedFields": entries}}), value)?)
+}

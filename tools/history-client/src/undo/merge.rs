@@ -1,0 +1,227 @@
+//! Applies the reverse of an edit to a later version of its object: a three-way merge.
+//!
+//! A field that the edit left alone keeps its living value. A field that still has the edit's value gets the earlier one.
+//! A field with a third value is a conflict. Say an edit set the image, and an autoscaler then set the replicas: the
+//! image goes back, and the replicas stay.
+
+use std::collections::{BTreeSet, HashMap};
+
+use objects::FieldChange;
+use objects::internal::{encoded_like, exact_tree};
+use serde_json::{Map, Value};
+
+use super::managers;
+use crate::history::bookkeeping::is_bookkeeping;
+use crate::history::facts::text;
+
+/// No reversal changes these. The apiserver or a controller counts them up, or they are the object's identity.
+const KEPT: [&str; 6] = [
+    "status",
+    "metadata.uid",
+    "metadata.creationTimestamp",
+    "metadata.generation",
+    "metadata.annotations.deployment.kubernetes.io/revision",
+    "metadata.annotations.deprecated.daemonset.template.generation",
+];
+const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration";
+
+/// Maps whose entries stand alone, so a missing one counts as empty. Half of any other object, such as a probe, is invalid.
+const MAPS: [&str; 7] = ["annotations", "binaryData", "data", "labels", "limits", "nodeSelector", "requests"];
+
+/// The members that may identify the items of a list, best first. The second of each pair may be missing.
+const ITEM_KEYS: [[&str; 2]; 7] = [
+    ["uid", ""],
+    ["mountPath", ""],
+    ["name", "namespace"],
+    ["containerPort", "protocol"],
+    ["port", "protocol"],
+    ["key", "effect"],
+    ["host", ""],
+];
+
+/// One part of an object before the edit, after it, and now.
+pub(super) type Sides<'a> = [Option<&'a Value>; 3];
+
+/// A living object without an edit.
+pub(super) struct ReversedEdit {
+    /// A field in conflict has its value from before the edit.
+    pub(super) value: Vec<u8>,
+    /// The later changes to the edit's fields.
+    pub(super) conflicts: Vec<FieldChange>,
+}
+
+/// `None` unless all three are readable objects of one type and version.
+pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8]) -> Option<ReversedEdit> {
+    let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?].map(as_served);
+    for name in ["apiVersion", "kind"] {
+        let [before, after, living] = trees.each_ref().map(|tree| tree.get(name));
+        if before != living || after != living {
+            return None;
+        }
+    }
+
+    let mut merge = TreeMerge::default();
+    let tree = merge.value("", trees.each_ref().map(Some))?;
+    Some(ReversedEdit { value: encoded_like(&tree, living)?, conflicts: merge.conflicts })
+}
+
+/// An apiserver gives a Job without labels those of its template. The first update stores them, but is not their author.
+fn as_served(mut object: Value) -> Value {
+    if text(&object, "/apiVersion") == "batch/v1"
+        && let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned()
+        && let Some(Value::Object(metadata)) = object.get_mut("metadata")
+    {
+        metadata.entry("labels").or_insert(labels);
+    }
+    object
+}
+
+#[derive(Default)]
+struct TreeMerge {
+    conflicts: Vec<FieldChange>,
+}
+
+impl TreeMerge {
+    fn value(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
+        let [before, after, living] = sides;
+        if before == after || before == living || KEPT.contains(&path) {
+            return living.cloned();
+        }
+        if path == "metadata.managedFields" {
+            return managers::reversed(sides);
+        }
+        if after == living && !KEPT.iter().any(|kept| kept.starts_with(path)) {
+            return before.cloned();
+        }
+
+        if let Some(merged) = self.parts(path, sides) {
+            let is_empty =
+                merged.as_object().is_some_and(Map::is_empty) || merged.as_array().is_some_and(Vec::is_empty);
+            return if is_empty && before != Some(&merged) && (sides.contains(&None) || is_map(path)) {
+                None
+            } else {
+                Some(merged)
+            };
+        }
+
+        let later = FieldChange { path: path.to_owned(), old: after.cloned(), new: living.cloned() };
+        if is_bookkeeping(&later) && after != living {
+            return later.new;
+        }
+        if after != living {
+            self.conflicts.push(later);
+        }
+        before.cloned()
+    }
+
+    /// `None` for a value that changes only as a whole.
+    fn parts(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
+        let present = || sides.into_iter().flatten();
+        if path == LAST_APPLIED {
+            return last_applied(sides);
+        }
+        if present().all(Value::is_array) {
+            return self.items(path, sides);
+        }
+        if !present().all(Value::is_object) || (sides.contains(&None) && !is_map(path)) {
+            return None;
+        }
+
+        let names: BTreeSet<&String> = present().filter_map(Value::as_object).flat_map(Map::keys).collect();
+        let mut members = Map::new();
+        for name in names {
+            let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+            if let Some(value) = self.value(&path, sides.map(|side| side?.get(name))) {
+                members.insert(name.clone(), value);
+            }
+        }
+        Some(members.into())
+    }
+
+    /// The living items keep their order. A removed item returns behind its old neighbour.
+    fn items(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
+        let lists = ITEM_KEYS.iter().find_map(|key| {
+            let [before, after, living] = sides.map(|side| KeyedList::of(path, side, *key));
+            Some([before?, after?, living?])
+        })?;
+        let [before, after, living] = &lists;
+        if !before.shared_with(after).eq(after.shared_with(before)) {
+            return None;
+        }
+
+        // The edit changed an item's key, such as a host, and a later write changed that key again.
+        if before.own_item([after, living]).is_some()
+            && let Some(old) = after.own_item([before, living])
+            && let Some(new) = living.own_item([before, after])
+        {
+            self.conflicts.push(FieldChange { path: path.to_owned(), old: Some(old.clone()), new: Some(new.clone()) });
+        }
+
+        let mut returning = HashMap::<Option<&String>, Vec<&String>>::new();
+        let mut neighbour = None;
+        for label in &before.labels {
+            if living.items.contains_key(label) {
+                neighbour = Some(label);
+            } else {
+                returning.entry(neighbour).or_default().push(label);
+            }
+        }
+
+        let mut order = returning.remove(&None).unwrap_or_default();
+        for label in &living.labels {
+            order.push(label);
+            order.extend(returning.remove(&Some(label)).unwrap_or_default());
+        }
+        let item = |label: &String| {
+            self.value(&format!("{path}[{label}]"), lists.each_ref().map(|list| list.items.get(label).copied()))
+        };
+        Some(order.into_iter().filter_map(item).collect())
+    }
+}
+
+fn is_map(path: &str) -> bool {
+    path.rsplit('.').next().is_some_and(|name| MAPS.contains(&name))
+}
+
+/// The next `kubectl apply` removes what this manifest has and its own lacks, so the manifest follows the object.
+fn last_applied(sides: Sides<'_>) -> Option<Value> {
+    let [before, after, living] = sides.map(|side| exact_tree(side?.as_str()?.as_bytes()));
+    let manifest = TreeMerge::default().value("", [Some(&before?), Some(&after?), Some(&living?)])?;
+    Some(String::from_utf8(encoded_like(&manifest, b"{}")?).ok()?.into())
+}
+
+/// A list in which each item has its own label.
+#[derive(Default)]
+struct KeyedList<'a> {
+    labels: Vec<String>,
+    items: HashMap<String, &'a Value>,
+}
+
+impl<'a> KeyedList<'a> {
+    fn of(path: &str, list: Option<&'a Value>, [first, second]: [&str; 2]) -> Option<KeyedList<'a>> {
+        let mut keyed = KeyedList::default();
+        for item in list.and_then(Value::as_array).into_iter().flatten() {
+            let key = if path == "metadata.finalizers" { item } else { item.get(first)? };
+            let mut label = key.as_str().map_or_else(|| key.to_string(), str::to_owned);
+            if let Some(more) = item.get(second).and_then(Value::as_str) {
+                label = format!("{label}/{more}");
+            }
+
+            if keyed.items.insert(label.clone(), item).is_some() {
+                return None;
+            }
+            keyed.labels.push(label);
+        }
+        Some(keyed)
+    }
+
+    /// Its first item that neither of the others has.
+    fn own_item(&self, others: [&KeyedList<'_>; 2]) -> Option<&Value> {
+        let label = self.labels.iter().find(|label| others.iter().all(|other| !other.items.contains_key(*label)))?;
+        self.items.get(label).copied()
+    }
+
+    fn shared_with(&self, other: &KeyedList<'_>) -> impl Iterator<Item = &String> {
+        self.labels.iter().filter(|label| other.items.contains_key(*label))
+    }
+}

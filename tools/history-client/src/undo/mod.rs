@@ -1,0 +1,49 @@
+//! Plans, writes and checks an undo. Functions with a client only read; functions without one decide.
+//!
+//! 1. `scope.rs` says which keys to restore, and to which state.
+//! 2. `findings.rs` reads the wanted and the living version of each key. To undo single edits of an object,
+//!    `merge.rs` reverses them field by field.
+//! 3. `verdict.rs` decides about one key: write it, or leave it out. Each write becomes a `KeyAction`.
+//! 4. `plan.rs` adds the dependents of restored objects, and finds their versions before the deletion.
+//! 5. `surroundings.rs` reads the facts around those keys once, and then withholds what could harm a cluster.
+//!    `left_out.rs` lists the reasons to leave a key out, and `tests/reasons.rs` has an example of each.
+//! 6. `writing.rs` writes the plan in transactions. Each write is guarded by the key's `mod_revision`.
+//! 7. `verification.rs` watches whether Kubernetes deletes or changes the written objects again.
+
+mod addresses;
+mod claims;
+mod data_owners;
+mod definitions;
+mod deletion_start;
+mod dependents;
+mod encryption;
+mod families;
+mod findings;
+mod generations;
+mod helm;
+pub(crate) mod key_action;
+mod kubectl;
+pub(crate) mod last_change;
+mod last_values;
+mod late_owners;
+mod late_rollouts;
+mod left_out;
+mod managers;
+mod merge;
+mod opaque;
+mod own_revisions;
+mod owners;
+mod plan;
+mod rebase;
+pub(crate) mod reversal;
+pub(crate) mod scope;
+mod surroundings;
+mod teardowns;
+#[cfg(test)]
+mod tests;
+pub(crate) mod undo_command;
+mod update;
+mod validation;
+mod verdict;
+pub(crate) mod verification;
+mod writing;

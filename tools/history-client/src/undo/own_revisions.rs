@@ -1,0 +1,62 @@
+//! Writes restored objects once more, each in a revision of its own, so that no controller misses one.
+//!
+//! An apiserver writes one object per revision, and its clients rely on that. It ends a watch that falls behind, and the
+//! client resumes after the last revision that it has seen. If 50 ReplicaSets share that revision, the client never
+//! learns of the rest, and they get no pods.
+
+use std::collections::HashMap;
+
+use futures_util::future::try_join_all;
+use rpc_wire::pb::etcdserverpb::TxnResponse;
+
+use super::key_action::{KeyAction, UndoPlan};
+use super::writing::guarded_put;
+use crate::client::READS_AT_ONCE;
+use crate::{ApiClient, ClientError, KeySelection, KubeRegistry};
+
+impl UndoPlan {
+    /// Adds the remedy to the message of an undo that ends before its rewrites do. A second undo does not make up for them.
+    pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
+        let registry = &selection.registry;
+        let objects =
+            self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.is_object(registry));
+        if sharing_a_revision(registry, objects).is_empty() {
+            return failure;
+        }
+        format!("{failure}; controllers may have missed some objects, so restart kube-controller-manager at the end")
+    }
+}
+
+/// The actions that share their revision with another of their type. Those in doubt share the revision 0.
+fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<&'a KeyAction> {
+    let mut sharing = HashMap::<(i64, &str), Vec<&KeyAction>>::new();
+    for action in actions {
+        sharing.entry((action.written_at, registry.folder(&action.key))).or_default().push(action);
+    }
+    sharing.into_values().filter(|actions| actions.len() > 1).flatten().collect()
+}
+
+/// Repeats each put that shares its revision with another of its type. An object that was written since is left alone.
+pub(super) async fn repeat_shared(
+    client: &ApiClient,
+    registry: &KubeRegistry,
+    actions: &[&KeyAction],
+    mut progress: impl FnMut(usize, usize),
+) -> Result<(), ClientError> {
+    let shared = sharing_a_revision(registry, actions.iter().copied());
+    let mut done = 0;
+    for some in shared.chunks(READS_AT_ONCE) {
+        let mut puts = Vec::new();
+        for action in some {
+            if let Some(value) = &action.value {
+                let put = guarded_put(action.key.clone(), action.written_at, value.clone());
+                puts.push(client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", put));
+            }
+        }
+        try_join_all(puts).await?;
+
+        done += some.len();
+        progress(done, shared.len());
+    }
+    Ok(())
+}

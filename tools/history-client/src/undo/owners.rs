@@ -1,0 +1,172 @@
+//! Restores no object without its namespace, its definition or an owner, and orders the others behind their owners.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+
+use super::key_action::KeyAction;
+use super::left_out::LeftOutReason;
+use super::opaque::{OpaqueOwners, identify_owners};
+use crate::client::if_permitted;
+use crate::history::facts::{ObjectFacts, OwnerLink, contains_data, owner_name};
+use crate::history::selection::containing;
+use crate::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
+
+/// Leaves out objects whose namespace, definition or owners are gone and do not come back. Orders the others behind their
+/// owners: the garbage collector deletes an object that arrives one transaction early.
+pub(super) fn leave_orphans_out(
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+    gone: &HashSet<Bytes>,
+    mut present: HashSet<String>,
+) {
+    let planned = plan.keys();
+    plan.leave_out(|action| {
+        action.value.as_ref()?;
+        let mut containers = scope.selection.containers_of(&action.key).into_iter();
+        containers.find(|key| gone.contains(key) && !planned.contains(key)).map(LeftOutReason::ContainerGone)
+    });
+
+    let mut waiting = std::mem::take(&mut plan.actions);
+    let links = links_of(&waiting);
+    identify_owners(&scope.selection.registry, &mut waiting, &links);
+    // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
+    let mut one_is_enough = false;
+    loop {
+        let is_ready = |action: &mut KeyAction| {
+            let found = action.facts.owner_uids().filter(|owner| present.contains(*owner)).count();
+            found == action.facts.owners.len() || (one_is_enough && found > 0)
+        };
+        let mut ready: Vec<KeyAction> = waiting.extract_if(.., is_ready).collect();
+        if ready.is_empty() && one_is_enough {
+            ready = take_mutual_owners(&mut waiting);
+            if ready.is_empty() {
+                // A named object returns without its owners, and its own dependents can follow it.
+                let is_named = |action: &KeyAction| action.revives.is_some() && scope.selection.names(&action.key);
+                let Some(named) = waiting.iter().position(is_named) else { break };
+                let settled = plan.actions.len();
+                settle_orphan(scope, plan, waiting.remove(named));
+                present.extend(plan.actions.iter().skip(settled).map(|action| action.uid.clone()));
+                one_is_enough = false;
+                continue;
+            }
+        }
+        one_is_enough = ready.is_empty();
+        present.extend(ready.iter().filter(|action| action.value.is_some()).map(|action| action.uid.clone()));
+        plan.actions.extend(ready);
+    }
+    for orphan in waiting {
+        settle_orphan(scope, plan, orphan);
+    }
+    let written: HashSet<&Bytes> = plan.actions.iter().map(|action| &action.key).collect();
+    plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
+    for (key, why) in &plan.left_out {
+        if contains_data(scope.selection.registry.folder(key))
+            && (planned.contains(key) || matches!(why, LeftOutReason::OwnerGone(_) | LeftOutReason::OwnerLived(_)))
+        {
+            plan.warnings.push((key.clone(), format!("it is left out, and no controller brings its data back: {why}")));
+        }
+    }
+}
+
+/// The key of each action, with each of its owners.
+pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
+    let mut links = Vec::new();
+    for action in actions {
+        links.extend(action.facts.owner_links().into_iter().map(|link| (action.key.clone(), link)));
+    }
+    links
+}
+
+/// Takes the objects that own each other, directly or through others. None of them can come back behind its owner.
+fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
+    let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| action.value.is_some()).collect();
+    // Drop those that own no candidate or that no candidate owns, until only the circles are left.
+    loop {
+        let uids: HashSet<&str> = candidates.iter().map(|action| action.uid.as_str()).collect();
+        let owners: HashSet<&str> = candidates.iter().flat_map(|action| action.facts.owner_uids()).collect();
+        let before = candidates.len();
+        candidates.retain(|action| {
+            owners.contains(action.uid.as_str()) && action.facts.owner_uids().any(|owner| uids.contains(owner))
+        });
+        if candidates.len() == before {
+            break;
+        }
+    }
+    let keys: HashSet<Bytes> = candidates.iter().map(|action| action.key.clone()).collect();
+    let mut mutual: Vec<KeyAction> = waiting.extract_if(.., |action| keys.contains(&action.key)).collect();
+    // The two of a pair are written one after the other.
+    mutual.sort_by_cached_key(|action| action.facts.owner_uids().fold(action.uid.as_str(), Ord::min).to_owned());
+    mutual
+}
+
+/// The garbage collector would delete an object whose owners are gone. So a living object keeps the owners that it has now,
+/// and one that the user names comes back without any.
+fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) {
+    if let (Some(old), Some(living), None) = (&orphan.value, &orphan.replaced, orphan.revives)
+        && let Some(value) = objects::with_owners_of(old, living)
+    {
+        orphan.facts.owners = ObjectFacts::of(living).owners;
+        orphan.value = Some(value.into());
+        return plan.actions.push(orphan);
+    }
+    let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
+    let why = LeftOutReason::OwnerGone(owners.join(", "));
+    match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(objects::without_owners) {
+        Some(value) => {
+            plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
+            orphan.value = Some(value.into());
+            plan.actions.push(orphan);
+        }
+        None => plan.left_out.push((orphan.key, why)),
+    }
+}
+
+/// The namespaces and definitions of the actions that were deleted or are terminating. One that never existed is not gone.
+pub(super) async fn gone_containers(
+    client: &ApiClient,
+    scope: &UndoScope,
+    actions: &[KeyAction],
+) -> Result<HashSet<Bytes>, ClientError> {
+    let keys: HashSet<Bytes> = actions.iter().flat_map(|action| scope.selection.containers_of(&action.key)).collect();
+    let mut gone = HashSet::new();
+    for key in keys {
+        let last = last_change(client, &key, scope.now).await?;
+        if last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)) {
+            gone.insert(key);
+        }
+    }
+    Ok(gone)
+}
+
+/// The last change of a namespace or a definition. A user may lack the right to it, and still undo what it contains.
+pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, ClientError> {
+    Ok(if_permitted(client.back_from(key.clone(), now).next().await)?.flatten())
+}
+
+/// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.
+pub(super) async fn living_owners(
+    client: &ApiClient,
+    scope: &UndoScope,
+    links: &[(Bytes, OwnerLink)],
+) -> Result<HashMap<String, i64>, ClientError> {
+    let registry = &scope.selection.registry;
+    let names: HashSet<&str> = links.iter().map(|(_, link)| link.name.as_str()).collect();
+    let mut keys = Vec::new();
+    if !names.is_empty() {
+        let mut known = client.known(containing(registry, "")).await?;
+        while let Some(found) = known.next().await? {
+            let has_name = registry.parse(&found.key).is_some_and(|object| names.contains(object.name));
+            keys.extend((has_name && found.after.is_some()).then_some((found.key, scope.now)));
+        }
+    }
+    let owners = client.read_each(&keys, |kv| (ObjectFacts::of(&kv.value), kv.create_revision)).await?;
+
+    let opaque_owners = keys.iter().zip(&owners).filter(|(_, (facts, _))| facts.is_opaque);
+    let opaque_owners =
+        OpaqueOwners::new(registry, opaque_owners.map(|((key, _), (_, created))| (key.clone(), *created)));
+    let by_name =
+        links.iter().filter_map(|(key, link)| Some((link.uid.clone(), *opaque_owners.find(registry, key, link)?)));
+    let living = owners.into_iter().filter(|(facts, _)| facts.is_object && !facts.is_terminating);
+    Ok(living.map(|(facts, created)| (facts.uid, created)).chain(by_name).collect())
+}

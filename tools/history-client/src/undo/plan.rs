@@ -1,0 +1,299 @@
+//! Plans an undo: turns the verdict on each key into an action, and orders the reads and the decisions that follow.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use objects::{FieldChange, ReadableValue, escaped_line};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
+
+use super::families::{self, ActionGroup};
+use super::findings::{self, KeyFinding};
+use super::key_action::{KeyAction, UndoPlan, UndoStage};
+use super::left_out::LeftOutReason;
+use super::scope::{UndoKind, UndoScope};
+use super::surroundings::Surroundings;
+use super::verdict::{KeyVerdict, VersionPair, changed_fields};
+use super::writing::HEAD_START;
+use super::{claims, deletion_start, dependents, generations, late_owners, managers, reversal};
+use crate::history::bookkeeping::is_bookkeeping;
+use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
+use crate::{ApiClient, ClientError, Dependents, is_secret, pb};
+
+impl UndoStage {
+    fn of(registry: &KubeRegistry, key: &[u8], facts: &ObjectFacts, deletes: bool) -> UndoStage {
+        match (registry.parse(key).map(|object| (object.folder, object.namespace, object.name)), deletes) {
+            (Some((NAMESPACES, ..)), true) => UndoStage::NamespaceDeletion,
+            (Some((DEFINITIONS, ..)), true) => UndoStage::DefinitionDeletion,
+            (_, true) => UndoStage::ContentDeletion,
+            (Some((NAMESPACES, _, name)), _) => UndoStage::Namespace(name.to_owned()),
+            (Some((DEFINITIONS, ..)), _) => UndoStage::Definition,
+            (Some((folder, Some(namespace), name)), _)
+                if MADE_AT_ONCE.contains(&(folder, name)) && facts.owners.is_empty() =>
+            {
+                UndoStage::Namespace(namespace.to_owned())
+            }
+            _ => UndoStage::Content,
+        }
+    }
+}
+
+impl UndoPlan {
+    pub async fn new(client: &ApiClient, scope: &UndoScope) -> Result<UndoPlan, ClientError> {
+        UndoPlan::with_progress(client, scope, |_| {}).await
+    }
+
+    /// Tells `progress` how many keys it has compared.
+    pub async fn with_progress(
+        client: &ApiClient,
+        scope: &UndoScope,
+        mut progress: impl FnMut(usize),
+    ) -> Result<UndoPlan, ClientError> {
+        let mut plan = UndoPlan { to: scope.to, ..UndoPlan::default() };
+        let mut compared = 0;
+        findings::each(client, scope, &scope.selection, |finding| {
+            plan.add_finding(scope, finding);
+            compared += 1;
+            progress(compared);
+        })
+        .await?;
+
+        plan.complete_revivals(client, scope).await?;
+        let surroundings = Surroundings::read(client, scope, &plan).await?;
+        plan.withhold_harm(scope, surroundings);
+        plan.warn(client, scope).await?;
+        plan.prepare_writes(scope);
+        Ok(plan)
+    }
+
+    /// Settles which deleted objects return, and in which version. Each pass needs the one before it.
+    async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
+        dependents::add(client, scope, self).await?;
+        self.actions.sort_by(|one, other| one.key.cmp(&other.key));
+        deletion_start::rewind(client, scope, self).await?;
+        generations::revive(client, scope, &mut self.actions).await?;
+        self.review_revived(scope);
+        Ok(())
+    }
+
+    /// Adds the warnings. It needs the final set of actions. Its passes do not need each other.
+    async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
+        claims::warn_of_volumes(client, scope, self).await?;
+        claims::name_missing(client, scope, self).await?;
+        reversal::name_earlier_lives(client, scope, self).await?;
+        reversal::name_cluster_wide_changes(client, scope, self).await?;
+        self.warn_of_opaque_values();
+        self.warn_of_opaque_workloads(&scope.selection);
+        Ok(())
+    }
+
+    /// Orders the actions and completes their values. The sort needs the order of `leave_orphans_out` and the stages of
+    /// `defer`. `mark` copies the signed values.
+    fn prepare_writes(&mut self, scope: &UndoScope) {
+        families::sort(&scope.selection.registry, &mut self.actions);
+        for action in self.actions.iter_mut().filter(|action| action.facts.is_object) {
+            action.value = action.value.take().map(|value| managers::signed(value, action.replaced.as_ref()));
+        }
+        late_owners::mark(&scope.selection, &mut self.actions);
+    }
+
+    pub(super) fn keys(&self) -> HashSet<Bytes> {
+        self.actions.iter().map(|action| action.key.clone()).collect()
+    }
+
+    /// Drops each action for which `objection` returns a reason, and its warnings.
+    pub(super) fn leave_out(&mut self, objection: impl Fn(&KeyAction) -> Option<LeftOutReason>) {
+        let refused: Vec<_> =
+            self.actions.iter().filter_map(|action| Some((action.key.clone(), objection(action)?))).collect();
+        let keys: HashSet<&Bytes> = refused.iter().map(|(key, _)| key).collect();
+
+        self.actions.retain(|action| !keys.contains(&action.key));
+        self.warnings.retain(|(key, _)| !keys.contains(key));
+        self.left_out.extend(refused);
+    }
+
+    fn warn_of_opaque_values(&mut self) {
+        let count = self.actions.iter().filter(|action| action.facts.is_opaque).count();
+        if count > 0 {
+            let values = if count == 1 { "1 value".to_owned() } else { format!("{count} values") };
+            self.notes
+                .push(format!("{values} cannot be read, so owners, generation and deletionTimestamp are not checked"));
+        }
+    }
+
+    /// Checks each object that comes back against the version that is written, which may be earlier than `scope.to`.
+    fn review_revived(&mut self, scope: &UndoScope) {
+        self.actions.retain(|action| {
+            let folder = scope.selection.registry.folder(&action.key);
+            if action.revives.is_none() {
+                return true;
+            }
+            if let Some(why) = action.facts.why_left_out(folder, ActionKind::Revive)
+                && !scope.selection.names(&action.key)
+            {
+                self.warnings.retain(|(key, _)| *key != action.key);
+                self.left_out.push((action.key.clone(), why));
+                return false;
+            }
+            let warning = match folder {
+                "jobs" if action.facts.has_work_left => "the Job had not finished then, so it will run again",
+                "cronjobs" if action.facts.has_work_left && action.guard == 0 => {
+                    "if a run of the CronJob was due since then, it starts at once"
+                }
+                "statefulsets" if scope.dependents == Dependents::Unchecked => {
+                    "claims that were deleted with it do not come back: `sternpost undo` restores both"
+                }
+                _ if scope.dependents == Dependents::Unchecked && often_has_dependents(folder) => {
+                    "objects that were deleted with it do not come back: `sternpost undo TYPE/NAME` restores both"
+                }
+                _ => return true,
+            };
+            self.warnings.push((action.key.clone(), warning.to_owned()));
+            true
+        });
+    }
+
+    pub(super) fn add_finding(&mut self, scope: &UndoScope, finding: KeyFinding) {
+        match finding {
+            KeyFinding::Change(change) => self.add(scope, *change),
+            KeyFinding::LeftOut(key, why) => self.left_out.push((key, why)),
+            KeyFinding::Lost(key, why) => self.lost.push((key, why)),
+        }
+    }
+
+    pub(super) fn add(&mut self, scope: &UndoScope, change: pb::Change) {
+        let pair = VersionPair::of(scope, &change);
+        let folder = scope.selection.registry.folder(&change.key);
+        match (pair.kind, pair.verdict()) {
+            (_, KeyVerdict::Same) => {}
+            (_, KeyVerdict::SameInSubstance) => self.same_in_substance += 1,
+            (ActionKind::Delete, verdict) if !scope.delete_new => {
+                self.spared_new += usize::from(matches!(verdict, KeyVerdict::Write(_)))
+            }
+            (ActionKind::Revert, verdict) if !scope.changed => {
+                self.spared_changed += usize::from(matches!(verdict, KeyVerdict::Write(_)));
+                let [was, is] = [&change.before, &change.after].map(|side| side.as_ref().map(|kv| kv.create_revision));
+                if was != is && pair.old.is_displaced_by(&pair.new, folder) {
+                    self.left_out.push((change.key.clone(), pair.old.replacement(folder)));
+                }
+            }
+            (_, KeyVerdict::LeftOut(why)) => self.left_out.push((change.key, why)),
+            (_, KeyVerdict::Write(value)) => self.add_action(scope, change.clone(), pair, value),
+        }
+    }
+
+    fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
+        let pb::Change { key, before, after, moment, .. } = change;
+        let is_container = [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(&key));
+        for (applies, text) in [
+            (
+                after.is_none() && before.as_ref().is_some_and(|kv| kv.lease != 0),
+                "it had a lease, and comes back without one",
+            ),
+            (
+                value.is_some() && pair.new.is_terminating,
+                "a controller is still deleting it: run the undo once more afterwards",
+            ),
+            (value.is_none() && pair.new.has_finalizers, "its finalizers do not run"),
+            (value.is_none() && is_container, "its objects stay in the store, unless this plan deletes them"),
+            (pair.objection().is_some(), "Kubernetes maintains it, and may change it again"),
+        ] {
+            if applies {
+                self.warnings.push((key.clone(), text.to_owned()));
+            }
+        }
+
+        let before_change = moment.map_or(scope.now, |moment| moment.revision - 1);
+        let (as_of, deleted) = match scope.kind {
+            UndoKind::Moment => (scope.to, None),
+            UndoKind::Changes => (before_change, None),
+            UndoKind::Deletions => (before_change, moment),
+        };
+        let VersionPair { old, new, kind, .. } = pair;
+        self.actions.push(KeyAction {
+            stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
+            family: ActionGroup::default(),
+            branch: ActionGroup::default(),
+            stops_deletion: new.is_terminating || new.is_opaque,
+            uid: if kind == ActionKind::Revert { new.uid } else { old.uid.clone() },
+            revives: if kind == ActionKind::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
+            reverses: scope.changes.revisions_of(&key),
+            as_of,
+            valid_at: as_of,
+            mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
+            deleted,
+            skipped_writes: 0,
+            highest_generation: old.generation,
+            written_at: 0,
+            key,
+            value,
+            facts: old,
+            guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
+            replaced: after.map(|kv| kv.value),
+            late_owners: None,
+        });
+    }
+}
+
+/// True for namespaces, definitions, custom resources, and the workloads that own their rollouts.
+fn often_has_dependents(folder: &str) -> bool {
+    [NAMESPACES, "deployments", "daemonsets"].contains(&folder) || folder.contains('.')
+}
+
+impl KeyAction {
+    /// Only an object can have been edited since `add` compared it.
+    pub(super) fn changes_something(&self) -> bool {
+        let values = self.replaced.as_ref().zip(self.value.as_ref()).filter(|_| self.facts.is_object);
+        values.is_none_or(|(now, written)| changed_fields(now, written, &self.facts).is_some())
+    }
+
+    /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
+    pub fn fields(&self) -> Vec<FieldChange> {
+        let values = self.replaced.as_ref().zip(self.value.as_ref());
+        let mut fields =
+            values.and_then(|(now, written)| changed_fields(now, written, &self.facts)).unwrap_or_default();
+
+        if self.facts.is_object && !fields.iter().all(is_bookkeeping) {
+            fields.retain(|field| !is_bookkeeping(field));
+        }
+        fields
+    }
+
+    /// True if the fields are those of a Secret.
+    pub fn is_secret(&self) -> bool {
+        [&self.value, &self.replaced]
+            .into_iter()
+            .flatten()
+            .any(|value| is_secret(&self.key, Some(&ReadableValue::of(value))))
+    }
+
+    /// The action's line in a plan.
+    pub fn line(&self) -> String {
+        let key = escaped_line(&self.key);
+        let skipped = match self.skipped_writes {
+            0 => String::new(),
+            1 => " (skips 1 write of its deletion)".to_owned(),
+            count => format!(" (skips {count} writes of its deletion)"),
+        };
+        let owners = match &self.late_owners {
+            Some(late) => format!(" (gets its ownerReferences {} s later)", late.delay.as_secs()),
+            None if self.stage == UndoStage::Rollout => {
+                format!(" ({} s later, unless its controller makes it first)", HEAD_START.as_secs())
+            }
+            None => String::new(),
+        };
+        match (&self.value, self.guard) {
+            (Some(_), 0) => format!("restore   {key}{skipped}{owners}"),
+            (Some(_), guard) => format!("put back  {key} (now at revision {guard}){skipped}"),
+            (None, guard) => format!("delete    {key} (now at revision {guard})"),
+        }
+    }
+
+    pub fn deletes(&self) -> bool {
+        self.value.is_none()
+    }
+
+    /// True if the action overwrites a Kubernetes object.
+    pub fn replaces_object(&self) -> bool {
+        self.facts.is_object && self.guard != 0
+    }
+}

@@ -1,0 +1,284 @@
+//! Finds what each key would be without some of its changes. It reverses them one by one, newest first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::status;
+
+use super::findings::KeyFinding;
+use super::left_out::{LeftOutReason, LossReason};
+use super::merge::reverse_edit;
+use crate::client::{READS_AT_ONCE, detached};
+use crate::history::bookkeeping::is_bookkeeping;
+use crate::history::facts::ObjectFacts;
+use crate::{
+    ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
+};
+
+/// A conflict names this many fields, and shows values up to this length.
+const CONFLICTS_MAX: usize = 5;
+const SHOWN_BYTES_MAX: usize = 160;
+
+/// The revisions to reverse, by key.
+#[derive(Clone, Debug, Default)]
+pub struct ChosenChanges(BTreeMap<Bytes, BTreeSet<i64>>);
+
+impl ChosenChanges {
+    /// The changes that `history` lists for these keys and revisions.
+    pub async fn find(
+        client: &ApiClient,
+        selection: &KeySelection,
+        revisions: &RevisionSet,
+    ) -> Result<ChosenChanges, ClientError> {
+        let request = pb::VersionsRequest {
+            keys: Some(selection.keys.clone()),
+            from: revisions.first(),
+            upto: revisions.last(),
+            marks_corrupt: true,
+            ..Default::default()
+        };
+
+        let mut chosen = ChosenChanges::default();
+        let mut versions = client.versions(request).await?;
+        while let Some(change) = versions.next().await? {
+            if selection.has(&change.key) && revisions.contains(change.moment.unwrap_or_default().revision) {
+                let story = ChangeStory::new(change);
+                if story.is_by_user(client, selection).await? {
+                    chosen.add(&story.change.key, story.revision());
+                }
+            }
+        }
+        Ok(chosen)
+    }
+
+    pub fn add(&mut self, key: &[u8], revision: i64) {
+        self.0.entry(detached(key)).or_default().insert(revision);
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.0.keys()
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.values().map(BTreeSet::len).sum()
+    }
+
+    pub fn revisions_of(&self, key: &[u8]) -> Option<RevisionSet> {
+        let mut revisions = self.0.get(key)?.iter().copied();
+        let first = revisions.next()?;
+        let mut set = RevisionSet::span(first, first);
+        revisions.for_each(|revision| set.push(revision - 1, revision));
+        Some(set)
+    }
+}
+
+pub(super) async fn each(
+    client: &ApiClient,
+    scope: &UndoScope,
+    visit: &mut impl FnMut(KeyFinding),
+) -> Result<(), ClientError> {
+    for some in Vec::from_iter(&scope.changes.0).chunks(READS_AT_ONCE) {
+        let walks: Vec<_> = some.iter().map(|(key, revisions)| reverse_key(client, scope, key, revisions)).collect();
+        try_join_all(walks).await?.into_iter().for_each(&mut *visit);
+    }
+    Ok(())
+}
+
+async fn reverse_key(
+    client: &ApiClient,
+    scope: &UndoScope,
+    key: &Bytes,
+    revisions: &BTreeSet<i64>,
+) -> Result<KeyFinding, ClientError> {
+    let lost = |why| Ok(KeyFinding::Lost(key.clone(), why));
+    let mut walk = client.back_from(key.clone(), scope.now);
+    let Some(mut change) = walk.next().await? else { return lost(LossReason::NotKept) };
+    if change.after_is_corrupt {
+        return lost(LossReason::Corrupt);
+    }
+
+    let living = change.after.clone();
+    let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
+    let alone = KeySelection::key(scope.selection.registry.clone(), key.clone());
+    let mut left = revisions.len();
+    let moment = loop {
+        if revisions.contains(&change.moment.unwrap_or_default().revision) {
+            if let Err(why) = reversal.reverse(&change) {
+                return lost(why);
+            }
+            left -= 1;
+            if left == 0 {
+                break change.moment;
+            }
+        } else if !reversal.has_other_changes {
+            reversal.has_other_changes = ChangeStory::new(change).is_by_user(client, &alone).await?;
+        }
+
+        let Some(earlier) = walk.next().await? else { return lost(LossReason::NotKept) };
+        change = earlier;
+    };
+
+    Ok(reversal.finding(scope, key.clone(), living, moment))
+}
+
+/// Warns of each key that the plan deletes although its earlier life is kept: the end of that life is not chosen.
+pub(super) async fn name_earlier_lives(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), ClientError> {
+    if scope.kind != UndoKind::Changes {
+        return Ok(());
+    }
+
+    for action in plan.actions.iter().filter(|action| action.deletes()) {
+        if let Some(pb::Change { before: Some(_), moment: Some(deleted), .. }) =
+            client.back_from(action.key.clone(), action.as_of).next().await?
+        {
+            let warning =
+                format!("to get its earlier life back instead, also undo its deletion, revision {}", deleted.revision);
+            plan.warnings.push((action.key.clone(), warning));
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the cluster-wide objects that were changed amid the chosen changes of a namespace, such as a chart's ClusterRole.
+pub(super) async fn name_cluster_wide_changes(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), ClientError> {
+    if scope.selection.container.is_none() {
+        return Ok(());
+    }
+    let Some(&upto) = scope.changes.0.values().filter_map(BTreeSet::last).max() else { return Ok(()) };
+
+    let all = KeySelection::registry(scope.selection.registry.clone());
+    let request = pb::VersionsRequest {
+        keys: Some(all.keys.clone()),
+        from: scope.to + 1,
+        upto,
+        marks_corrupt: true,
+        ..Default::default()
+    };
+    let mut versions = match client.versions(request).await {
+        Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
+            return Ok(());
+        }
+        versions => versions?,
+    };
+
+    let mut changed = BTreeSet::new();
+    while let Some(change) = versions.next().await? {
+        let key = detached(&change.key);
+        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.own_namespace().is_none());
+        if is_cluster_wide && !scope.selection.has(&key) && ChangeStory::new(change).seems_by_user(&all) {
+            changed.insert(key);
+        }
+    }
+
+    let warning = "this cluster-wide object was changed meanwhile, and stays; `sternpost history -A` lists it too";
+    plan.warnings.extend(changed.into_iter().map(|key| (key, warning.to_owned())));
+    Ok(())
+}
+
+/// One key on its way back.
+#[derive(Default)]
+pub(super) struct KeyReversal {
+    /// The key without the changes that are reversed so far. A conflict is resolved as `--force` would.
+    pub(super) state: Option<KeyValue>,
+    /// A user has made a later change that stays.
+    pub(super) has_other_changes: bool,
+    /// What later writes did, as in `deleted it`.
+    pub(super) conflicts: Vec<String>,
+}
+
+impl KeyReversal {
+    pub(super) fn reverse(&mut self, change: &pb::Change) -> Result<(), LossReason> {
+        if change.before_is_corrupt || change.after_is_corrupt {
+            return Err(LossReason::Corrupt);
+        }
+        let is_alive = |version: &KeyValue| !ObjectFacts::of(&version.value).is_terminating;
+        let state = self.state.take().filter(is_alive);
+        self.state =
+            change.before.as_ref().map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv.clone() });
+
+        match (&change.before, change.after.clone().filter(is_alive), state) {
+            (None, Some(created), state) if created.version == 1 => {
+                if let Some(state) = state {
+                    self.record_other_changes(&change.key, &created, &state);
+                }
+            }
+            (None, ..) => return Err(LossReason::NotKept),
+            (Some(_), None, None) => {}
+            (Some(deleted), None, Some(state)) if is_same_object(deleted, &state) => self.state = Some(state),
+            (Some(_), None, Some(_)) => self.conflicts.push("created it anew".to_owned()),
+            (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
+            (Some(before), Some(after), Some(state)) => match reverse_edit(&before.value, &after.value, &state.value) {
+                Some(reversed) => {
+                    self.record_conflicts(&change.key, &reversed.conflicts, &after);
+                    self.state = Some(KeyValue { value: reversed.value.into(), ..state });
+                }
+                None => self.record_other_changes(&change.key, &after, &state),
+            },
+        }
+        Ok(())
+    }
+
+    /// `moment` is that of the oldest reversed change.
+    pub(super) fn finding(
+        mut self,
+        scope: &UndoScope,
+        key: Bytes,
+        living: Option<KeyValue>,
+        moment: Option<pb::Moment>,
+    ) -> KeyFinding {
+        let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
+        if self.conflicts.is_empty() || is_undone || scope.force {
+            let change = pb::Change { key, before: self.state, after: living, moment, ..Default::default() };
+            return KeyFinding::Change(Box::new(change));
+        }
+
+        self.conflicts.dedup();
+        self.conflicts.truncate(CONFLICTS_MAX);
+        KeyFinding::LeftOut(key, LeftOutReason::Conflict(self.conflicts.join(", ")))
+    }
+
+    /// For a value that goes back as a whole, every later edit is a conflict.
+    fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
+        if !self.has_other_changes || written.value == state.value {
+            return;
+        }
+
+        let [old, new] = [written, state].map(|version| ReadableValue::of(&version.value));
+        let mut later = ValueChanges::between(Some(&old), &new).fields;
+        if new.object().is_some() {
+            later.retain(|field| !is_bookkeeping(field));
+        } else if later.is_empty() {
+            self.conflicts.push("changed the value".to_owned());
+        }
+        self.record_conflicts(key, &later, written);
+    }
+
+    fn record_conflicts(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {
+        for field in later.iter().take(CONFLICTS_MAX) {
+            let path = if field.path.is_empty() { "the value".to_owned() } else { escaped_line(&field.path) };
+            let values = field.sides().join(" -> ");
+            if values.len() > SHOWN_BYTES_MAX || is_secret(key, Some(&ReadableValue::of(&written.value))) {
+                self.conflicts.push(format!("changed {path}"));
+            } else {
+                self.conflicts.push(format!("changed {path} ({values})"));
+            }
+        }
+    }
+}
+
+/// True if a later life of a key is the restored earlier one.
+pub(super) fn is_same_object(earlier: &KeyValue, later: &KeyValue) -> bool {
+    let uid = ObjectFacts::of(&earlier.value).uid;
+    earlier.value == later.value || (!uid.is_empty() && uid == ObjectFacts::of(&later.value).uid)
+}

@@ -1,0 +1,93 @@
+//! Reads what the store has around the keys of a plan, and then decides without any call which writes could do harm.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+
+use super::addresses::{self, AddressUsers};
+use super::data_owners::DataOwners;
+use super::encryption::{self, ResourceKeys};
+use super::key_action::KeyAction;
+use super::late_rollouts::{self, PossibleOwners};
+use super::left_out::LeftOutReason;
+use super::{helm, opaque, owners};
+use crate::history::helm_records::release_of;
+use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
+
+/// The facts beside a key's own versions. `force` needs none of the first four.
+#[derive(Default)]
+pub(super) struct Surroundings {
+    pub(super) encryption: BTreeMap<String, ResourceKeys>,
+    pub(super) data_owners: DataOwners,
+    pub(super) helm_records: Vec<Bytes>,
+    pub(super) opaque_namespaces: Vec<(Bytes, u64)>,
+    pub(super) address_users: Vec<AddressUsers>,
+    pub(super) restored: HashSet<Bytes>,
+    pub(super) gone_containers: HashSet<Bytes>,
+    /// By uid.
+    pub(super) living_owners: HashSet<String>,
+    pub(super) rollout_owners: PossibleOwners,
+}
+
+impl Surroundings {
+    /// The actions must have their final versions.
+    pub(super) async fn read(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<Self, ClientError> {
+        let actions = plan.actions.as_slice();
+        let checked = if scope.force { &[] } else { actions };
+        let links = owners::links_of(actions);
+        Ok(Surroundings {
+            encryption: encryption::read_keys(client, scope, checked).await?,
+            data_owners: DataOwners::read(client, scope, checked).await?,
+            helm_records: helm::recent_records(client, scope, checked).await?,
+            opaque_namespaces: opaque::rewritten_namespaces(client, scope, checked).await?,
+            address_users: addresses::read_users(client, scope, actions).await?,
+            restored: opaque::restored(client, scope.now, plan).await?,
+            gone_containers: owners::gone_containers(client, scope, actions).await?,
+            living_owners: owners::living_owners(client, scope, &links).await?.into_keys().collect(),
+            rollout_owners: PossibleOwners::read(client, scope, actions).await?,
+        })
+    }
+}
+
+impl UndoPlan {
+    /// Drops the actions that could do harm. Each step sees what the steps before it have left.
+    pub(super) fn withhold_harm(&mut self, scope: &UndoScope, found: Surroundings) {
+        let registry = &scope.selection.registry;
+        self.left_out.retain(|(key, _)| !found.restored.contains(key));
+        self.notes.extend(found.encryption.iter().filter_map(|(folder, keys)| keys.note(folder)));
+        self.leave_out(|action| encryption::objection(registry, action, &found.encryption));
+        self.leave_out(|action| found.data_owners.objection(registry, action));
+        for (key, written_ms) in found.opaque_namespaces {
+            if opaque::may_be_terminating(scope, self, &key, written_ms) {
+                self.left_out.push((key, LeftOutReason::MayBeTerminating));
+            }
+        }
+        addresses::withhold_clashes(scope, self, &found.address_users);
+        if !scope.force {
+            let planned = self.keys();
+            self.leave_out(|action| helm::objection(action, &found.helm_records, &planned));
+            self.keep_what_may_be_needed(scope);
+        }
+
+        // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.
+        owners::leave_orphans_out(scope, self, &found.gone_containers, found.living_owners);
+        self.actions.retain(KeyAction::changes_something);
+        late_rollouts::defer(scope, self, found.rollout_owners);
+    }
+
+    /// An object that keeps its chosen change may need what was created with it, such as a ConfigMap that it mounts.
+    /// Helm's records must go on describing it, too.
+    fn keep_what_may_be_needed(&mut self, scope: &UndoScope) {
+        let registry = &scope.selection.registry;
+        let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);
+        let mut staying = withheld.chain(self.lost.iter().map(|(key, _)| key));
+        let is_chosen_object =
+            |key: &&Bytes| scope.changes.revisions_of(key).is_some() && registry.parse(key).is_some();
+        let Some(why) = staying.find(is_chosen_object).cloned().map(LeftOutReason::MayBeNeeded) else { return };
+
+        self.leave_out(|action| {
+            let is_record = action.guard != 0 && release_of(&action.key).is_some();
+            (is_record || (action.deletes() && registry.parse(&action.key).is_some())).then(|| why.clone())
+        });
+    }
+}

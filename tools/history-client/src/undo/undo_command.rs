@@ -1,0 +1,200 @@
+//! Spells an undo as a command for a shell. A command never covers more keys than it was made for.
+
+use objects::escaped_line;
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
+
+use super::key_action::KeyAction;
+use crate::history::key_parts::plain_start;
+use crate::history::selection::with_prefix;
+use crate::{Deletions, KeySelection, RevisionSet};
+
+/// The arguments of one `sternpost undo --deleted`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SuggestedUndo {
+    pub target: UndoTarget,
+    pub since: i64,
+}
+
+/// The arguments of an undo that repeats a part of another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SuggestedRetry {
+    target: UndoTarget,
+    /// Each behind a space.
+    flags: String,
+    revisions: Option<RevisionSet>,
+}
+
+/// The keys of an undo. The texts have no control characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UndoTarget {
+    Namespace(String),
+    Key(String),
+    /// The empty prefix stands for all keys.
+    Prefix(String),
+    /// An object with its dependents. `name` is TYPE/NAME.
+    Object {
+        namespace: Option<String>,
+        name: String,
+    },
+}
+
+impl UndoTarget {
+    /// The keys of a namespace or a prefix. `None` as for `key`.
+    pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
+        match &selection.container {
+            Some(key) => plain(selection.registry.parse(key)?.own_namespace()?.as_bytes()).map(UndoTarget::Namespace),
+            None if selection.is_whole_store() => Some(UndoTarget::Prefix(String::new())),
+            None => plain(&selection.keys.key).map(UndoTarget::Prefix),
+        }
+    }
+
+    /// `None` if the key does not print as it is.
+    pub fn key(key: &[u8]) -> Option<UndoTarget> {
+        plain(key).map(UndoTarget::Key)
+    }
+
+    /// The object of a key, under the TYPE that the user has typed or else kubectl's. `None` as for `key`.
+    pub fn object(registry: &KubeRegistry, key: &[u8], kind: Option<&str>) -> Option<UndoTarget> {
+        plain(key)?;
+        let object = registry.parse(key)?;
+        let kind = kind.map_or_else(|| resource_name(object.folder), escaped_line);
+        Some(UndoTarget::Object {
+            namespace: object.namespace.map(str::to_owned),
+            name: format!("{kind}/{}", object.name),
+        })
+    }
+
+    /// The command with flags before and behind the keys. Each flag follows a space.
+    pub fn command_line(&self, leading: &str, trailing: &str) -> String {
+        let flag = |short: &str, long: &str, value: &str| {
+            if value.starts_with('-') {
+                format!(" {long}={}", quoted(value))
+            } else {
+                format!(" {short} {}", quoted(value))
+            }
+        };
+        let (flags, word) = match self {
+            UndoTarget::Namespace(name) => (flag("-n", "--namespace", name), None),
+            UndoTarget::Prefix(prefix) if prefix.is_empty() => (String::new(), None),
+            UndoTarget::Prefix(prefix) => (flag("--prefix", "--prefix", prefix), None),
+            UndoTarget::Key(name) | UndoTarget::Object { namespace: None, name } => (String::new(), Some(name)),
+            UndoTarget::Object { namespace: Some(namespace), name } => {
+                (flag("-n", "--namespace", namespace), Some(name))
+            }
+        };
+
+        match word {
+            Some(word) if word.starts_with('-') => {
+                format!("sternpost undo{leading}{flags}{trailing} -- {}", quoted(word))
+            }
+            Some(word) => format!("sternpost undo{leading}{flags} {}{trailing}", quoted(word)),
+            None => format!("sternpost undo{leading}{flags}{trailing}"),
+        }
+    }
+}
+
+impl SuggestedUndo {
+    /// The undo for the deletions of a selection after a revision. `None` if all of them are routine, or if no printable
+    /// command stays within the selection.
+    pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64) -> Option<SuggestedUndo> {
+        let missed = &deletions.missed;
+        let shared = missed.shared.as_ref()?;
+        let first = &selection.keys.key;
+        let target = match missed.only_namespace().filter(|_| selection.has_all_dependents()) {
+            Some(name) => UndoTarget::Namespace(name.to_owned()),
+            None if selection.is_whole_store() => UndoTarget::Prefix(String::new()),
+            None if selection.is_one_key() => UndoTarget::key(first)?,
+            None if selection.keys == with_prefix(first.clone()) => UndoTarget::Prefix(plain(first)?),
+            None if selection.includes_prefix(&plain_start(shared)) => UndoTarget::Prefix(plain_start(shared)),
+            None => return None,
+        };
+        Some(SuggestedUndo { target, since })
+    }
+
+    /// The command, without the flags that reach the server.
+    pub fn command_line(&self) -> String {
+        self.command_line_with("")
+    }
+
+    /// The command with further flags, each behind a space.
+    pub fn command_line_with(&self, flags: &str) -> String {
+        self.target.command_line(&format!(" --deleted --since {}", self.since), flags)
+    }
+}
+
+impl SuggestedRetry {
+    /// Undoes the latest deletion of the action's object, with its contents or dependents. Those of an opaque object
+    /// are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
+    pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+        let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
+        let target = if action.facts.is_opaque && !is_container {
+            UndoTarget::key(&action.key)?
+        } else {
+            UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?
+        };
+        Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
+    }
+
+    /// Gives the action's key alone the action's version again.
+    pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+        if action.reverses.is_some() && action.replaces_object() {
+            return Some(SuggestedRetry {
+                target: UndoTarget::key(&action.key)?,
+                revisions: action.reverses.clone(),
+                flags: String::new(),
+            });
+        }
+
+        let to = action.valid_at;
+        let flag = if action.value.is_some() { "--changed" } else { "--delete-new" };
+        let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
+        let force = if is_unchecked { " --force" } else { "" };
+        Some(SuggestedRetry {
+            target: UndoTarget::key(&action.key)?,
+            revisions: None,
+            flags: format!(" --to {to} {flag}{force}"),
+        })
+    }
+
+    /// The command with further flags, each behind a space.
+    pub fn command_line_with(&self, flags: &str) -> String {
+        let revisions = self.revisions.as_ref().map(|set| format!(" {set}")).unwrap_or_default();
+        self.target.command_line(&revisions, &format!("{}{flags}", self.flags))
+    }
+}
+
+/// The key, if all of it prints as it is.
+fn plain(key: &[u8]) -> Option<String> {
+    Some(plain_start(key)).filter(|start| start.len() == key.len())
+}
+
+/// The text as one word of sh, bash, zsh or fish. In fish a backslash escapes within single quotes too.
+pub fn quoted(text: &str) -> String {
+    let is_bare = |letter: char| letter.is_ascii_alphanumeric() || "/._-:,@+".contains(letter);
+    if !text.is_empty() && text.chars().all(is_bare) {
+        return text.to_owned();
+    }
+
+    let spelt = |letter: char| if matches!(letter, '\'' | '\\') { format!(r"'\{letter}'") } else { letter.to_string() };
+    format!("'{}'", text.chars().map(spelt).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_named_exactly_or_not_at_all() {
+        let line = |key: &[u8]| UndoTarget::key(key).map(|target| target.command_line("", " --user ann"));
+        assert_eq!(line(b"a").as_deref(), Some("sternpost undo a --user ann"));
+        assert_eq!(line(b"-a").as_deref(), Some("sternpost undo --user ann -- -a"));
+        assert_eq!([line(b"a\x1b"), line(b"a\xff"), line(&[b'a'; 513])], [None, None, None]);
+    }
+
+    #[test]
+    fn no_backslash_stands_within_quotes() {
+        assert_eq!(quoted("/a/b-c"), "/a/b-c");
+        assert_eq!(quoted("a  $b"), "'a  $b'");
+        assert_eq!(quoted(r"x\';y"), r"'x'\\''\'';y'");
+    }
+}

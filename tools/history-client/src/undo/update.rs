@@ -1,0 +1,91 @@
+//! Does to a new version of a living object what an apiserver does in an update: validates it, and counts generations.
+
+use bytes::Bytes;
+use objects::internal::{encoded_like, exact_tree};
+use serde_json::Value;
+
+use super::validation::{self, ApiRefusal};
+use crate::history::bookkeeping::MANAGERS;
+use crate::history::facts::{items, text};
+
+/// A DaemonSet's controller takes every pod with this number for current, so no number may be used twice.
+pub(super) const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
+pub(super) const GENERATION: &str = "/metadata/generation";
+
+/// What an apiserver would store, and why it would not.
+pub(super) struct ObjectUpdate {
+    pub(super) value: Bytes,
+    pub(super) refusal: Option<ApiRefusal>,
+}
+
+impl ObjectUpdate {
+    /// A value that does not fit a tree stays as it is.
+    pub(super) fn of(living: &[u8], value: Vec<u8>) -> ObjectUpdate {
+        let Some((old, mut new)) = exact_tree(living).zip(exact_tree(&value)) else {
+            return ObjectUpdate { value: value.into(), refusal: None };
+        };
+
+        let planned = new.clone();
+        drop_node_ports(&mut new);
+        keep_cluster_ips(&old, &mut new);
+
+        let differs = |path: &str| old.pointer(path) != new.pointer(path);
+        let has_new_template = differs("/spec/template");
+        let has_new_generation = !content(&old).eq(content(&new))
+            || (text(&old, "/kind") == "Deployment" && differs("/metadata/annotations"));
+
+        let mut counters = Vec::<(&str, Value)>::new();
+        if let Some(number) = old.pointer(GENERATION).and_then(Value::as_i64) {
+            counters.push((GENERATION, number.saturating_add(has_new_generation.into()).into()));
+        }
+        if let Ok(number) = text(&old, TEMPLATE_GENERATION).parse::<i64>() {
+            counters.push((TEMPLATE_GENERATION, number.saturating_add(has_new_template.into()).to_string().into()));
+        }
+
+        for (path, number) in counters {
+            if let Some(counter) = new.pointer_mut(path) {
+                *counter = number;
+            }
+        }
+
+        let value = if new == planned { value } else { encoded_like(&new, &value).unwrap_or(value) };
+        ObjectUpdate { value: value.into(), refusal: validation::refusal(&old, &new) }
+    }
+}
+
+/// A Service that goes back to the type ClusterIP loses the node ports of later edits too.
+fn drop_node_ports(object: &mut Value) {
+    if ["/apiVersion", "/kind", "/spec/type"].map(|path| text(object, path)) == ["v1", "Service", "ClusterIP"]
+        && let Some(Value::Array(ports)) = object.pointer_mut("/spec/ports")
+    {
+        for port in ports.iter_mut().filter_map(Value::as_object_mut) {
+            port.remove("nodePort");
+        }
+    }
+}
+
+/// A Service that was deleted and made anew has other addresses. They stay, unless the user had chosen the old ones.
+fn keep_cluster_ips(old: &Value, new: &mut Value) {
+    let has_address = |object: &Value| {
+        ["/apiVersion", "/kind"].map(|path| text(object, path)) == ["v1", "Service"]
+            && !["", "None"].contains(&text(object, "/spec/clusterIP"))
+    };
+    let was_pinned = items(new, MANAGERS).iter().any(|entry| entry.pointer("/fieldsV1/f:spec/f:clusterIP").is_some());
+    if was_pinned
+        || !has_address(old)
+        || !has_address(new)
+        || old.pointer("/spec/ipFamilies") != new.pointer("/spec/ipFamilies")
+    {
+        return;
+    }
+
+    for path in ["/spec/clusterIP", "/spec/clusterIPs"] {
+        if let Some((living, planned)) = old.pointer(path).zip(new.pointer_mut(path)) {
+            planned.clone_from(living);
+        }
+    }
+}
+
+fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten().filter(|(name, _)| !["metadata", "status"].contains(&name.as_str()))
+}

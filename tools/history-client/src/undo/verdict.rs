@@ -1,0 +1,127 @@
+//! Decides from two versions of one key, the wanted and the living one, what an undo does about that key.
+
+use bytes::Bytes;
+use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited};
+use rpc_state::registry::NAMESPACES;
+use rpc_wire::pb::mvccpb::KeyValue;
+
+use super::data_owners::PROTECTED;
+use super::left_out::LeftOutReason;
+use super::update::ObjectUpdate;
+use crate::history::bookkeeping::is_bookkeeping;
+use crate::history::facts::{ActionKind, ObjectFacts, has_status};
+use crate::{UndoKind, UndoScope, pb};
+
+#[derive(Debug, PartialEq)]
+pub(super) enum KeyVerdict {
+    Same,
+    /// Only the bookkeeping of controllers differs.
+    SameInSubstance,
+    LeftOut(LeftOutReason),
+    /// `None` deletes the key.
+    Write(Option<Bytes>),
+}
+
+/// The wanted version is the change's `before`, and the living one its `after`.
+pub(super) struct VersionPair<'a> {
+    scope: &'a UndoScope,
+    change: &'a pb::Change,
+    folder: &'a str,
+    pub(super) old: ObjectFacts,
+    pub(super) new: ObjectFacts,
+    pub(super) kind: ActionKind,
+}
+
+impl<'a> VersionPair<'a> {
+    pub(super) fn of(scope: &'a UndoScope, change: &'a pb::Change) -> VersionPair<'a> {
+        let folder = scope.selection.registry.folder(&change.key);
+        let facts_of = |kv: &KeyValue| ObjectFacts::in_folder(folder, &kv.value);
+        let [old, new] = [&change.before, &change.after].map(|side| side.as_ref().map(facts_of).unwrap_or_default());
+
+        let kind = match (&change.before, &change.after) {
+            (None, _) => ActionKind::Delete,
+            (_, Some(_)) if !(new.is_terminating && new.uid == old.uid) => ActionKind::Revert,
+            _ => ActionKind::Revive,
+        };
+        VersionPair { scope, change, folder, old, new, kind }
+    }
+
+    /// The reason to leave the key to Kubernetes, unless the user has chosen it.
+    pub(super) fn objection(&self) -> Option<LeftOutReason> {
+        self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
+    }
+
+    pub(super) fn verdict(&self) -> KeyVerdict {
+        let pb::Change { key, before, after, .. } = self.change;
+        let is_same = before.as_ref().map(|kv| &kv.value) == after.as_ref().map(|kv| &kv.value);
+        if is_same && self.kind != ActionKind::Revive {
+            return KeyVerdict::Same;
+        }
+
+        let is_named = self.scope.selection.names(key);
+        let is_chosen = is_named || self.scope.kind == UndoKind::Changes;
+        if !is_chosen && let Some(why) = self.objection() {
+            return KeyVerdict::LeftOut(why);
+        }
+
+        let force = self.scope.force;
+        let is_change = self.scope.kind == UndoKind::Changes;
+        // Neither the type nor the dependents of an object below another cluster's prefix are known.
+        let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
+        match (before, after) {
+            (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
+                KeyVerdict::LeftOut(LeftOutReason::ContainsData)
+            }
+            // It may be a lock, whose holder would not notice.
+            (None, Some(living)) if living.lease != 0 && is_change && !is_named => {
+                KeyVerdict::LeftOut(LeftOutReason::Leased)
+            }
+            // Its finalizers are at work.
+            (None, _) if self.new.is_terminating && !force => KeyVerdict::Same,
+            (None, _) => KeyVerdict::Write(None),
+            (Some(old), Some(living)) if self.kind == ActionKind::Revert => {
+                self.reverted(old, living).unwrap_or_else(KeyVerdict::LeftOut)
+            }
+            (Some(old), _) if old.lease != 0 && !is_named => KeyVerdict::LeftOut(LeftOutReason::Leased),
+            _ if self.old.may_be_routine(self.folder) && !force && !is_named => {
+                KeyVerdict::LeftOut(LeftOutReason::MayBeRoutine)
+            }
+            (Some(old), _) => KeyVerdict::Write(Some(old.value.clone())),
+        }
+    }
+
+    fn reverted(&self, old: &KeyValue, living: &KeyValue) -> Result<KeyVerdict, LeftOutReason> {
+        let force = self.scope.force;
+        // One life of a key has one uid. A namespace has no generation, and its status only tells of its deletion.
+        let needs_no_edit =
+            (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
+        if (self.old.is_opaque || self.new.is_opaque) && !needs_no_edit && !force {
+            return Err(LeftOutReason::Unreadable);
+        }
+        if !force && let Some(why) = self.old.binding_objection(&self.new, self.folder) {
+            return Err(why);
+        }
+        if self.new.is_terminating {
+            return Err(LeftOutReason::NameTaken);
+        }
+        if !self.old.is_object || !self.new.is_object {
+            return Ok(KeyVerdict::Write(Some(old.value.clone())));
+        }
+
+        let generation = (self.new.generation > 0).then_some(self.new.generation.saturating_add(1));
+        let value = edited(&old.value, ObjectEdit { generation, living: Some(&living.value) });
+        let update = ObjectUpdate::of(&living.value, value.ok_or(LeftOutReason::OtherVersion)?);
+        match (changed_fields(&living.value, &update.value, &self.old), update.refusal) {
+            (None, _) => Ok(KeyVerdict::Same),
+            (Some(fields), _) if !force && fields.iter().all(is_bookkeeping) => Ok(KeyVerdict::SameInSubstance),
+            (_, Some(refusal)) if !force => Err(LeftOutReason::Refused(refusal)),
+            _ => Ok(KeyVerdict::Write(Some(update.value))),
+        }
+    }
+}
+
+/// The fields that a write changes; `None` if it would only raise an object's generation.
+pub(super) fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec<FieldChange>> {
+    let fields = ValueChanges::between(Some(&ReadableValue::of(now)), &ReadableValue::of(written)).fields;
+    fields.iter().any(|field| !facts.is_object || field.path != "metadata.generation").then_some(fields)
+}

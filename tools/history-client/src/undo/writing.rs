@@ -1,0 +1,203 @@
+//! Writes a plan in ordinary transactions, which are guarded by the revisions of the plan.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use objects::escaped_line;
+use rpc_wire::pb::etcdserverpb as etcd;
+use rpc_wire::status;
+
+use super::families::FamilyRank;
+use super::key_action::{KeyAction, UndoPlan, UndoStage};
+use crate::{ApiClient, ClientError};
+
+/// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
+const TXN_KEYS: usize = 100;
+const TXN_BYTES: usize = 1 << 20;
+/// The bytes of a guard and a put, beside key and value.
+const ACTION_BYTES: usize = 48;
+/// The tries of one transaction, while controllers write the status of its objects.
+const ATTEMPTS_MAX: usize = 20;
+
+/// The time that apiservers get to see a definition, or that a namespace is no longer terminating; the store cannot tell
+/// when they have. Until then they deny that the definition's objects exist, so the garbage collector deletes their
+/// dependents. And they refuse new objects in the namespace, which controllers do not try again.
+/// The garbage collector gets the same time to see opaque workloads.
+pub(super) const HEAD_START: Duration = Duration::from_secs(2);
+
+impl UndoPlan {
+    /// Writes the actions until a transaction fails. Returns the revision of the last one.
+    pub async fn write(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
+        self.write_with_progress(client, |_| {}).await
+    }
+
+    /// Tells `progress` how many keys it has written. A caller that cancels it must call `add_owners`.
+    pub async fn write_with_progress(
+        &mut self,
+        client: &ApiClient,
+        progress: impl FnMut(usize),
+    ) -> Result<i64, ClientError> {
+        // The objects that are written get their owners after a failure too.
+        let actions = self.write_actions(client, progress).await;
+        let owners = self.add_owners(client).await;
+        Ok(actions?.max(owners?))
+    }
+
+    async fn write_actions(&mut self, client: &ApiClient, mut progress: impl FnMut(usize)) -> Result<i64, ClientError> {
+        let mut revision = 0;
+        let mut keys_max = TXN_KEYS;
+        let mut attempts = 0;
+        let mut paused_at = None;
+        while self.written < self.actions.len() {
+            // A dropped action moves the later pauses. A retry does not pause again: its guards would be stale by then.
+            let pauses = self.pauses();
+            if pauses.contains(&self.written) && paused_at != Some(self.written) {
+                tokio::time::sleep(HEAD_START).await;
+                paused_at = Some(self.written);
+            }
+
+            let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.actions.len());
+            let actions = first_txn(self.actions.get(self.written..end).unwrap_or_default(), keys_max);
+            self.check_addresses_again(client, actions).await?;
+            let mut txn = etcd::TxnRequest::default();
+            let count = actions.len();
+            actions.iter().for_each(|action| action.add_to(&mut txn));
+
+            self.in_doubt = count;
+            let answer = client.undo(txn, self.to).await;
+            if !answer.as_ref().is_err_and(status::leaves_outcome_open) {
+                self.in_doubt = 0;
+            }
+
+            let reply = match answer {
+                Err(refusal)
+                    if count > 1 && (status::is_request_too_large(&refusal) || status::has_too_many_ops(&refusal)) =>
+                {
+                    keys_max = count / 2;
+                    continue;
+                }
+                Err(refusal) if status::is_request_too_large(&refusal) => {
+                    if self.skip_too_large() {
+                        continue;
+                    }
+                    break;
+                }
+                reply => reply?,
+            };
+            if !reply.succeeded {
+                if self.skip_made_again(client, count).await? {
+                    continue;
+                }
+                attempts += 1;
+                let changed = match self.rebase(client, count).await? {
+                    None if attempts < ATTEMPTS_MAX => continue,
+                    changed => changed.unwrap_or_else(|| "a key".to_owned()),
+                };
+                return Err(format!("{changed} has changed since the plan was made").into());
+            }
+
+            revision = reply.header.unwrap_or_default().revision;
+            attempts = 0;
+            self.actions.iter_mut().skip(self.written).take(count).for_each(|action| action.written_at = revision);
+            self.written += count;
+            progress(self.written);
+        }
+        if self.too_large.is_empty() {
+            return Ok(revision);
+        }
+        Err(format!(
+            "too large for a guarded write: {}; raise the server's --max-request-bytes",
+            escaped_line(self.too_large.join(&b", "[..]))
+        )
+        .into())
+    }
+
+    /// The numbers of written actions after which Kubernetes gets its head start, in order.
+    fn pauses(&self) -> Vec<usize> {
+        let definitions = self.actions.partition_point(|action| action.stage == UndoStage::Definition);
+        let containers = self.actions.partition_point(|action| action.stage < UndoStage::Content);
+        let mut namespaces = self.actions.iter().take(containers).skip(definitions);
+        let contents = self.actions.partition_point(|action| action.stage < UndoStage::Rollout);
+
+        let pauses = [
+            (definitions, definitions > 0),
+            (containers, namespaces.any(|action| action.stops_deletion)),
+            (contents, self.actions.get(contents).is_some_and(|action| action.stage == UndoStage::Rollout)),
+        ];
+        pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
+    }
+
+    /// Records that the next action cannot be written, and drops it. False if later actions need it.
+    fn skip_too_large(&mut self) -> bool {
+        let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
+        self.too_large.push(action.key.clone());
+        let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == action.uid);
+        let is_needed = is_owner || action.stage != UndoStage::Content || action.branch.rank.has_data();
+        if !is_needed {
+            self.actions.remove(self.written);
+        }
+        !is_needed
+    }
+}
+
+/// The first actions that fit into one transaction. Actions that belong together are split only if they alone are too
+/// many.
+fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
+    let mut bytes = 0;
+    let fits = |action: &&KeyAction| {
+        bytes += action.bytes();
+        bytes <= TXN_BYTES
+    };
+    let fitting = actions.iter().take(keys_max).take_while(fits).count().max(1);
+    // Opaque data share a transaction with the workloads behind them, which may own them, if they can.
+    let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
+    let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
+    let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
+        Some([last, next]) if last.stage == next.stage => {
+            !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
+        }
+        _ => true,
+    };
+    let parts_no_branch =
+        |end: &usize| !matches!(actions.get(end - 1..=*end), Some([last, next]) if last.branch == next.branch);
+    let end = (1..=fitting).rfind(parts_nothing).or_else(|| (1..=fitting).rfind(parts_no_branch));
+    actions.get(..end.unwrap_or(fitting)).unwrap_or_default()
+}
+
+impl KeyAction {
+    fn bytes(&self) -> usize {
+        ACTION_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    fn add_to(&self, txn: &mut etcd::TxnRequest) {
+        let ownerless = self.late_owners.as_ref().map(|late| &late.ownerless);
+        add_write(txn, self.key.clone(), self.guard, ownerless.or(self.value.as_ref()).cloned());
+    }
+}
+
+/// A put that happens only if the key still has the `mod_revision` `guard`.
+pub(super) fn guarded_put(key: Bytes, guard: i64, value: Bytes) -> etcd::TxnRequest {
+    let mut txn = etcd::TxnRequest::default();
+    add_write(&mut txn, key, guard, Some(value));
+    txn
+}
+
+/// Without a value it deletes the key.
+fn add_write(txn: &mut etcd::TxnRequest, key: Bytes, guard: i64, value: Option<Bytes>) {
+    use etcd::compare::{CompareTarget, TargetUnion};
+    use etcd::request_op::Request::{RequestDeleteRange, RequestPut};
+    let target_union = Some(TargetUnion::ModRevision(guard));
+    txn.compare.push(etcd::Compare {
+        key: key.clone(),
+        target: CompareTarget::Mod.into(),
+        target_union,
+        ..Default::default()
+    });
+
+    let request = match value {
+        // A living key keeps the lease that it has now.
+        Some(value) => RequestPut(etcd::PutRequest { key, value, ignore_lease: guard != 0, ..Default::default() }),
+        None => RequestDeleteRange(etcd::DeleteRangeRequest { key, ..Default::default() }),
+    };
+    txn.success.push(etcd::RequestOp { request: Some(request) });
+}
