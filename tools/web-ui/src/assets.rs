@@ -19,8 +19,7 @@ const STYLES: &[Asset] = files!("text/css; charset=utf-8": "explorer.css", "fram
 const SCRIPTS: &[Asset] = files!("text/javascript; charset=utf-8":
     "activity.js", "api.js", "changes.js", "charts.js", "detail.js", "diff.js", "dom.js", "explorer.js", "export.js",
     "format.js", "header.js", "keyboard.js", "levels.js", "main.js", "members.js", "namespaces.js", "overview.js",
-    "panel.js", "reach.js", "restore.js", "route.js", "syntax.js", "timeline.js", "top.js", "tree.js", "widgets.js",
-    "batches.js"
+    "panel.js", "reach.js", "restore.js", "route.js", "syntax.js", "timeline.js", "top.js", "tree.js", "widgets.js"
 );
 
 pub(super) fn find(path: &str) -> Option<&'static Asset> {

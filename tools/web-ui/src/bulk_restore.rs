@@ -1,4 +1,4 @@
-//! Plans and writes an undo of many keys: the restore of a namespace, or the reversal of ticked changes.
+//! Plans and writes an undo of many keys: the restore of a namespace, or the reversal of a batch.
 
 use objects::escaped_line;
 use rpc_net::memory::MemoryAccount;
@@ -6,17 +6,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, ChosenChanges, ClientError, Dependents, HistoryExtent, KeySelection, KubeRegistry, UndoKind, UndoPlan,
-    UndoScope, one_key, pb,
+    ApiClient, ChosenChanges, ClientError, Dependents, KeyParts, KeySelection, KubeRegistry, RevisionSet, UndoKind,
+    UndoPlan, UndoScope, UndoTarget, one_key, pb,
 };
 
-use super::json_forms::{KeyId, moment};
+use super::changes::{ChangeSearch, ROWS_MAX, RowsPerKey, namespace_of};
+use super::json_forms::moment;
 use super::restore_outcome::{LINES_MAX, commands, outcome, shortened, shortfalls};
+use super::user::KeyScope;
 use super::values::brief_fields;
 use super::work::WorkPermit;
 
-/// An action names this many of the fields that it changes.
-const FIELDS_MAX: usize = 8;
 /// The memory of an action, without its key and its values.
 const ACTION_BYTES: usize = 2 << 10;
 
@@ -25,9 +25,6 @@ pub(super) struct NamespaceRestore {
     name: String,
     /// The revision to go back to. 0 stands for the last one before the namespace was deleted.
     revision: i64,
-    /// Restore the last values of the objects that were deleted after `revision`.
-    #[serde(default)]
-    deleted: bool,
     /// Also put living objects back.
     changed: bool,
     /// Without it the call only plans. With the revision that the plan named, it writes that plan.
@@ -44,10 +41,10 @@ impl NamespaceRestore {
         let mut scope = UndoScope {
             selection: KeySelection::namespace(registry, &self.name),
             changes: ChosenChanges::default(),
-            kind: if self.deleted { UndoKind::Deletions } else { UndoKind::Moment },
+            kind: UndoKind::Moment,
             to: self.revision,
             now: planned_at(&client, self.shown).await?,
-            changed: self.changed && !self.deleted,
+            changed: self.changed,
             delete_new: false,
             dependents: Dependents::Restore,
             force: false,
@@ -57,14 +54,15 @@ impl NamespaceRestore {
             let Some(whole) = scope.before_deletion(&client).await? else { return Ok(json!({"to": null})) };
             scope.to = whole;
         }
-        plan_or_write(client, permit, scope, self.shown).await
+        plan_or_write(client, permit, scope, self.shown, None).await
     }
 }
 
 #[derive(Deserialize)]
 pub(super) struct ChangesUndo {
-    /// Each with its revision.
-    changes: Vec<(KeyId, i64)>,
+    pub(super) scope: KeyScope,
+    /// As in `422..430,433..457`.
+    revisions: String,
     /// As for a namespace.
     shown: Option<i64>,
 }
@@ -75,17 +73,36 @@ impl ChangesUndo {
         client: ApiClient,
         permit: WorkPermit,
         registry: KubeRegistry,
+        parts: Vec<KeySelection>,
     ) -> Result<Value, ClientError> {
         let now = planned_at(&client, self.shown).await?;
-        let mut changes = ChosenChanges::default();
-        let mut to = now;
-        for (key, revision) in &self.changes {
-            if !(2..=now).contains(revision) {
-                return Err(format!("no change has the revision {revision}").into());
-            }
-            changes.add(&key.0, *revision);
-            to = to.min(revision - 1);
+        let revisions = self.revisions.parse::<RevisionSet>().map_err(|error| error.to_string())?;
+        let to = revisions.first() - 1;
+        if to == 0 || revisions.last() > now {
+            return Err(format!("the store has no changes in all of the revisions {revisions}").into());
         }
+        let target = match self.scope {
+            KeyScope::Objects {} => Some(UndoTarget::AllObjects),
+            scope => UndoTarget::several(&scope.selection(registry.clone())),
+        };
+        let forced = target.map(|target| target.command_line(&format!(" {revisions}"), " --force"));
+
+        let own_turn = permit.clone();
+        let choosing = async move {
+            let mut search = ChangeSearch::new(&client, &own_turn, ROWS_MAX, RowsPerKey::All);
+            let request = pb::VersionsRequest { from: to + 1, upto: revisions.last(), ..Default::default() };
+            for part in &parts {
+                let is_chosen = |change: &pb::Change| revisions.contains(change.moment.unwrap_or_default().revision);
+                if search.read(part, request.clone(), is_chosen).await? {
+                    return Err(too_large());
+                }
+            }
+            let mut changes = ChosenChanges::default();
+            search.entries.iter().for_each(|entry| changes.add(&entry.key, entry.moment.revision));
+            drop(search);
+            Ok((client, changes))
+        };
+        let (client, changes) = permit.run_waiting(choosing).await??;
 
         let scope = UndoScope {
             selection: KeySelection::prefix(registry, ""),
@@ -98,7 +115,7 @@ impl ChangesUndo {
             dependents: Dependents::Restore,
             force: false,
         };
-        plan_or_write(client, permit, scope, self.shown).await
+        plan_or_write(client, permit, scope, self.shown, forced).await
     }
 }
 
@@ -107,11 +124,17 @@ async fn planned_at(client: &ApiClient, shown: Option<i64>) -> Result<i64, Clien
     Ok(now.asked.unwrap_or_default().revision)
 }
 
+fn too_large() -> ClientError {
+    "this plan is too large for the web UI: `sternpost undo` writes it".to_owned().into()
+}
+
+/// `forced` is the command that overrides conflicts.
 async fn plan_or_write(
     client: ApiClient,
     permit: WorkPermit,
     scope: UndoScope,
     shown: Option<i64>,
+    forced: Option<String>,
 ) -> Result<Value, ClientError> {
     let to = pb::ResolveRequest {
         when: Some(When::Revision(scope.to)),
@@ -120,15 +143,12 @@ async fn plan_or_write(
         ),
         at_least_floor: false,
     };
-    let mut to = client.resolve(to).await?;
-    if scope.kind == UndoKind::Deletions {
-        to = to.for_deletions();
-    }
+    let to = client.resolve(to).await?;
     let selection = scope.selection.clone();
     let reserved = reserve_for_plan(&client, &permit, &scope).await?;
     let planning = async move {
         let plan = UndoPlan::new(&client, &scope).await?;
-        let preview = preview(&plan, &scope, &to);
+        let preview = preview(&plan, &scope, &to, forced);
         Ok::<_, ClientError>((client, plan, preview))
     };
     let (client, mut plan, preview) = permit.run_waiting(planning).await??;
@@ -150,8 +170,6 @@ async fn reserve_for_plan(
     permit: &WorkPermit,
     scope: &UndoScope,
 ) -> Result<MemoryAccount, ClientError> {
-    let too_large =
-        || ClientError::from("this plan is too large for the web UI: `sternpost undo` writes it".to_owned());
     let mut ranges = vec![scope.selection.keys.clone()];
     if scope.kind == UndoKind::Changes {
         ranges = scope.changes.keys().cloned().map(one_key).collect();
@@ -161,10 +179,7 @@ async fn reserve_for_plan(
     let mut work_bytes = 0;
     let mut revives_object = false;
     for keys in &ranges {
-        let mut differences = match scope.kind {
-            UndoKind::Deletions if scope.to < scope.now => client.deletions(keys, scope.to + 1, scope.now).await?,
-            _ => client.differences_past_corruption(keys, scope.to, scope.now).await?,
-        };
+        let mut differences = client.differences_past_corruption(keys, scope.to, scope.now).await?;
         while let Some(change) = differences.next().await? {
             revives_object |= change.after.is_none() && scope.selection.kube_registry().parse(&change.key).is_some();
             // The value of an edited object is kept twice. The values of other namespaces share chunks with those of
@@ -220,12 +235,14 @@ async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize
 }
 
 /// The plan without the values of Secrets.
-fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Value {
+fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse, forced: Option<String>) -> Value {
+    let registry = scope.selection.kube_registry();
     let actions = plan.actions.iter().take(LINES_MAX).map(|action| {
         let fields = action.fields();
-        let paths: Value = fields.iter().take(FIELDS_MAX).map(|field| shortened(&escaped_line(&field.path))).collect();
         let diff = brief_fields(&fields, !fields.is_empty() && action.is_secret());
-        json!({"line": shortened(&action.line()), "fields": paths, "fieldCount": fields.len(), "diff": diff})
+        let name = KeyParts::object_name(registry, &action.key);
+        let line = shortened(&action.line().replacen(&escaped_line(&action.key), &name, 1));
+        json!({"line": line, "namespace": namespace_of(registry, &action.key), "deletes": action.deletes(), "diff": diff})
     });
     let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
     warnings.extend(shortfalls(plan));
@@ -245,6 +262,7 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Valu
     json!({
         "shown": scope.now, "to": moment(to.asked), "steps": actions.collect::<Value>(), "stepCount": plan.actions.len(),
         "leftOut": plan.left_out_lines(&scope.selection), "warnings": warnings, "sparedChanged": plan.spared_changed,
+        "forced": if plan.has_conflict() { forced } else { None },
     })
 }
 

@@ -66,12 +66,6 @@ pub(super) enum UiCall {
         #[serde(default)]
         per_key: changes::RowsPerKey,
     },
-    /// Unless `whole`, a busy store is searched for a shorter time.
-    Deletions {
-        scope: KeyScope,
-        ago_ms: u64,
-        whole: bool,
-    },
     Value {
         key: KeyId,
         revision: i64,
@@ -187,12 +181,9 @@ impl UiCall {
                 activity::marks(client, &parts, window).await
             }
             UiCall::Changes { scope, limit, per_key } => {
+                let selection = scope.clone().selection(registry);
                 let (parts, permit) = context.begin_scan(scope).await?;
-                changes::latest(context.client, permit, parts, limit, per_key).await
-            }
-            UiCall::Deletions { scope, ago_ms, whole } => {
-                let (parts, permit) = context.begin_scan(scope).await?;
-                feed::deletions(client, permit, &parts, ago_ms, whole).await
+                changes::latest(context.client, permit, selection, parts, limit, per_key).await
             }
             UiCall::Value { key, revision, reveal } => {
                 values::value(
@@ -228,8 +219,8 @@ impl UiCall {
                 restore.answer(context.client, permit, registry).await
             }
             UiCall::UndoChanges(undo) => {
-                let permit = context.permit().await?;
-                undo.answer(context.client, permit, registry).await
+                let (parts, permit) = context.begin_scan(undo.scope.clone()).await?;
+                undo.answer(context.client, permit, registry, parts).await
             }
             UiCall::Registry {} => {
                 context.admit().await?;

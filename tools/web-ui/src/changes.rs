@@ -1,12 +1,14 @@
 //! The latest changes of people and their tools, as `sternpost history` lists them.
 
-use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{ReadableValue, escaped_line};
+use rpc_net::memory::MemoryAccount;
 use serde_json::{Value, json};
 use tools_history_client::{
-    ApiClient, BatchEntry, ChangeBatches, ChangeStory, ClientError, KeyParts, KeySelection, is_secret, pb,
+    ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry, is_secret,
+    is_undone, one_key, pb,
 };
 
 use super::json_forms::moment;
@@ -15,10 +17,17 @@ use super::restore_outcome::shortened;
 use super::values::{BRIEF_BYTES_MAX, brief_fields};
 use super::work::WorkPermit;
 
-const ROWS_MAX: usize = 200;
-/// A search ends after this many writes for each row that is asked for, or this many bytes of them.
+/// The rows of a list, and of one batch.
+pub(super) const ROWS_MAX: usize = 200;
+const BATCH_ROWS_MAX: usize = 50;
+/// A search ends after this many writes for each row that is asked for, this many listed ones, or this many bytes.
 const WRITES_PER_ROW: usize = 200;
+const CHANGES_PER_ROW: usize = 25;
 const BYTES_PER_ROW: usize = 1 << 20;
+/// The memory of a listed change, without its key.
+const ENTRY_BYTES: usize = 512;
+/// A larger batch is not checked for having been undone.
+const CHECKED_CHANGES_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Default, PartialEq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,15 +37,123 @@ pub(super) enum RowsPerKey {
     All,
 }
 
-struct ChangeRow {
-    entry: BatchEntry,
-    json: Value,
+/// Collects the changes that `history` lists, in bounded time and memory.
+pub(super) struct ChangeSearch<'a> {
+    client: &'a ApiClient,
+    permit: &'a WorkPermit,
+    rows: usize,
+    per_key: RowsPerKey,
+    pub(super) entries: Vec<BatchEntry>,
+    reserved: Vec<MemoryAccount>,
 }
 
-/// Newest first. Each batch names the revisions of its rows.
+impl<'a> ChangeSearch<'a> {
+    pub(super) fn new(client: &'a ApiClient, permit: &'a WorkPermit, rows: usize, per_key: RowsPerKey) -> Self {
+        ChangeSearch { client, permit, rows, per_key, entries: Vec::new(), reserved: Vec::new() }
+    }
+
+    /// Adds the `wanted` changes of a request, newest first. Returns true if a limit has ended the search.
+    pub(super) async fn read(
+        &mut self,
+        part: &KeySelection,
+        request: pb::VersionsRequest,
+        wanted: impl Fn(&pb::Change) -> bool,
+    ) -> Result<bool, ClientError> {
+        let writes_max = self.rows * WRITES_PER_ROW;
+        let entries_max =
+            self.entries.len() + self.rows * if self.per_key == RowsPerKey::All { CHANGES_PER_ROW } else { 1 };
+        let keys = Some(part.keys.clone());
+        let request = pb::VersionsRequest {
+            keys,
+            limit: writes_max as u64 + 1,
+            newest_first: true,
+            marks_corrupt: true,
+            ..request
+        };
+
+        let mut writes = 0;
+        let mut bytes = 0;
+        let mut versions = self.client.versions(request).await?;
+        while let Some(change) = versions.next().await? {
+            if self.entries.len() == entries_max || writes == writes_max || bytes > self.rows * BYTES_PER_ROW {
+                return Ok(true);
+            }
+            writes += 1;
+            bytes += prost::Message::encoded_len(&change);
+            let is_listed =
+                self.per_key == RowsPerKey::Newest && self.entries.iter().any(|entry| entry.key == change.key);
+            if is_listed || !wanted(&change) || !part.has(&change.key) || part.is_ephemeral(&change.key) {
+                continue;
+            }
+
+            let (story, _reserved) = self.story(change)?;
+            if story.is_by_user(self.client, part).await? {
+                self.reserved.push(self.permit.reserve(ENTRY_BYTES + NAME_COPIES * story.change.key.len())?);
+                self.entries.push(BatchEntry::of(&story, part));
+            }
+        }
+        Ok(false)
+    }
+
+    fn story(&self, mut change: pb::Change) -> Result<(ChangeStory, MemoryAccount), ClientError> {
+        let sides = change.before.iter_mut().chain(&mut change.after);
+        let reserved =
+            self.permit.reserve(sides.map(|side| self.permit.memory_for_or_abridge(&mut side.value)).sum())?;
+        Ok((ChangeStory::new(change), reserved))
+    }
+
+    /// Reads a change again: the search keeps no values.
+    async fn change_of(&self, entry: &BatchEntry) -> Result<pb::Change, ClientError> {
+        let (keys, revision) = (Some(one_key(entry.key.clone())), entry.moment.revision);
+        let request =
+            pb::VersionsRequest { keys, from: revision, upto: revision, marks_corrupt: true, ..Default::default() };
+        Ok(self.client.versions(request).await?.all().await?.pop().unwrap_or_default())
+    }
+
+    async fn row(&self, entry: &BatchEntry, registry: &KubeRegistry) -> Result<Value, ClientError> {
+        let key = &entry.key;
+        let (story, _reserved) = self.story(self.change_of(entry).await?)?;
+        let old = story.change.before.as_ref().map(|version| ReadableValue::of(&version.value));
+        let redacted = is_secret(key, story.value.as_ref()) || is_secret(key, old.as_ref());
+        let fields = if entry.verb() == "deleted" { &[] } else { story.changes.fields.as_slice() };
+
+        Ok(json!({
+            "id": BASE64_STANDARD.encode(key), "path": escaped_line(key), "at": moment(Some(entry.moment)), "verb": entry.verb(),
+            "name": KeyParts::object_name(registry, key), "namespace": namespace_of(registry, key), "diff": brief_fields(fields, redacted),
+        }))
+    }
+
+    async fn are_undone(&self, entries: &[&BatchEntry]) -> Result<bool, ClientError> {
+        let mut by_key = BTreeMap::<_, Vec<&BatchEntry>>::new();
+        entries.iter().for_each(|entry| by_key.entry(&entry.key).or_default().push(entry));
+        for (key, entries) in by_key {
+            let living = self.client.get(key.clone(), 0).await?;
+            let mut changes = Vec::new();
+            for entry in entries {
+                changes.push(self.change_of(entry).await?);
+            }
+
+            let versions = changes.iter().flat_map(|change| change.before.iter().chain(&change.after)).chain(&living);
+            let Some(bytes) = versions.map(|version| self.permit.memory_for(&version.value)).sum::<Option<usize>>() else {
+                return Ok(false);
+            };
+            if !self.permit.reserve(bytes).is_ok_and(|_reserved| is_undone(&changes, living)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+pub(super) fn namespace_of(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
+    registry.parse(key)?.namespace.map(escaped_line)
+}
+
+/// The batches of a selection, newest first. The user may read its `parts`.
 pub(super) async fn latest(
     client: ApiClient,
     permit: WorkPermit,
+    selection: KeySelection,
     parts: Vec<KeySelection>,
     limit: usize,
     per_key: RowsPerKey,
@@ -45,93 +162,55 @@ pub(super) async fn latest(
     let own_turn = permit.clone();
     let search = async move {
         let _reserved = own_turn.reserve(2 * limit * BRIEF_BYTES_MAX)?;
-        let mut rows = Vec::new();
+        let mut search = ChangeSearch::new(&client, &own_turn, limit, per_key);
         let mut is_cut = false;
         for part in &parts {
-            is_cut |= add_rows(&client, &own_turn, part, limit, per_key, &mut rows).await?;
-            is_cut |= rows.len() > limit;
-            rows.sort_by_key(|row| Reverse(row.entry.moment.revision));
-            rows.truncate(limit);
-        }
+            let extent =
+                client.resolve(pb::ResolveRequest { keys: Some(part.keys.clone()), ..Default::default() }).await?;
+            let [from, now] = [extent.floor, extent.now].map(|moment| moment.unwrap_or_default().revision);
+            let request = pb::VersionsRequest { from, in_order: part.is_whole_store(), ..Default::default() };
+            is_cut |= search.read(part, request, |_| true).await?;
 
-        let batches = batches(&rows);
-        Ok(
-            json!({"changes": rows.into_iter().map(|row| row.json).collect::<Value>(), "batches": batches, "isCut": is_cut}),
-        )
+            let Some(widened) = part.widened() else { continue };
+            let requests = ChangeList::of(&search.entries, &selection).surroundings(&widened, from, now);
+            for request in requests {
+                is_cut |= search.read(&widened, request, |change| !selection.has(&change.key)).await?;
+            }
+        }
+        listing(&search, &selection, is_cut).await
     };
     permit.run_waiting(search).await?
 }
 
-/// Returns true if it has not reached the beginning of the kept history.
-async fn add_rows(
-    client: &ApiClient,
-    permit: &WorkPermit,
-    part: &KeySelection,
-    limit: usize,
-    per_key: RowsPerKey,
-    rows: &mut Vec<ChangeRow>,
-) -> Result<bool, ClientError> {
-    let keys = Some(part.keys.clone());
-    let extent = client.resolve(pb::ResolveRequest { keys: keys.clone(), ..Default::default() }).await?;
-    let request = pb::VersionsRequest {
-        keys,
-        from: extent.floor.unwrap_or_default().revision,
-        limit: (limit * WRITES_PER_ROW + 1) as u64,
-        newest_first: true,
-        in_order: part.is_whole_store(),
-        marks_corrupt: true,
-        ..Default::default()
-    };
+async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, is_cut: bool) -> Result<Value, ClientError> {
+    let registry = selection.kube_registry();
+    let list = ChangeList::of(&search.entries, selection);
+    let mut batches = Vec::new();
+    let mut room = search.rows;
+    for batch in list.batches.iter().rev() {
+        if room == 0 {
+            break;
+        }
+        let mut rows = Vec::new();
+        for entry in batch.entries.iter().rev().take(room.min(BATCH_ROWS_MAX)) {
+            rows.push(search.row(entry, registry).await?);
+        }
+        room -= rows.len();
 
-    let rows_max = rows.len() + limit;
-    let mut writes = 0;
-    let mut bytes = 0;
-    let mut names = Vec::new();
-    let mut versions = client.versions(request).await?;
-    while let Some(mut change) = versions.next().await? {
-        if rows.len() == rows_max || writes == limit * WRITES_PER_ROW || bytes > limit * BYTES_PER_ROW {
-            return Ok(true);
-        }
-        writes += 1;
-        bytes += prost::Message::encoded_len(&change);
-        let is_listed = per_key == RowsPerKey::Newest && rows.iter().any(|row| row.entry.key == change.key);
-        if is_listed || !part.has(&change.key) || part.is_ephemeral(&change.key) {
-            continue;
-        }
-
-        let sides = change.before.iter_mut().chain(&mut change.after);
-        let _reserved = permit.reserve(sides.map(|side| permit.memory_for_or_abridge(&mut side.value)).sum())?;
-        let story = ChangeStory::new(change);
-        if story.is_by_user(client, part).await? {
-            names.push(permit.reserve(NAME_COPIES * story.change.key.len())?);
-            rows.push(row(&story, part));
-        }
+        let main = batch.main_entry();
+        let keys: HashSet<_> = batch.entries.iter().map(|entry| &entry.key).collect();
+        let is_checked = search.per_key == RowsPerKey::All && batch.entries.len() <= CHECKED_CHANGES_MAX;
+        let is_undone = is_checked && search.are_undone(&batch.entries).await?;
+        let is_replaced = batch.entries.iter().any(|entry| entry.key == main.key && entry.verb() == "created");
+        batches.push(json!({
+            "verb": if main.verb() == "deleted" && is_replaced { "changed" } else { main.verb() },
+            "name": shortened(&KeyParts::object_name(registry, &main.key)), "namespace": namespace_of(registry, &main.key),
+            "otherKeys": keys.len() - 1, "count": batch.entries.len(), "tool": shortened(batch.tool), "changes": rows,
+            "revisions": list.revisions(&batch.entries).map(|revisions| revisions.to_string()),
+            "isWider": list.is_wider(&batch.entries), "isUndone": is_undone,
+        }));
     }
-    Ok(false)
-}
 
-fn row(story: &ChangeStory, part: &KeySelection) -> ChangeRow {
-    let key = &story.change.key;
-    let key_parts = KeyParts::of(part.kube_registry(), key);
-    let old = story.change.before.as_ref().map(|version| ReadableValue::of(&version.value));
-    let redacted = is_secret(key, story.value.as_ref()) || is_secret(key, old.as_ref());
-
-    let json = json!({
-        "id": BASE64_STANDARD.encode(key), "path": escaped_line(key), "at": moment(story.change.moment),
-        "verb": story.verb, "namespace": key_parts.namespace, "kind": key_parts.kind, "name": key_parts.name,
-        "headline": shortened(&story.headline()), "diff": brief_fields(&story.changes.fields, redacted),
-    });
-    ChangeRow { entry: BatchEntry::of(story), json }
-}
-
-fn batches(rows: &[ChangeRow]) -> Vec<Value> {
-    let mut batches = ChangeBatches::default();
-    rows.iter().rev().for_each(|row| batches.add(row.entry.clone()));
-
-    let mut listed = Vec::new();
-    for batch in batches.0.iter().rev() {
-        let revisions = rows.iter().map(|row| row.entry.moment.revision).filter(|own| batch.revisions.contains(*own));
-        listed.push(json!({"tool": shortened(&batch.tool), "revisions": revisions.collect::<Value>()}));
-    }
-    listed
+    let folded: Value = list.chatter_lines().iter().take(ROWS_MAX).map(|line| shortened(line)).collect();
+    Ok(json!({"isCut": is_cut || batches.len() < list.batches.len(), "batches": batches, "folded": folded}))
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
     ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, UndoKind, UndoPlan, UndoScope,
-    one_key, pb,
+    UndoTarget, one_key, pb,
 };
 
 use super::bulk_restore::with_next_step;
@@ -72,6 +72,12 @@ pub(super) async fn restore(
     let selection = scope.selection.clone();
     let planning = async move {
         let mut plan = UndoPlan::new(&client, &scope).await?;
+        if plan.has_conflict()
+            && let Some(target) = UndoTarget::key(&key)
+        {
+            let command = target.command_line(&format!(" {changed}..{changed}"), " --force");
+            return Err(format!("withheld {}: `{command}`", plan.withheld_keys().collect::<String>()).into());
+        }
         let preview = preview(&mut plan, now, redacted, &later)?;
         Ok::<_, ClientError>((client, plan, preview, reserved))
     };

@@ -36,7 +36,10 @@ pub(super) async fn outcome(
             Err(error) => vec![format!("the keys are written, but not checked: {error}")],
         };
 
-        let failures = [relapses, shortfalls(&plan)].concat();
+        let steps = plan
+            .steps_after_stop(&selection)
+            .map(|(opening, rest)| [vec![opening.to_owned()], commands(&rest)].concat());
+        let failures = [relapses, shortfalls(&plan), steps.unwrap_or_default()].concat();
         json!({"written": revision, "keys": plan.actions.len(), "lost": plan.lost.len(), "failures": failures})
     };
     Ok(permit.run_waiting(checking).await?)

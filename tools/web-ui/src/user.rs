@@ -21,12 +21,14 @@ use super::json_forms::KeyId;
 const SPANS_MAX: usize = 100;
 
 /// The keys that a view is about.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum KeyScope {
     Key(KeyId),
     Prefix(KeyId),
     Namespace(String),
+    /// All objects of Kubernetes.
+    Objects {},
 }
 
 impl KeyScope {
@@ -35,6 +37,7 @@ impl KeyScope {
             KeyScope::Key(key) => KeySelection::key(registry, key.0),
             KeyScope::Prefix(prefix) => KeySpan::below(prefix.0).of(KeySelection::prefix(registry, "")),
             KeyScope::Namespace(name) => KeySelection::namespace(registry, &name),
+            KeyScope::Objects {} => KeySelection::registry(registry),
         }
     }
 }

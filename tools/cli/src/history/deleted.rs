@@ -99,9 +99,7 @@ fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64) -> Vec<St
         return Vec::from_iter(has_owned.then_some(by_name));
     };
 
-    let missed = &deletions.missed;
-    let has_choice =
-        !missed.namespaces.is_empty() && missed.only_namespace().is_none() && inquiry.selection.is_whole_store();
+    let has_choice = deletions.missed.has_several_places() && inquiry.selection.is_whole_store();
     let opening = if has_choice { "to restore them (add -n NAMESPACE for one namespace):" } else { "to restore them:" };
     vec![opening.to_owned(), format!("  {}", undo.command_line_with(&inquiry.question.repeated_flags()))]
 }

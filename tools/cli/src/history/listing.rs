@@ -3,9 +3,7 @@
 use clap::{ArgGroup, Args, value_parser};
 use objects::{FieldChange, ReadableValue, escaped_json, escaped_line};
 use tools_history_client::when::{self, When};
-use tools_history_client::{
-    BatchEntry, ChangeBatches, ChangeStory, HistoryExtent, LastChangeKind, RevisionSet, UndoTarget, is_secret, pb,
-};
+use tools_history_client::{ChangeStory, HistoryExtent, LastChangeKind, is_secret, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
@@ -18,11 +16,8 @@ const HELP: &str = "The name after \"by\" is a tool, not a person: the field man
 Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
 With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
 const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
-The text for several keys hides the writes of controllers, and ends with a command for each of the last runs of a tool.
-With --since or --limit, the last command undoes all listed changes.";
-
-/// A listing ends with the commands for this many batches.
-const BATCHES_SHOWN: usize = 3;
+The text for several keys groups the changes into batches, one for each run of a tool, each with its undo command below it.
+It hides the writes of controllers and to owned objects, and folds the recurring changes of an add-on into one line.";
 
 #[derive(Args)]
 #[command(after_help = after_help(&format!("{HELP}\n{UNDO_HELP}")))]
@@ -136,18 +131,18 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
         )?;
         let mut day = when::spelt(now.time_ms, "%F");
         let has_past = from <= now.revision;
-        let mut listed = ListedChanges { undoable_after: since.revision, ..ListedChanges::default() };
+        let mut listed = ListedChanges::default();
         if sums_up && (has_past || !follows) {
             deleted::print_summary(&inquiry, from, &resolved).await?;
+        } else if has_past && inquiry.hides_controllers() && !follows {
+            let request = inquiry.versions_request(from, now.revision);
+            inquiry.print_batches(request, since.revision, args.limit, &mut day).await?;
         } else if has_past {
             inquiry.print_changes(from, now.revision, args.limit, &mut listed, &mut day).await?;
         }
         inquiry.warn_of_later_gaps(&resolved, since.revision).await?;
         if follows {
             return follow::follow(inquiry, now.revision, day).await;
-        }
-        if inquiry.hides_controllers() {
-            return inquiry.print_batches(&listed, args);
         }
         if is_text && !args.deleted { inquiry.print_ending(&listed, now.revision).await } else { Ok(()) }
     })
@@ -178,23 +173,6 @@ struct ListedChanges {
     first: Option<i64>,
     /// The changes that it has passed over.
     hidden: u64,
-    /// Up to this revision, changes lie before the kept history or are listed only in part.
-    undoable_after: i64,
-    /// The later changes: their first revision, their number, and the last batches.
-    first_undoable: Option<i64>,
-    undoable: u64,
-    batches: ChangeBatches,
-}
-
-impl ListedChanges {
-    fn add(&mut self, story: &ChangeStory) {
-        self.first.get_or_insert(story.revision());
-        if story.revision() > self.undoable_after {
-            self.first_undoable.get_or_insert(story.revision());
-            self.undoable += 1;
-            self.batches.add(BatchEntry::of(story));
-        }
-    }
 }
 
 impl HistoryRun<'_> {
@@ -222,8 +200,7 @@ impl HistoryRun<'_> {
         let mut versions = self.client.versions(request).await?;
         let mut newest = Vec::<pb::Change>::new();
         while let Some(change) = versions.next().await? {
-            let is_full = Some(newest.len()) == limit;
-            if is_full && newest.last().is_some_and(|last| last.moment != change.moment) {
+            if Some(newest.len()) == limit {
                 break;
             }
             if !self.wants(&change) {
@@ -232,47 +209,18 @@ impl HistoryRun<'_> {
 
             match self.listed_story(change).await? {
                 None => listed.hidden += 1,
-                Some(story) if is_full => {
-                    listed.undoable_after = listed.undoable_after.max(story.revision());
-                    break;
-                }
                 // A story contains decoded values, which are far larger than the stored ones.
                 Some(story) if limit.is_some() => newest.push(story.change),
                 Some(story) => {
-                    listed.add(&story);
+                    listed.first.get_or_insert(story.revision());
                     self.print_story(&story, day)?;
                 }
             }
         }
 
         for story in newest.into_iter().rev().filter_map(|change| self.story(change)) {
-            listed.add(&story);
+            listed.first.get_or_insert(story.revision());
             self.print_story(&story, day)?;
-        }
-        Ok(())
-    }
-
-    /// Ends the listing of several keys. A listing without a bound gets no command for all of it, which would delete every key.
-    fn print_batches(&self, listed: &ListedChanges, args: &HistoryArgs) -> Result<(), CommandError> {
-        if listed.hidden > 0 {
-            print(format_args!("hidden: {} of controllers (--all lists them)", counted(listed.hidden, "write")))?;
-        }
-        let Some(target) = UndoTarget::several(&self.selection) else { return Ok(()) };
-        let suggest = |what: String, revisions: &RevisionSet| {
-            let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
-            print(format_args!("to undo {what}:\n  {command}"))
-        };
-
-        let batches = &listed.batches.0;
-        for batch in batches.iter().skip(batches.len().saturating_sub(BATCHES_SHOWN)) {
-            let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
-            suggest(counted(batch.count, "change") + &tool, &batch.revisions)?;
-        }
-
-        if let (Some(first), [_, .., last]) = (listed.first_undoable, batches.as_slice())
-            && (args.since.is_some() || args.limit.is_some())
-        {
-            suggest(format!("all {} changes", listed.undoable), &RevisionSet::span(first, last.last.revision))?;
         }
         Ok(())
     }
@@ -342,49 +290,57 @@ impl HistoryRun<'_> {
         print(heading)
     }
 
-    /// `day` is the date of the line before; another date gets a line of its own.
     pub(super) fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), CommandError> {
         if self.question.view.output == Format::Json {
             return print(escaped_json(&story.json(), false));
         }
+        print_date(story.change.moment.unwrap_or_default(), day)?;
+        print(self.story_text(story))
+    }
+
+    pub(super) fn story_text(&self, story: &ChangeStory) -> String {
         let key = escaped_line(&story.change.key);
-        if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
-            if let Some(date) = when::spelt(time_ms, "%F").filter(|date| Some(date) != day.as_ref()) {
-                print(day.insert(date))?;
-            }
+        let headline = if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
             let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
             let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
             let generation = story.generation().map(|number| format!("  (generation {number})")).unwrap_or_default();
             let again = if story.change.is_made_again { " (made again)" } else { "" };
-            print(format_args!("{time}  rev {revision}  {key}{}{again}{generation}", story.headline()))?;
+            format!("{time}  rev {revision}  {key}{}{again}{generation}", story.headline())
         } else {
-            print(format_args!("{}   {key}", story.verb))?;
-        }
+            format!("{}   {key}", story.verb)
+        };
 
         let is_of_secret = || {
             let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
             [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
         };
-        if story.lacks_previous_version()
-            && let [value] = story.changes.fields.as_slice()
-        {
-            let is_hidden = !self.question.view.show_secrets && is_of_secret();
-            return print_over_unknown_value(value, is_hidden);
-        }
-        self.print_fields(&story.changes.fields, is_of_secret)
+        let fields = match story.changes.fields.as_slice() {
+            [value] if story.lacks_previous_version() => {
+                over_unknown_value(value, !self.question.view.show_secrets && is_of_secret())
+            }
+            fields => self.field_lines(fields, is_of_secret),
+        };
+        [vec![headline], fields].concat().join("\n")
     }
 }
 
-/// Prints a new value whose predecessor is no longer kept. `(none)` would say that the key had had no value.
-fn print_over_unknown_value(value: &FieldChange, is_hidden: bool) -> Result<(), CommandError> {
-    if is_hidden {
-        return print(format_args!("          value: changed (--show-secrets prints it)"));
+/// Prints the date of a change if it is not `day`, the date of the line before.
+pub(super) fn print_date(moment: pb::Moment, day: &mut Option<String>) -> Result<(), CommandError> {
+    match when::spelt(moment.time_ms, "%F") {
+        Some(date) if Some(&date) != day.as_ref() => print(day.insert(date)),
+        _ => Ok(()),
     }
+}
 
-    let Some(lines) = value.text_diff() else {
-        let [_, new] = value.sides();
-        return print(format_args!("          (not kept) -> {new}"));
+/// The lines of a new value whose predecessor is no longer kept. `(none)` would say that the key had had no value.
+fn over_unknown_value(value: &FieldChange, is_hidden: bool) -> Vec<String> {
+    let [_, new] = value.sides();
+    let lines = match value.text_diff() {
+        _ if is_hidden => vec!["value: changed (--show-secrets prints it)".to_owned()],
+        None => vec![format!("(not kept) -> {new}")],
+        Some(diff) => {
+            ["(not kept) ->".to_owned()].into_iter().chain(diff.iter().map(|line| format!("  {line}"))).collect()
+        }
     };
-    print(format_args!("          (not kept) ->"))?;
-    lines.iter().try_for_each(|line| print(format_args!("            {line}")))
+    lines.iter().map(|line| format!("          {line}")).collect()
 }

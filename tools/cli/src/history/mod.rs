@@ -1,6 +1,7 @@
 //! The commands that read kept history and undo changes.
 
 mod arguments;
+mod batches;
 mod deleted;
 mod follow;
 pub(super) mod forget;
@@ -20,7 +21,6 @@ use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistr
 use crate::arguments::{Format, WithSources, spelt};
 use crate::backup::past::{self, PastFlags, PastNeed};
 use crate::client::{self, Client};
-use crate::console::print;
 use crate::error::CommandError;
 use arguments::{KeyChoice, ServerFlags};
 
@@ -150,7 +150,8 @@ impl<'a> HistoryRequest<'a> {
         PastNeed {
             key: self.keys.key.map(str::to_owned),
             prefix: self.keys.prefix.map(str::to_owned),
-            namespace: self.keys.namespace.map(str::to_owned),
+            // The batches of a namespace are told from those of the others.
+            namespace: if self.view.hides_controllers { None } else { self.keys.namespace.map(str::to_owned) },
             etcd_prefix: registry.prefix().trim_end_matches('/').to_owned(),
             since: self.since,
             moments: self.moments.clone(),
@@ -232,11 +233,11 @@ impl HistoryRun<'_> {
         refusal.into()
     }
 
-    /// Prints changed fields. `is_secret` is asked only if there are any.
-    fn print_fields(&self, fields: &[FieldChange], is_secret: impl FnOnce() -> bool) -> Result<(), CommandError> {
+    /// The indented lines of changed fields. `is_secret` is asked only if there are any.
+    fn field_lines(&self, fields: &[FieldChange], is_secret: impl FnOnce() -> bool) -> Vec<String> {
         let hides = !fields.is_empty() && !self.question.view.show_secrets && is_secret();
         let lines = |field: &FieldChange| if hides { vec![without_values(field)] } else { field.lines() };
-        fields.iter().flat_map(lines).try_for_each(|line| print(format_args!("          {line}")))
+        fields.iter().flat_map(lines).map(|line| format!("          {line}")).collect()
     }
 
     /// Fails unless one of the keys has a history.

@@ -31,6 +31,8 @@ A Kubernetes object returns as it was before its deletion began; the plan says w
 --to WHEN restores the values of one moment.
 
 ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
+If a namespace is still being deleted, the command waits for the end. If a finalizer or a volume's data forbid that, it
+stops the deletion, prints the further steps, and exits with 1.
 Events, leases and the pods of a controller are left out, unless named. The plan counts them.
 The writes are ordinary transactions. If a planned field was edited since the plan, the rest is not written.
 Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if some are encrypted.
@@ -38,6 +40,7 @@ Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if so
 The exit code is 1 if a key is deleted again, made anew or overwritten meanwhile. It is 1 too if a value is no longer
 retained, is corrupt, cannot be judged or would harm the cluster. The other keys are restored, and each such key is named.";
 
+const STOPPED: &str = "a running deletion was stopped, so objects may still vanish, and pods may not start";
 const ADMISSION: &str = "note: these writes bypass admission control; -o patch prints kubectl commands instead";
 
 #[derive(Args)]
@@ -65,7 +68,7 @@ pub(crate) struct UndoArgs {
     /// Also write what is withheld: conflicts, opaque values, and what may harm a running cluster
     #[arg(long)]
     force: bool,
-    /// Do not watch the Kubernetes objects after writing them
+    /// Do not watch the Kubernetes objects after writing them, nor wait for a running deletion to end
     #[arg(long)]
     no_wait: bool,
     /// Print the values of Secrets in text too
@@ -135,7 +138,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         } else {
             resolved.now.unwrap_or_default().revision
         };
-        let scope = UndoScope {
+        let mut scope = UndoScope {
             selection: inquiry.selection.clone(),
             kind,
             to: to.revision,
@@ -151,8 +154,14 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             force: args.force,
         };
 
-        let mut progress = ProgressLine::new("compared", "keys");
-        let mut plan = UndoPlan::with_progress(inquiry.client, &scope, move |done| progress.show(done, None)).await?;
+        let mut plan = make_plan(&inquiry, &scope).await?;
+        let may_wait = args.output == Format::Text && !args.dry_run && !args.no_wait;
+        if may_wait && plan.stopping(&scope.selection).next().is_some() {
+            await_deletions(&inquiry, &scope, &plan).await?;
+            scope.now = inquiry.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
+            plan = make_plan(&inquiry, &scope).await?;
+        }
+        plan.warnings.extend(implied.iter().flat_map(|implied| implied.warnings.clone()));
         let mut present = inquiry.ask_for(When::AgoMs(0), false).await?;
         if kind == UndoKind::Deletions {
             present = present.for_deletions();
@@ -194,9 +203,29 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             print(format_args!("dry run: would write {}", keys(plan.actions.len())))?;
         } else {
             failures.extend(execute(&inquiry, args, implied.as_ref(), &mut plan).await?);
+            if let Some((opening, commands)) = plan.steps_after_stop(&scope.selection) {
+                print_commands(&inquiry, opening, &commands);
+                failures.push(STOPPED.to_owned());
+            }
         }
         if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
     })
+}
+
+async fn make_plan(inquiry: &HistoryRun<'_>, scope: &UndoScope) -> Result<UndoPlan, ClientError> {
+    let mut progress = ProgressLine::new("compared", "keys");
+    UndoPlan::with_progress(inquiry.client, scope, move |done| progress.show(done, None)).await
+}
+
+async fn await_deletions(inquiry: &HistoryRun<'_>, scope: &UndoScope, plan: &UndoPlan) -> Result<(), CommandError> {
+    let progress = |key: &[u8], left: usize| {
+        let objects = counted(left as u64, "object");
+        drop(writeln!(stderr(), "waiting for the deletion of {} to end: {objects} left", escaped_line(key)));
+    };
+    if let Some(obstacle) = plan.await_deletions(inquiry.client, scope, progress).await? {
+        drop(writeln!(stderr(), "not waiting for the deletion to end: {obstacle}"));
+    }
+    Ok(())
 }
 
 /// Finds the changes of an undo without a moment.
@@ -435,7 +464,7 @@ fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandEr
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
     for action in &plan.actions {
         print(action.line())?;
-        inquiry.print_fields(&action.fields(), || action.is_secret())?;
+        inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print)?;
     }
     print_losses(plan)?;
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;

@@ -1,5 +1,6 @@
 //! The undo without a moment: turns revisions, or a key's last change, into the request for a plan.
 
+use bytes::Bytes;
 use tools_history_client::when::{self, When};
 use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
 
@@ -9,6 +10,7 @@ use crate::error::CommandError;
 
 pub(super) const SEVERAL_KEYS: &str = "several keys need revisions or a moment: give FIRST..LAST as `sternpost history` \
     prints it, --to WHEN or --deleted --since WHEN, or name one as TYPE/NAME";
+const CLUSTER_WIDE: &str = "this cluster-wide object was changed meanwhile, and stays; the commands that `sternpost history` prints cover whole batches";
 
 /// The changes that an undo reverses, and the moment before them.
 pub(super) struct ImpliedMoment {
@@ -21,6 +23,7 @@ pub(super) struct ImpliedMoment {
     pub(super) heading: String,
     /// The arguments that say the same, as in ` with --deleted --since 7`.
     pub(super) flags: String,
+    pub(super) warnings: Vec<(Bytes, String)>,
 }
 
 /// The flags that limit or widen the changes that an undo without a moment reverses.
@@ -41,7 +44,16 @@ impl HistoryRun<'_> {
 
         let changes = ChosenChanges::find(self.client, &self.selection, revisions).await?;
         let heading = format!("undoing {} of the revisions {revisions}", counted(changes.count() as u64, "change"));
-        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision, now, heading, flags: String::new() })
+
+        let mut warnings = Vec::new();
+        if let Some(widened) = self.selection.widened() {
+            for key in ChosenChanges::find(self.client, &widened, revisions).await?.keys() {
+                if widened.kube_registry().parse(key).is_some_and(|object| object.own_namespace().is_none()) {
+                    warnings.push((key.clone(), CLUSTER_WIDE.to_owned()));
+                }
+            }
+        }
+        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision, now, heading, flags: String::new(), warnings })
     }
 
     /// A deleted namespace or definition includes its objects, if the user has named it as an object. An edited one does not.
@@ -71,7 +83,12 @@ impl HistoryRun<'_> {
             .into());
         }
 
-        let is_deleted = last.as_ref().is_some_and(|last| last.kind == LastChangeKind::Deletion);
+        // A namespace that a tool has made again still lacks its objects.
+        let key = self.selection.named_key().cloned().unwrap_or_default();
+        let is_deleted = last.as_ref().is_some_and(|last| match last.kind {
+            LastChangeKind::Replacement(_) => self.selection.is_container(&key) && !undoable.creation,
+            kind => kind == LastChangeKind::Deletion,
+        });
         if !is_deleted && (undoable.only_deletion || !self.selection.is_one_key()) {
             return Err(format!(
                 "nothing to undo: {label} is not deleted; give FIRST..LAST, --to WHEN or --deleted --since WHEN"
@@ -89,7 +106,6 @@ impl HistoryRun<'_> {
         let before = last.moment.revision - 1;
         // With a moment, the same words would cover the objects of a namespace or definition too.
         let has_contents = self.names_objects() && !self.selection.clone().with_contents().is_one_key();
-        let key = self.selection.keys.key.clone();
         let mut changes = ChosenChanges::default();
         match last.kind {
             LastChangeKind::Deletion => {
@@ -97,7 +113,15 @@ impl HistoryRun<'_> {
                 let revision = last.before_deletion(self.client, &self.selection).await?;
                 let heading = format!("undoing {moment}: deleted");
                 let flags = format!(" with --deleted --since {revision}");
-                return Ok(ImpliedMoment { kind: UndoKind::Deletions, changes, revision, now, heading, flags });
+                return Ok(ImpliedMoment {
+                    kind: UndoKind::Deletions,
+                    changes,
+                    revision,
+                    now,
+                    heading,
+                    flags,
+                    warnings: Vec::new(),
+                });
             }
             LastChangeKind::Edit => {}
             _ if undoable.creation && has_contents => {
@@ -121,7 +145,15 @@ impl HistoryRun<'_> {
         let revisions = changes.revisions_of(&key).expect("a change is chosen");
         let heading = format!("undoing {moment}: {}", last.headline);
         let flags = format!(" with {revisions} as its first argument");
-        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision: revisions.first() - 1, now, heading, flags })
+        Ok(ImpliedMoment {
+            kind: UndoKind::Changes,
+            changes,
+            revision: revisions.first() - 1,
+            now,
+            heading,
+            flags,
+            warnings: Vec::new(),
+        })
     }
 
     /// True if the user has named objects as kubectl does, and not by a key.

@@ -356,7 +356,7 @@ impl ChangeReader {
         Ok(self.chunk.next())
     }
 
-    pub(crate) async fn all(mut self) -> Result<Vec<pb::Change>, Status> {
+    pub async fn all(mut self) -> Result<Vec<pb::Change>, Status> {
         let mut all = Vec::new();
         while let Some(change) = self.next().await? {
             all.push(change);

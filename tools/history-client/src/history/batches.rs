@@ -1,8 +1,9 @@
 //! Groups listed changes into batches, each of which looks like one run of a tool.
 //!
 //! A batch ends at a pause, or when its tool writes one of its keys again. A run of Helm and the deletion of a namespace
-//! may wait for minutes, so their batches outlast a pause. Batches only suggest revisions: the user sees the plan, and
-//! no rule of an undo depends on them.
+//! may wait for minutes, so their batches outlast a pause. A batch stays within one namespace, and takes the cluster-wide
+//! objects that its tool writes at the same time. Batches only suggest revisions: the user sees the plan, and no rule of
+//! an undo depends on them.
 
 use std::collections::HashMap;
 
@@ -11,18 +12,19 @@ use objects::{ReadableValue, escaped_line};
 
 use super::bookkeeping::{MANAGERS, UNDO_MANAGER};
 use super::facts::{ObjectFacts, items, text};
-use super::helm_records;
+use super::helm_records::{is_unfinished, release_of};
 use crate::client::detached;
-use crate::{ChangeStory, RevisionSet, pb};
+use crate::{ChangeStory, KeySelection, pb};
 
 const PAUSE_MS: u64 = 10_000;
-/// The longest pause between a tool's change and one that names no tool, such as the deletion of `apply --prune`.
+/// The longest pause before a change that may be another tool's: it names none, as the deletion of `apply --prune`, or it
+/// is cluster-wide.
 const SHORT_PAUSE_MS: u64 = 2000;
 /// The longest pause within a run of Helm or a namespace's deletion, and before a deleted object is made anew.
 const LONG_PAUSE_MS: u64 = 900_000;
-/// Older batches are dropped, and a batch remembers no further keys.
-const BATCHES_MAX: usize = 200;
-const KEYS_MAX: usize = 1000;
+/// Older batches take no further change.
+const OPEN_BATCHES_MAX: usize = 200;
+const RELEASE_NAMESPACE: &str = "/metadata/annotations/meta.helm.sh~1release-namespace";
 
 /// What a change does to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,179 +39,212 @@ pub(crate) enum WriteKind {
 }
 
 /// What a batch needs of one change.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct BatchEntry {
     pub key: Bytes,
     pub moment: pb::Moment,
-    pub(crate) kind: WriteKind,
-    pub(crate) tool: String,
+    /// The change as its listing prints it.
+    pub text: String,
+    pub(super) kind: WriteKind,
+    pub(super) tool: String,
     /// For a deletion: the tools that managed the object, if they are known.
-    pub(crate) managers: Vec<String>,
+    pub(super) managers: Vec<String>,
+    /// That of its Helm release, or else its own.
+    pub(super) namespace: Option<String>,
+    /// The keys of its namespace and definition.
+    containers: Vec<Bytes>,
+    /// It deletes a namespace or a definition.
+    is_teardown: bool,
+    /// False for plain keys, and for changes that matter however often they are made.
+    pub(super) may_be_chatter: bool,
 }
 
 impl BatchEntry {
-    pub fn of(story: &ChangeStory) -> BatchEntry {
+    pub fn of(story: &ChangeStory, selection: &KeySelection) -> BatchEntry {
         let pb::Change { key, before, after, moment, .. } = &story.change;
         let is_marked = story.changes.fields.iter().any(|field| field.path == "metadata.deletionTimestamp");
         let written = after.as_ref().map_or(&[][..], |version| &version.value);
         let kind = match story.verb {
             verb if is_marked || verb == "deleted" => WriteKind::Deletion,
             "created" => WriteKind::Creation,
-            _ if helm_records::is_unfinished(key, written) => WriteKind::Progress,
+            _ if is_unfinished(key, written) => WriteKind::Progress,
             _ if ObjectFacts::of(written).is_opaque => WriteKind::OpaqueEdit,
             _ => WriteKind::Edit,
         };
 
-        // Helm writes as both `Helm` and `helm`.
-        let name = |manager: &str| escaped_line(manager.to_lowercase());
         let deleted = match (kind, before) {
             (WriteKind::Deletion, Some(last)) => Some(ReadableValue::of(&last.value)),
             _ => None,
         };
+        let object = deleted.as_ref().or(story.value.as_ref()).and_then(ReadableValue::object);
         let entries = deleted.iter().filter_map(ReadableValue::object).flat_map(|object| items(object, MANAGERS));
+        // Helm writes as both `Helm` and `helm`.
+        let name = |manager: &str| escaped_line(manager.to_lowercase());
+        let tool = name(&story.changes.authors.join(", "));
+
+        let parts = selection.registry.parse(key);
+        let of_release = object.and_then(|object| object.pointer(RELEASE_NAMESPACE)?.as_str());
+        let is_rollout = story.changes.fields.iter().any(|field| field.path.starts_with("spec.template."));
+        let is_teardown = kind == WriteKind::Deletion && selection.is_container(key);
+        let matters =
+            is_rollout || is_teardown || release_of(key).is_some() || (tool.is_empty() && kind == WriteKind::Edit);
         BatchEntry {
             key: detached(key),
             moment: moment.unwrap_or_default(),
+            text: String::new(),
             kind,
-            tool: name(&story.changes.authors.join(", ")),
+            tool,
             managers: entries.map(|entry| name(text(entry, "/manager"))).collect(),
+            namespace: of_release.or_else(|| parts?.own_namespace()).map(str::to_owned),
+            containers: selection.containers_of(key),
+            is_teardown,
+            may_be_chatter: parts.is_some() && !matters,
         }
     }
 
-    /// `/NAME/`, if it deletes a namespace.
-    fn deleted_namespace(&self) -> Option<String> {
-        let (_, name) = str::from_utf8(&self.key).ok()?.rsplit_once("/namespaces/")?;
-        (self.kind == WriteKind::Deletion && !name.contains('/')).then(|| format!("/{name}/"))
+    /// Identifies the change, and sorts changes as they happened.
+    pub fn order(&self) -> (i64, &Bytes) {
+        (self.moment.revision, &self.key)
+    }
+
+    /// An object counts as deleted from the mark of its deletion on.
+    pub fn verb(&self) -> &'static str {
+        match self.kind {
+            WriteKind::Creation => "created",
+            WriteKind::Deletion => "deleted",
+            WriteKind::Edit | WriteKind::OpaqueEdit | WriteKind::Progress => "changed",
+        }
     }
 }
 
-#[derive(Debug)]
-pub struct ChangeBatch {
+#[derive(Debug, Default)]
+pub struct ChangeBatch<'a> {
     /// Escaped; empty if no change names one.
-    pub tool: String,
-    pub revisions: RevisionSet,
-    pub count: u64,
+    pub tool: &'a str,
+    /// In order; at least one.
+    pub entries: Vec<&'a BatchEntry>,
     pub last: pb::Moment,
-    first: WriteKind,
     /// The last write of each key.
-    writes: HashMap<Bytes, WriteKind>,
+    writes: HashMap<&'a Bytes, WriteKind>,
     /// The record of a Helm release that is under way.
-    pending: Option<Bytes>,
-    deleted_namespaces: Vec<String>,
+    pending: Option<&'a Bytes>,
+    namespace: Option<&'a str>,
+    /// The namespaces and definitions that it deletes.
+    teardowns: Vec<&'a Bytes>,
 }
 
-/// In the order of their last changes.
-#[derive(Debug, Default)]
-pub struct ChangeBatches(pub Vec<ChangeBatch>);
-
-impl ChangeBatches {
-    /// Takes the changes in the order of their revisions.
-    pub fn add(&mut self, entry: BatchEntry) {
-        let revision = entry.moment.revision;
-        let previous = self.0.last().map_or(0, |batch| batch.last.revision);
-        let index = if revision == previous { self.0.len().checked_sub(1) } else { self.index_of(&entry) };
-
-        let mut batch = match index {
+/// Takes changes in order, and returns the batches in the order of their last changes.
+pub(super) fn group<'a>(entries: impl Iterator<Item = &'a BatchEntry>) -> Vec<ChangeBatch<'a>> {
+    let mut batches = Vec::new();
+    for entry in entries {
+        let mut batch = match index_of(&batches, entry) {
             Some(nth) => {
-                let mut batch = self.0.remove(nth);
-                batch.revisions.push(previous, revision);
-                batch.follow_helm(&entry);
+                let mut batch = batches.remove(nth);
+                batch.follow_helm(entry);
                 batch
             }
-            None => ChangeBatch::beginning_with(&entry),
+            // An encrypted record names no tool.
+            None if begins_run_of_helm(entry) => {
+                let tool = if entry.tool.is_empty() { "helm" } else { "" };
+                ChangeBatch { tool, pending: Some(&entry.key), ..ChangeBatch::default() }
+            }
+            None => ChangeBatch::default(),
         };
+        batch.add(entry);
+        batches.push(batch);
+    }
+    batches
+}
 
-        if batch.writes.len() < KEYS_MAX {
-            batch.deleted_namespaces.extend(entry.deleted_namespace());
-            batch.writes.insert(entry.key, entry.kind);
-        }
-        if batch.tool.is_empty() {
-            batch.tool = entry.tool;
-        }
-        batch.count += 1;
-        batch.last = entry.moment;
-
-        if self.0.len() == BATCHES_MAX {
-            self.0.remove(0);
-        }
-        self.0.push(batch);
+fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry) -> Option<usize> {
+    if batches.last()?.last.revision == entry.moment.revision {
+        return Some(batches.len() - 1);
+    }
+    let open = batches.iter().enumerate().rev().take(OPEN_BATCHES_MAX);
+    let recent = open.take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
+    let mut in_reach = recent.clone().filter(|(_, batch)| batch.reaches(entry));
+    if release_of(&entry.key).is_none()
+        && let Some((nth, _)) = in_reach.clone().find(|(_, batch)| batch.pending.is_some() && batch.tool == entry.tool)
+    {
+        return Some(nth);
     }
 
-    fn index_of(&self, entry: &BatchEntry) -> Option<usize> {
-        let mut recent = self.0.iter().enumerate().rev().take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
-        let is_running = |batch: &ChangeBatch| batch.pending.is_some() && batch.tool == entry.tool;
-        if helm_records::release_of(&entry.key).is_none()
-            && let Some((nth, _)) = recent.clone().find(|(_, batch)| is_running(batch))
-        {
-            return Some(nth);
-        }
-
-        // The batches before the key's creation concern an earlier life.
-        let related = recent.clone().find(|(_, batch)| {
-            batch.is_completed_by(entry) || batch.writes.get(&entry.key) == Some(&WriteKind::Creation)
-        });
-        if let Some((nth, _)) = related.filter(|(_, batch)| batch.is_completed_by(entry)) {
-            return Some(nth);
-        }
-        if begins_run_of_helm(entry) {
-            return None;
-        }
-
-        let (nth, batch) = recent.find(|(_, batch)| batch.may_have_made(entry))?;
-        let is_first_write = match batch.writes.get(&entry.key) {
-            None | Some(WriteKind::Deletion) => true,
-            Some(earlier) => (*earlier, entry.kind) == (WriteKind::OpaqueEdit, WriteKind::Deletion),
-        };
-        ((batch.is_within(PAUSE_MS, entry) && is_first_write) || batch.pending.is_some()).then_some(nth)
+    // The batches before the key's creation concern an earlier life.
+    let related = recent
+        .clone()
+        .find(|(_, batch)| batch.is_completed_by(entry) || batch.writes.get(&entry.key) == Some(&WriteKind::Creation));
+    if let Some((nth, _)) = related.filter(|(_, batch)| batch.is_completed_by(entry)) {
+        return Some(nth);
     }
+    if begins_run_of_helm(entry) {
+        return None;
+    }
+
+    let (nth, batch) = in_reach.find(|(_, batch)| batch.may_have_made(entry))?;
+    let is_first_write = match batch.writes.get(&entry.key) {
+        None | Some(WriteKind::Deletion) => true,
+        Some(earlier) => (*earlier, entry.kind) == (WriteKind::OpaqueEdit, WriteKind::Deletion),
+    };
+    ((batch.is_within(PAUSE_MS, entry) && is_first_write) || batch.pending.is_some()).then_some(nth)
 }
 
 fn begins_run_of_helm(entry: &BatchEntry) -> bool {
     matches!(entry.kind, WriteKind::Creation | WriteKind::Progress)
         && entry.tool != UNDO_MANAGER
-        && helm_records::release_of(&entry.key).is_some()
+        && release_of(&entry.key).is_some()
 }
 
-impl ChangeBatch {
-    fn beginning_with(entry: &BatchEntry) -> ChangeBatch {
-        let pending = begins_run_of_helm(entry).then(|| entry.key.clone());
-        ChangeBatch {
-            // An encrypted record names no tool.
-            tool: if pending.is_some() && entry.tool.is_empty() { "helm".to_owned() } else { String::new() },
-            revisions: RevisionSet::span(entry.moment.revision, entry.moment.revision),
-            count: 0,
-            last: entry.moment,
-            first: entry.kind,
-            writes: HashMap::new(),
-            pending,
-            deleted_namespaces: Vec::new(),
+impl<'a> ChangeBatch<'a> {
+    fn add(&mut self, entry: &'a BatchEntry) {
+        if entry.is_teardown {
+            self.teardowns.push(&entry.key);
         }
+        if self.tool.is_empty() {
+            self.tool = &entry.tool;
+        }
+        self.namespace = self.namespace.or(entry.namespace.as_deref());
+        self.writes.insert(&entry.key, entry.kind);
+        self.entries.push(entry);
+        self.last = entry.moment;
+    }
+
+    /// The change that stands for the batch: the deletion of a namespace or a definition, or one that is not Helm's own.
+    pub fn main_entry(&self) -> &'a BatchEntry {
+        let rank = |entry: &&BatchEntry| (!entry.is_teardown, release_of(&entry.key).is_some());
+        self.entries.iter().copied().min_by_key(rank).expect("a batch has a change")
     }
 
     fn is_within(&self, pause_ms: u64, entry: &BatchEntry) -> bool {
         entry.moment.time_ms <= self.last.time_ms + pause_ms
     }
 
+    /// False for another namespace's change, and for a cluster-wide one that does not follow at once.
+    fn reaches(&self, entry: &BatchEntry) -> bool {
+        match (self.namespace, entry.namespace.as_deref()) {
+            (own, other) if own == other || entry.tool == UNDO_MANAGER => true,
+            (Some(_), Some(_)) => false,
+            _ => self.pending.is_some() || self.is_within(SHORT_PAUSE_MS, entry),
+        }
+    }
+
     /// Ends a run of Helm at the last write of its record. Helm also writes that record before each hook.
     fn follow_helm(&mut self, entry: &BatchEntry) {
-        let Some((_, number)) = helm_records::release_of(&entry.key) else { return };
-        let has_superseded =
-            || self.writes.keys().any(|key| *key != entry.key && helm_records::release_of(key).is_some());
+        let Some((_, number)) = release_of(&entry.key) else { return };
+        let has_superseded = || self.writes.keys().any(|key| **key != entry.key && release_of(key).is_some());
         let goes_on = match entry.kind {
             WriteKind::Progress => true,
             WriteKind::OpaqueEdit => number > 1 && !has_superseded(),
             _ => false,
         };
-        self.pending.take_if(|record| *record == entry.key && !goes_on);
+        self.pending.take_if(|record| **record == entry.key && !goes_on);
     }
 
     /// True if a change belongs to this batch, whatever other tools have done meanwhile.
     fn is_completed_by(&self, entry: &BatchEntry) -> bool {
-        let release = helm_records::release_of(&entry.key).map(|(release, _)| release);
-        let is_of_release =
-            |key: &Bytes| release.is_some() && helm_records::release_of(key).map(|(other, _)| other) == release;
-        let may_delete_records = self.pending.is_some() || self.first != WriteKind::Creation;
-        let is_inside = |namespace: &String| String::from_utf8_lossy(&entry.key).contains(namespace);
+        let release = release_of(&entry.key).map(|(release, _)| release);
+        let is_of_release = |key: &&Bytes| release_of(key).map(|(other, _)| other) == release;
+        let began_with_creation = self.entries.first().is_some_and(|first| first.kind == WriteKind::Creation);
+        let may_delete_records = release.is_some() && (self.pending.is_some() || !began_with_creation);
 
         match entry.kind {
             _ if entry.tool == UNDO_MANAGER => false,
@@ -217,28 +252,31 @@ impl ChangeBatch {
             WriteKind::Creation => {
                 release.is_none()
                     && self.tool.is_empty()
-                    && self.deleted_namespaces.is_empty()
+                    && self.teardowns.is_empty()
                     && self.writes.get(&entry.key) == Some(&WriteKind::Deletion)
             }
             // `helm uninstall` labels one record first, and deletes all records last.
             WriteKind::Deletion => {
-                self.deleted_namespaces.iter().any(is_inside)
+                entry.containers.iter().any(|key| self.teardowns.contains(&key))
                     || (may_delete_records && self.writes.keys().any(is_of_release))
             }
-            _ => self.pending.as_ref().is_some_and(is_of_release),
+            _ => release.is_some() && self.pending.as_ref().is_some_and(is_of_release),
         }
     }
 
     /// True if the batch's tool may have made a change.
     fn may_have_made(&self, entry: &BatchEntry) -> bool {
         let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
-        match (self.tool.as_str(), entry.tool.as_str()) {
+        let has_only = |kinds: &[WriteKind]| self.writes.values().all(|kind| kinds.contains(kind));
+        match (self.tool, entry.tool.as_str()) {
+            // An encrypted Secret may open the next tool's run.
+            ("", "") => follows_at_once || entry.kind != WriteKind::OpaqueEdit || !has_only(&[WriteKind::Deletion]),
             (own, other) if own == other => true,
-            // An object without fields, such as a bare ServiceAccount, names no tool.
-            ("", _) => follows_at_once && self.writes.values().all(|kind| *kind == WriteKind::Creation),
+            // An encrypted object names no tool, nor does one without fields, such as a bare ServiceAccount.
+            ("", _) => follows_at_once && has_only(&[WriteKind::Creation, WriteKind::OpaqueEdit]),
             (own, "") => {
                 let was_its_object = entry.managers.is_empty() || entry.managers.iter().any(|manager| manager == own);
-                was_its_object && (self.pending.is_some() || (follows_at_once && entry.deleted_namespace().is_none()))
+                was_its_object && (self.pending.is_some() || (follows_at_once && !entry.is_teardown))
             }
             _ => false,
         }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::facts::{items, text};
 
 pub(crate) const UNDO_MANAGER: &str = "sternpost-undo";
+pub(crate) const REPLICAS: &str = "spec.replicas";
 pub(crate) const MANAGERS: &str = "/metadata/managedFields";
 
 /// The beginnings of the annotations that only record or describe other changes.
@@ -98,9 +99,19 @@ pub(crate) fn are_controllers(authors: &[impl AsRef<str>]) -> bool {
     !authors.is_empty() && authors.iter().all(|author| is_controller(author.as_ref()))
 }
 
-/// True for kubectl and the undo.
+/// True for the tools that only people run: kubectl, Helm and the undo.
+pub(crate) fn is_manual(manager: &str) -> bool {
+    manager.starts_with("kubectl") || manager.eq_ignore_ascii_case("helm") || manager == UNDO_MANAGER
+}
+
+/// False without any author.
 pub(crate) fn are_manual(authors: &[String]) -> bool {
-    !authors.is_empty() && authors.iter().all(|author| author.starts_with("kubectl") || author == UNDO_MANAGER)
+    !authors.is_empty() && authors.iter().all(|author| is_manual(author))
+}
+
+/// True if a program that no person runs has set the replicas.
+pub(crate) fn has_autoscaler(authors: &[String]) -> bool {
+    authors.iter().any(|author| author.ends_with("/scale") && !is_manual(author))
 }
 
 /// True if an object gains an owner or a finalizer, as it does when a controller first sees it.

@@ -1,6 +1,6 @@
 //! Sums up the deletions between two revisions, in bounded memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{ActionKind, ObjectFacts};
 use super::key_parts::{Ephemeral, KeyParts, TARGET_BYTES_MAX, plain_start};
@@ -26,10 +26,8 @@ pub struct Deletions {
 /// The deleted keys that are worth an undo by themselves. Their dependents come back with them.
 #[derive(Debug, Default)]
 pub struct MissedKeys {
-    /// Their numbers by namespace.
-    pub namespaces: BTreeMap<String, u64>,
-    /// The number of the others.
-    elsewhere: u64,
+    /// Two of their namespaces. `None` stands for the keys without one.
+    namespaces: BTreeSet<Option<String>>,
     /// The beginning that they share; `None` if there are none.
     pub(crate) shared: Option<Vec<u8>>,
 }
@@ -37,10 +35,10 @@ pub struct MissedKeys {
 impl MissedKeys {
     fn add(&mut self, selection: &KeySelection, key: &[u8]) {
         let namespace = selection.registry.parse(key).and_then(|object| object.own_namespace());
-        let has_capacity = |name: &&str| self.namespaces.len() < GROUPS_MAX || self.namespaces.contains_key(*name);
-        match namespace.filter(|name| plain_start(name.as_bytes()) == *name).filter(has_capacity) {
-            Some(name) => *self.namespaces.entry(name.to_owned()).or_default() += 1,
-            None => self.elsewhere += 1,
+        let namespace = namespace.filter(|name| plain_start(name.as_bytes()) == *name);
+        self.namespaces.insert(namespace.map(str::to_owned));
+        if self.namespaces.len() > 2 {
+            self.namespaces.pop_first();
         }
 
         let shared = self.shared.get_or_insert_with(|| key.iter().copied().take(TARGET_BYTES_MAX).collect());
@@ -53,7 +51,12 @@ impl MissedKeys {
 
     /// The namespace that has all of them.
     pub fn only_namespace(&self) -> Option<&str> {
-        self.namespaces.keys().next().filter(|_| self.namespaces.len() == 1 && self.elsewhere == 0).map(String::as_str)
+        if self.namespaces.len() == 1 { self.namespaces.first()?.as_deref() } else { None }
+    }
+
+    /// True if some are in a namespace, and others are not in that one.
+    pub fn has_several_places(&self) -> bool {
+        self.namespaces.len() > 1
     }
 }
 

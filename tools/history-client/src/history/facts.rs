@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
 use serde_json::Value;
 
-use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers};
+use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
 use super::key_parts::Ephemeral;
 
 /// What an undo does to a key.
@@ -31,6 +31,11 @@ pub(crate) enum Upkeep {
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 pub(crate) const VOLUMES: &str = "persistentvolumes";
+/// The marks of an API group's APIService, and of the default rules of API priority and fairness.
+const AUTOMANAGED: [&str; 2] = [
+    "/metadata/labels/kube-aggregator.kubernetes.io~1automanaged",
+    "/metadata/annotations/apf.kubernetes.io~1autoupdate-spec",
+];
 /// The objects that a controller makes again without loss.
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
 
@@ -63,7 +68,7 @@ pub(crate) struct ObjectFacts {
     pub(crate) volume: Option<String>,
     /// As a PersistentVolume, the uid of its claim.
     pub(crate) claim_uid: String,
-    /// As a ConfigMap, a hash of its data.
+    /// As a ConfigMap or a Secret, a hash of its data.
     data_hash: Option<u64>,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
@@ -72,7 +77,11 @@ pub(crate) struct ObjectFacts {
     /// It is a Job or a pod that has ended.
     pub(crate) is_finished: bool,
     /// Only Kubernetes' controllers manage its fields.
-    is_generated: bool,
+    pub(crate) is_generated: bool,
+    /// kubectl or Helm manages one of its fields.
+    pub(crate) is_manual: bool,
+    /// It is marked as an object that a running apiserver makes again.
+    is_automanaged: bool,
 }
 
 /// One of an object's `ownerReferences`. It prints as kind and name.
@@ -124,6 +133,8 @@ impl ObjectFacts {
 
         ObjectFacts {
             is_generated: are_controllers(&managers),
+            is_manual: managers.iter().any(|manager| is_manual(manager)),
+            is_automanaged: AUTOMANAGED.iter().any(|mark| text(object, mark) == "true"),
             is_finished: match text(object, "/kind") {
                 "Job" => is_finished,
                 "Pod" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
@@ -143,7 +154,7 @@ impl ObjectFacts {
                 _ => None,
             },
             claim_uid: text(object, "/spec/claimRef/uid").to_owned(),
-            data_hash: (folder == "configmaps").then(|| {
+            data_hash: (!has_status(folder)).then(|| {
                 BuildHasherDefault::<DefaultHasher>::new().hash_one([object.get("data"), object.get("binaryData")])
             }),
             is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
@@ -163,8 +174,8 @@ impl ObjectFacts {
     /// True if this object's data stay lost beside a new object of its name. Controllers make some ConfigMaps in each
     /// namespace, with the same data.
     pub(crate) fn is_displaced_by(&self, new: &ObjectFacts, folder: &str) -> bool {
-        let has_other_data = self.data_hash.zip(new.data_hash).is_some_and(|(old, new)| old != new);
-        (contains_data(folder) || has_other_data) && !self.has_uid_of(new)
+        let has_other_data = self.data_hash.zip(new.data_hash).map_or(contains_data(folder), |(old, new)| old != new);
+        has_other_data && !self.has_uid_of(new)
     }
 
     /// True for an opaque object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
@@ -192,6 +203,8 @@ impl ObjectFacts {
         let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
         match folder {
             "ranges" | "ipaddresses" => Some(Upkeep::Repaired),
+            _ if self.is_automanaged => Some(Upkeep::Repaired),
+            "volumeattachments" => Some(Upkeep::Controlled("its node's controller".to_owned())),
             "services/endpoints" if self.is_generated => Some(Upkeep::Controlled("its Service".to_owned())),
             _ if kind == ActionKind::Revive && !MADE_AGAIN.contains(&folder) => None,
             _ if kind == ActionKind::Revert && contains_data(folder) => None,

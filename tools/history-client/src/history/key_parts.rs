@@ -1,7 +1,7 @@
 //! Splits a key into the parts that a user knows: namespace, type and name.
 
 use objects::escaped_line;
-use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, folder_of_key, resource_name};
 
 /// The segments that make the folder of a key that is no object's.
 const FOLDER_DEPTH: usize = 2;
@@ -40,6 +40,20 @@ impl KeyParts {
             kind: if folder.is_empty() { "(top level)".to_owned() } else { escaped_line(folder) },
             name: escaped_line(key.strip_prefix(folder).unwrap_or(key)),
         }
+    }
+
+    /// As in `deployment/web`, without the namespace. A custom type keeps its plural, which may be irregular.
+    pub fn object_name(registry: &KubeRegistry, key: &[u8]) -> String {
+        let Some(object) = registry.parse(key) else { return escaped_line(key) };
+        let plural = resource_name(object.folder);
+        let kind = match object.folder {
+            DEFINITIONS => "crd".to_owned(),
+            _ if plural.contains('.') || plural == "endpoints" => plural,
+            _ if plural.ends_with("ies") => format!("{}y", plural.trim_end_matches("ies")),
+            _ if plural.ends_with("sses") => plural.trim_end_matches("es").to_owned(),
+            _ => plural.trim_end_matches('s').to_owned(),
+        };
+        escaped_line(format!("{kind}{}{}", if object.folder == NAMESPACES { " " } else { "/" }, object.name))
     }
 }
 

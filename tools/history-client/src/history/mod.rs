@@ -2,10 +2,11 @@
 //!
 //! - `naming.rs` finds the keys that kubectl's words mean, and `selection.rs` is such a set of keys.
 //! - `user_changes.rs` decides which changes are listed: those of people and their tools, and not of controllers.
-//! - `batches.rs` groups them into the runs of a tool.
+//! - `batches.rs` groups them into the runs of a tool, and `change_list.rs` folds the chatter of add-ons.
 
 pub(crate) mod batches;
 pub(crate) mod bookkeeping;
+pub(crate) mod change_list;
 pub(crate) mod deletions;
 mod discovery;
 pub(crate) mod facts;

@@ -56,6 +56,18 @@ impl KeySelection {
         KeySelection { keys: containing(&self.registry, &common), container: Some(self.keys.key), ..self }
     }
 
+    /// For a namespace, the objects of the whole cluster that lie in the same range of keys.
+    pub fn widened(&self) -> Option<KeySelection> {
+        let keys = pb::Keys { contains: Bytes::new(), ..self.keys.clone() };
+        let is_namespace = self.registry.folder(self.container.as_ref()?) == NAMESPACES;
+        is_namespace.then(|| KeySelection { keys, registry: self.registry.clone(), container: None })
+    }
+
+    /// True for the key of a namespace or a definition.
+    pub fn is_container(&self, key: &[u8]) -> bool {
+        [NAMESPACES, DEFINITIONS].contains(&self.registry.folder(key))
+    }
+
     pub fn kube_registry(&self) -> &KubeRegistry {
         &self.registry
     }

@@ -1,17 +1,44 @@
 //! Describes a change: what happened to the key, by which tool, and to which fields.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use objects::internal::exact_tree;
 use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
 use serde_json::{Value, json};
 
-use super::bookkeeping;
-use super::bookkeeping::{UNDO_MANAGER, undo_time};
+use super::bookkeeping::{self, UNDO_MANAGER, undo_time};
 use crate::{pb, when};
+
+/// The name of a field that our tables lack, before its number.
+pub(crate) const UNKNOWN_FIELD: &str = "unknownField";
 
 /// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
 pub fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
     let kind = value.and_then(ReadableValue::object).and_then(|object| object.get("kind"));
     key.split(|byte| *byte == b'/').any(|folder| folder == b"secrets") || kind.is_some_and(|kind| kind == "Secret")
+}
+
+/// The diff of two stored versions.
+pub(crate) fn compared(old: &[u8], new: &[u8]) -> ValueChanges {
+    let mut changes = ValueChanges::between(Some(&ReadableValue::of(old)), &ReadableValue::of(new));
+    find_zero_fields(&mut changes, old, new);
+    changes
+}
+
+/// Finds the edit of a field that is newer than our tables, and is `false` or 0. A readable value lacks such fields, since
+/// a newer apiserver adds some to every object that it writes. So they count only if no other field explains the write.
+fn find_zero_fields(changes: &mut ValueChanges, old: &[u8], new: &[u8]) {
+    let is_side_effect = |field: &FieldChange| bookkeeping::is_bookkeeping(field) && !bookkeeping::is_status(field);
+    if changes.fields.iter().all(is_side_effect)
+        && let [Some(old), Some(new)] = [old, new].map(|side| exact_tree(side).map(ReadableValue::Object))
+    {
+        for field in ValueChanges::between(Some(&old), &new).fields {
+            // An exact tree has the name of the message behind that of the field.
+            if let Some((path, _)) = field.path.rsplit_once(' ').filter(|(path, _)| path.contains(UNKNOWN_FIELD)) {
+                changes.fields.retain(|field| !is_side_effect(field));
+                changes.fields.push(FieldChange { path: path.to_owned(), ..field.clone() });
+            }
+        }
+    }
 }
 
 /// A change with its values read and compared.
@@ -36,6 +63,9 @@ impl ChangeStory {
         let mut changes = value.as_ref().map(|new| ValueChanges::between(old.as_ref(), new)).unwrap_or_default();
         if let Some(plain) = value.as_ref().filter(|value| old.is_none() && value.object().is_none()) {
             changes.fields.push(FieldChange { path: String::new(), old: None, new: Some(plain.json()) });
+        }
+        if let (Some(before), Some(after)) = (&change.before, &change.after) {
+            find_zero_fields(&mut changes, &before.value, &after.value);
         }
 
         let undone = value.as_ref().and_then(undo_time);

@@ -8,7 +8,7 @@ use rpc_wire::status;
 use serde_json::Value;
 use tonic::Status;
 
-use super::bookkeeping::{are_controllers, are_manual};
+use super::bookkeeping::{REPLICAS, are_controllers, are_manual, has_autoscaler};
 use super::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts, text};
 use super::selection::with_prefix;
 use crate::{ApiClient, ChangeStory, KeySelection, KubeRegistry, pb};
@@ -22,7 +22,7 @@ impl ChangeStory {
         Ok(self.seems_by_user(selection) && !self.is_autoscaling(client, &selection.registry).await?)
     }
 
-    pub(crate) fn seems_by_user(&self, selection: &KeySelection) -> bool {
+    pub(super) fn seems_by_user(&self, selection: &KeySelection) -> bool {
         let pb::Change { key, before, after, before_is_corrupt, after_is_corrupt, .. } = &self.change;
         let folder = selection.registry.folder(key);
         let [old, new] = [before, after].map(|side| side.as_ref().map(|kv| ObjectFacts::in_folder(folder, &kv.value)));
@@ -43,7 +43,10 @@ impl ChangeStory {
 
         let facts = new.or(old).unwrap_or_default();
         let name = selection.registry.parse(key).map_or("", |object| object.name);
+        // A deletion names no tool.
+        let is_of_person = if is_deletion { facts.is_manual } else { are_manual(&self.changes.authors) };
         let is_of_kubernetes = key == COMPACTION_KEY
+            || !(facts.owners.is_empty() || is_of_person)
             || are_controllers(&self.changes.authors)
             || facts.upkeep(folder, ActionKind::Delete).is_some()
             || facts.may_be_routine(folder)
@@ -53,11 +56,11 @@ impl ChangeStory {
         !is_of_kubernetes
     }
 
-    /// A write to `scale` names no manager if nobody owned the replicas. It is an autoscaler's if one had that target,
-    /// and allowed that number.
+    /// A write to `scale` names no manager if nobody owned the replicas, or a program that is unknown here. It is an
+    /// autoscaler's if one had that target, and allowed that number.
     pub(crate) async fn is_autoscaling(&self, client: &ApiClient, registry: &KubeRegistry) -> Result<bool, Status> {
-        let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == "spec.replicas");
-        if !is_scaling || !self.changes.authors.is_empty() {
+        let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == REPLICAS);
+        if !is_scaling || !(self.changes.authors.is_empty() || has_autoscaler(&self.changes.authors)) {
             return Ok(false);
         }
         let Some(object) = self.value.as_ref().and_then(ReadableValue::object) else { return Ok(false) };

@@ -16,7 +16,6 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use objects::ReadableValue;
-use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
@@ -70,7 +69,8 @@ struct PlannedDeletions(HashMap<Bytes, Vec<pb::Moment>>);
 pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     let deletions = PlannedDeletions::of(scope, &plan.actions);
     let revived = plan.actions.iter_mut().filter(|action| action.revives.is_some());
-    let (mut containers, mut contents): (Vec<_>, Vec<_>) = revived.partition(|action| is_container(scope, &action.key));
+    let (mut containers, mut contents): (Vec<_>, Vec<_>) =
+        revived.partition(|action| scope.selection.is_container(&action.key));
 
     // The deletion of an object in a namespace or of a definition cannot have begun before theirs.
     let mut began = HashMap::new();
@@ -93,7 +93,7 @@ pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut Und
                     }
                     Finding::Earlier(start) => start,
                 };
-                if let Some(first) = start.skipped.last().filter(|_| is_container(scope, &action.key)) {
+                if let Some(first) = start.skipped.last().filter(|_| scope.selection.is_container(&action.key)) {
                     began.insert(action.key.clone(), first.moment.revision);
                 }
                 plan.warnings.extend(start.warning(action).map(|text| (action.key.clone(), text)));
@@ -102,10 +102,6 @@ pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut Und
         }
     }
     Ok(())
-}
-
-fn is_container(scope: &UndoScope, key: &[u8]) -> bool {
-    [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(key))
 }
 
 /// The revision at which the deletion of the object's namespace or definition began.
@@ -130,7 +126,7 @@ impl PlannedDeletions {
     /// The narrowest group comes first.
     fn groups(scope: &UndoScope, key: &Bytes) -> Vec<Bytes> {
         match scope.selection.containers_of(key) {
-            _ if is_container(scope, key) => vec![key.clone()],
+            _ if scope.selection.is_container(key) => vec![key.clone()],
             containers if containers.is_empty() => vec![Bytes::new()],
             containers => containers,
         }
@@ -194,7 +190,7 @@ async fn last_versions(
     kept_upto: i64,
 ) -> Result<Vec<PastVersion>, ClientError> {
     let folder = scope.selection.registry.folder(&action.key);
-    let span_ms = if is_container(scope, &action.key) { u64::MAX } else { SPAN_MS };
+    let span_ms = if scope.selection.is_container(&action.key) { u64::MAX } else { SPAN_MS };
     let earliest_ms =
         action.deleted.filter(|_| !action.facts.is_terminating).map(|end| end.time_ms.saturating_sub(span_ms));
 

@@ -1,4 +1,4 @@
-//! Finds the objects outside the selection that were deleted with an owner that an undo brings back.
+//! Finds the objects outside the selection that were deleted with an owner, a namespace or a definition that returns.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,7 +11,7 @@ use super::opaque;
 use super::scope::Dependents;
 use crate::history::facts::{ActionKind, ObjectFacts, OwnerLink, contains_data};
 use crate::history::selection::containing;
-use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope, pb};
+use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope, one_key, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
 const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
@@ -22,6 +22,11 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
         return add_unselected(client, scope, plan, Vec::new()).await;
     }
 
+    add_to_revived(client, scope, plan).await?;
+    add_to_living_containers(client, scope, plan).await
+}
+
+async fn add_to_revived(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     // Chosen changes include no deletion by a controller, so the selection covers no dependent.
     let alone = |key: &Bytes| KeySelection::key(scope.selection.registry.clone(), key.clone());
     let revived: Vec<_> =
@@ -37,6 +42,60 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
         .unwrap_or(scope.to);
     add_unselected(client, &UndoScope { selection, to, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers)
         .await
+}
+
+/// A namespace whose deletion is chosen may live again, without its objects: a tool has made it, or an undo has stopped it.
+async fn add_to_living_containers(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), ClientError> {
+    for (key, revisions) in scope.changes.0.iter().filter(|(key, _)| scope.selection.is_container(key)) {
+        let is_revived = plan.actions.iter().any(|action| action.key == key && action.revives.is_some());
+        let around = revisions.first().map(|first| first - 1).into_iter().chain(revisions.iter().copied());
+        let versions: Vec<_> = around.map(|revision| (key.clone(), revision)).collect();
+        let lived =
+            client.read_each(&versions, |kv| kv.version > 0 && !ObjectFacts::of(&kv.value).is_terminating).await?;
+        // At position 0 it had not existed before the chosen changes.
+        let began = lived.iter().position(|lived| !lived).filter(|nth| *nth > 0).and_then(|nth| versions.get(nth));
+        let Some((_, began)) = began else { continue };
+        if is_revived || scope.dependents == Dependents::Unchecked {
+            continue;
+        }
+
+        let ends = client.deletions(&one_key(key.clone()), *began, scope.now).await?.all().await?;
+        let end = ends.first().and_then(|deletion| deletion.moment).map_or(scope.now, |moment| moment.revision);
+        let selection = KeySelection::key(scope.selection.registry.clone(), key.clone());
+        let contents = selection.clone().with_contents();
+        let deletions = UndoScope { selection, to: began - 1, kind: UndoKind::Deletions, ..scope.clone() };
+        let mut seen = plan.keys();
+        seen.extend(scope.changes.keys().cloned());
+        add_contents(client, deletions, plan, &contents, end, &mut seen).await?;
+    }
+    Ok(())
+}
+
+/// Adds the missing objects of a namespace or a definition that were deleted up to a revision.
+async fn add_contents(
+    client: &ApiClient,
+    scope: UndoScope,
+    plan: &mut UndoPlan,
+    contents: &KeySelection,
+    upto: i64,
+    seen: &mut HashSet<Bytes>,
+) -> Result<(), ClientError> {
+    let scope = UndoScope { changed: false, delete_new: false, ..scope };
+    let spared = (plan.spared_changed, plan.spared_new);
+    findings::each(client, &scope, contents, |finding| {
+        let is_later =
+            matches!(&finding, KeyFinding::Change(change) if change.moment.is_some_and(|at| at.revision > upto));
+        if !is_later && !scope.selection.covers(finding.key()) && seen.insert(finding.key().clone()) {
+            plan.add_finding(&scope, finding);
+        }
+    })
+    .await?;
+    (plan.spared_changed, plan.spared_new) = spared;
+    Ok(())
 }
 
 /// `containers` are namespaces and definitions that return with their objects.
@@ -100,21 +159,13 @@ async fn add_unselected(
     }
 
     // The objects in a namespace or of a definition do not name it as their owner.
-    let spared = (plan.spared_changed, plan.spared_new);
     for contents in containers {
         // What was deleted before a chosen deletion began is no part of it.
         let chosen =
             plan.actions.iter().find(|action| action.reverses.is_some() && Some(&action.key) == contents.named_key());
         let to = chosen.map_or(scope.to, |action| action.as_of);
-        let missing_only = UndoScope { changed: false, delete_new: false, to, ..scope.clone() };
-        findings::each(client, &missing_only, &contents, |finding| {
-            if !scope.selection.covers(finding.key()) && seen.insert(finding.key().clone()) {
-                plan.add_finding(&missing_only, finding);
-            }
-        })
-        .await?;
+        add_contents(client, UndoScope { to, ..scope.clone() }, plan, &contents, scope.now, &mut seen).await?;
     }
-    (plan.spared_changed, plan.spared_new) = spared;
 
     for (key, change) in
         doubtful.iter().filter(|key| !seen.contains(*key)).filter_map(|key| unreadable.remove_entry(key))

@@ -31,7 +31,7 @@ pub struct UndoPlan {
     pub in_doubt: usize,
     /// The keys that the server refused for their size.
     pub too_large: Vec<Bytes>,
-    /// The rollouts that are not written, because their controllers were faster.
+    /// The objects that are not written, because their controllers were faster.
     pub made_again: Vec<Bytes>,
     /// The revision that the plan goes back to.
     pub(super) to: i64,

@@ -13,6 +13,7 @@ use super::key_action::KeyAction;
 use super::update::{GENERATION, TEMPLATE_GENERATION};
 use crate::history::bookkeeping::MANAGERS;
 use crate::history::facts::{ObjectFacts, text};
+use crate::history::story::UNKNOWN_FIELD;
 use crate::{KubeRegistry, quoted};
 
 /// Linux allows an argument 128 KiB. A longer patch goes through a pipe.
@@ -29,6 +30,8 @@ pub enum NoCommand {
     Owned,
     #[error("its volume is bound to a uid that kubectl cannot restore")]
     Bound,
+    #[error("this program does not know the name of a changed field")]
+    UnknownField,
 }
 
 impl KeyAction {
@@ -58,6 +61,9 @@ impl KeyAction {
         let Some(old) = old else { return creation(new) };
         if self.revives.is_some() {
             return Err(NoCommand::Terminating);
+        }
+        if self.fields().iter().any(|field| field.path.contains(UNKNOWN_FIELD)) {
+            return Err(NoCommand::UnknownField);
         }
         let mut operations = Vec::new();
         add_operations(&mut operations, "", Some(&old), Some(&new));

@@ -8,7 +8,7 @@
 //! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
 //! update, and start every pod from the new template.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use objects::escaped_line;
@@ -18,7 +18,7 @@ use super::key_action::{KeyAction, UndoStage};
 use super::left_out::LeftOutReason;
 use crate::client::if_permitted;
 use crate::history::selection::containing;
-use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope};
+use crate::{ApiClient, KubeRegistry, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";
 
@@ -110,27 +110,4 @@ fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Byte
     let object = registry.parse(key)?;
     let (name, _) = object.name.rsplit_once('-')?;
     Some(registry.key(folder, &format!("{}/{name}", object.namespace?)))
-}
-
-impl UndoPlan {
-    /// Drops the rollouts among the next `count` actions that exist by now. False if there are none.
-    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
-        let mut keys: Vec<(Bytes, i64)> = Vec::new();
-        for action in self.actions.iter().skip(self.written).take(count) {
-            if action.stage == UndoStage::Rollout && action.guard == 0 {
-                keys.push((action.key.clone(), 0));
-            }
-        }
-        let revisions = client.read_each(&keys, |version| version.mod_revision).await?;
-
-        let mut existing = HashSet::new();
-        for ((key, _), revision) in keys.into_iter().zip(revisions) {
-            if revision != 0 {
-                self.made_again.push(key.clone());
-                existing.insert(key);
-            }
-        }
-        self.actions.retain(|action| !existing.contains(&action.key));
-        Ok(!existing.is_empty())
-    }
 }

@@ -219,6 +219,11 @@ impl UndoPlan {
         self.left_out.iter().filter(|(_, why)| why.is_withheld()).map(line_of_key)
     }
 
+    /// True if a later write stands in the way of a key, which `force` would override.
+    pub fn has_conflict(&self) -> bool {
+        self.left_out.iter().any(|(_, why)| matches!(why, LeftOutReason::Conflict(_)))
+    }
+
     /// A line for each other key that is left out.
     pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
         self.left_out.iter().filter(|(_, why)| !why.is_withheld()).map(line_of_key)

@@ -2,16 +2,16 @@
 //!
 //! A field that the edit left alone keeps its living value. A field that still has the edit's value gets the earlier one.
 //! A field with a third value is a conflict. Say an edit set the image, and an autoscaler then set the replicas: the
-//! image goes back, and the replicas stay.
+//! image goes back, and the replicas stay. They also stay if the edit had set them too.
 
 use std::collections::{BTreeSet, HashMap};
 
-use objects::FieldChange;
 use objects::internal::{encoded_like, exact_tree};
+use objects::{FieldChange, ValueChanges};
 use serde_json::{Map, Value};
 
 use super::managers;
-use crate::history::bookkeeping::is_bookkeeping;
+use crate::history::bookkeeping::{REPLICAS, has_autoscaler, is_bookkeeping};
 use crate::history::facts::text;
 
 /// No reversal changes these. The apiserver or a controller counts them up, or they are the object's identity.
@@ -42,6 +42,20 @@ const ITEM_KEYS: [[&str; 2]; 7] = [
 /// One part of an object before the edit, after it, and now.
 pub(super) type Sides<'a> = [Option<&'a Value>; 3];
 
+/// Who has last set the replicas since an edit.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scaler {
+    User,
+    Autoscaler,
+}
+
+impl Scaler {
+    pub(super) fn of(changes: &ValueChanges) -> Option<Scaler> {
+        let scaler = if has_autoscaler(&changes.authors) { Scaler::Autoscaler } else { Scaler::User };
+        changes.fields.iter().any(|field| field.path == REPLICAS).then_some(scaler)
+    }
+}
+
 /// A living object without an edit.
 pub(super) struct ReversedEdit {
     /// A field in conflict has its value from before the edit.
@@ -51,7 +65,7 @@ pub(super) struct ReversedEdit {
 }
 
 /// `None` unless all three are readable objects of one type and version.
-pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8]) -> Option<ReversedEdit> {
+pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8], scaler: Option<Scaler>) -> Option<ReversedEdit> {
     let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?].map(as_served);
     for name in ["apiVersion", "kind"] {
         let [before, after, living] = trees.each_ref().map(|tree| tree.get(name));
@@ -60,7 +74,8 @@ pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8]) -> Option
         }
     }
 
-    let mut merge = TreeMerge::default();
+    let mut merge =
+        TreeMerge { also_kept: (scaler == Some(Scaler::Autoscaler)).then_some(REPLICAS), conflicts: Vec::new() };
     let tree = merge.value("", trees.each_ref().map(Some))?;
     Some(ReversedEdit { value: encoded_like(&tree, living)?, conflicts: merge.conflicts })
 }
@@ -78,19 +93,20 @@ fn as_served(mut object: Value) -> Value {
 
 #[derive(Default)]
 struct TreeMerge {
+    also_kept: Option<&'static str>,
     conflicts: Vec<FieldChange>,
 }
 
 impl TreeMerge {
     fn value(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
         let [before, after, living] = sides;
-        if before == after || before == living || KEPT.contains(&path) {
+        if before == after || before == living || KEPT.contains(&path) || self.also_kept == Some(path) {
             return living.cloned();
         }
         if path == "metadata.managedFields" {
             return managers::reversed(sides);
         }
-        if after == living && !KEPT.iter().any(|kept| kept.starts_with(path)) {
+        if after == living && !KEPT.iter().chain(&self.also_kept).any(|kept| kept.starts_with(path)) {
             return before.cloned();
         }
 

@@ -8,6 +8,7 @@
 //! 5. `surroundings.rs` reads the facts around those keys once, and then withholds what could harm a cluster.
 //!    `left_out.rs` lists the reasons to leave a key out, and `tests/reasons.rs` has an example of each.
 //! 6. `writing.rs` writes the plan in transactions. Each write is guarded by the key's `mod_revision`.
+//!    If the plan would stop a namespace's deletion, `running_deletions.rs` first waits for its end.
 //! 7. `verification.rs` watches whether Kubernetes deletes or changes the written objects again.
 
 mod addresses;
@@ -36,6 +37,7 @@ mod owners;
 mod plan;
 mod rebase;
 pub(crate) mod reversal;
+mod running_deletions;
 pub(crate) mod scope;
 mod surroundings;
 mod teardowns;

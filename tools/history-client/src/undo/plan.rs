@@ -80,7 +80,6 @@ impl UndoPlan {
         claims::warn_of_volumes(client, scope, self).await?;
         claims::name_missing(client, scope, self).await?;
         reversal::name_earlier_lives(client, scope, self).await?;
-        reversal::name_cluster_wide_changes(client, scope, self).await?;
         self.warn_of_opaque_values();
         self.warn_of_opaque_workloads(&scope.selection);
         Ok(())
@@ -183,14 +182,18 @@ impl UndoPlan {
 
     fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
         let pb::Change { key, before, after, moment, .. } = change;
-        let is_container = [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(&key));
+        let is_container = scope.selection.is_container(&key);
         for (applies, text) in [
             (
                 after.is_none() && before.as_ref().is_some_and(|kv| kv.lease != 0),
                 "it had a lease, and comes back without one",
             ),
             (
-                value.is_some() && pair.new.is_terminating,
+                value.is_some() && pair.new.is_terminating && is_container,
+                "it is still being deleted: stopping that needs further steps, and an undo after its end needs none",
+            ),
+            (
+                value.is_some() && pair.new.is_terminating && !is_container,
                 "a controller is still deleting it: run the undo once more afterwards",
             ),
             (value.is_none() && pair.new.has_finalizers, "its finalizers do not run"),

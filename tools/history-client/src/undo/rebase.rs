@@ -5,14 +5,35 @@
 use objects::escaped_line;
 use rpc_wire::pb::mvccpb::KeyValue;
 
-use super::key_action::KeyAction;
+use super::key_action::{KeyAction, UndoStage};
 use super::managers;
-use super::merge::reverse_edit;
+use super::merge::{Scaler, reverse_edit};
 use super::update::ObjectUpdate;
 use crate::history::facts::ObjectFacts;
+use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
 
+/// An encrypted APIService hides the label that says that the apiserver makes it.
+const API_SERVICES: &str = "/apiregistration.k8s.io/apiservices/";
+
 impl UndoPlan {
+    /// Drops those of the next `count` actions whose objects Kubernetes has made again by itself. False if there are none.
+    pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
+        let known = self.made_again.len();
+        for action in self.actions.iter().skip(self.written).take(count).filter(|action| action.guard == 0) {
+            let is_service = action.facts.is_opaque && String::from_utf8_lossy(&action.key).contains(API_SERVICES);
+            let is_generated = action.facts.is_generated && action.facts.owners.is_empty();
+            if (action.stage == UndoStage::Rollout || is_service || is_generated)
+                && let Some(living) = client.get(action.key.clone(), 0).await?
+                && (!is_generated || ObjectFacts::of(&living.value).is_generated)
+            {
+                self.made_again.push(action.key.clone());
+            }
+        }
+        self.actions.retain(|action| !self.made_again.contains(&action.key));
+        Ok(self.made_again.len() > known)
+    }
+
     /// Rebases the next `count` actions. Returns the first key with a conflict, escaped.
     pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, ClientError> {
         for action in self.actions.iter_mut().skip(self.written).take(count) {
@@ -34,7 +55,8 @@ impl KeyAction {
         }
 
         if let Some(value) = &self.value {
-            let Some(reversed) = reverse_edit(value, &planned, &living.value) else { return false };
+            let scaler = Scaler::of(&compared(&planned, &living.value));
+            let Some(reversed) = reverse_edit(value, &planned, &living.value, scaler) else { return false };
             let update = ObjectUpdate::of(&living.value, reversed.value);
             if !reversed.conflicts.is_empty() || update.refusal.is_some() {
                 return false;

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
+use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
-use rpc_wire::status;
 
 use super::findings::KeyFinding;
 use super::left_out::{LeftOutReason, LossReason};
-use super::merge::reverse_edit;
+use super::merge::{Scaler, reverse_edit};
 use crate::client::{READS_AT_ONCE, detached};
-use crate::history::bookkeeping::is_bookkeeping;
-use crate::history::facts::ObjectFacts;
+use crate::history::bookkeeping::{is_bookkeeping, is_edit};
+use crate::history::facts::{ObjectFacts, text};
+use crate::history::story::compared;
 use crate::{
     ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
 };
@@ -24,7 +24,7 @@ const SHOWN_BYTES_MAX: usize = 160;
 
 /// The revisions to reverse, by key.
 #[derive(Clone, Debug, Default)]
-pub struct ChosenChanges(BTreeMap<Bytes, BTreeSet<i64>>);
+pub struct ChosenChanges(pub(super) BTreeMap<Bytes, BTreeSet<i64>>);
 
 impl ChosenChanges {
     /// The changes that `history` lists for these keys and revisions.
@@ -113,8 +113,12 @@ async fn reverse_key(
             if left == 0 {
                 break change.moment;
             }
-        } else if !reversal.has_other_changes {
-            reversal.has_other_changes = ChangeStory::new(change).is_by_user(client, &alone).await?;
+        } else if !reversal.has_other_changes || reversal.scaler.is_none() {
+            let story = ChangeStory::new(change);
+            let is_by_user = story.is_by_user(client, &alone).await?;
+            let scaler = Scaler::of(&story.changes).map(|scaler| if is_by_user { scaler } else { Scaler::Autoscaler });
+            reversal.has_other_changes |= is_by_user;
+            reversal.scaler = reversal.scaler.or(scaler);
         }
 
         let Some(earlier) = walk.next().await? else { return lost(LossReason::NotKept) };
@@ -146,46 +150,6 @@ pub(super) async fn name_earlier_lives(
     Ok(())
 }
 
-/// Warns of the cluster-wide objects that were changed amid the chosen changes of a namespace, such as a chart's ClusterRole.
-pub(super) async fn name_cluster_wide_changes(
-    client: &ApiClient,
-    scope: &UndoScope,
-    plan: &mut UndoPlan,
-) -> Result<(), ClientError> {
-    if scope.selection.container.is_none() {
-        return Ok(());
-    }
-    let Some(&upto) = scope.changes.0.values().filter_map(BTreeSet::last).max() else { return Ok(()) };
-
-    let all = KeySelection::registry(scope.selection.registry.clone());
-    let request = pb::VersionsRequest {
-        keys: Some(all.keys.clone()),
-        from: scope.to + 1,
-        upto,
-        marks_corrupt: true,
-        ..Default::default()
-    };
-    let mut versions = match client.versions(request).await {
-        Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
-            return Ok(());
-        }
-        versions => versions?,
-    };
-
-    let mut changed = BTreeSet::new();
-    while let Some(change) = versions.next().await? {
-        let key = detached(&change.key);
-        let is_cluster_wide = all.registry.parse(&key).is_some_and(|object| object.own_namespace().is_none());
-        if is_cluster_wide && !scope.selection.has(&key) && ChangeStory::new(change).seems_by_user(&all) {
-            changed.insert(key);
-        }
-    }
-
-    let warning = "this cluster-wide object was changed meanwhile, and stays; `sternpost history -A` lists it too";
-    plan.warnings.extend(changed.into_iter().map(|key| (key, warning.to_owned())));
-    Ok(())
-}
-
 /// One key on its way back.
 #[derive(Default)]
 pub(super) struct KeyReversal {
@@ -193,6 +157,7 @@ pub(super) struct KeyReversal {
     pub(super) state: Option<KeyValue>,
     /// A user has made a later change that stays.
     pub(super) has_other_changes: bool,
+    pub(super) scaler: Option<Scaler>,
     /// What later writes did, as in `deleted it`.
     pub(super) conflicts: Vec<String>,
 }
@@ -202,7 +167,6 @@ impl KeyReversal {
         if change.before_is_corrupt || change.after_is_corrupt {
             return Err(LossReason::Corrupt);
         }
-        let is_alive = |version: &KeyValue| !ObjectFacts::of(&version.value).is_terminating;
         let state = self.state.take().filter(is_alive);
         self.state =
             change.before.as_ref().map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv.clone() });
@@ -215,16 +179,22 @@ impl KeyReversal {
             }
             (None, ..) => return Err(LossReason::NotKept),
             (Some(_), None, None) => {}
-            (Some(deleted), None, Some(state)) if is_same_object(deleted, &state) => self.state = Some(state),
+            (Some(deleted), None, Some(state))
+                if is_same_object(deleted, &state) || is_container_again(deleted, &state) =>
+            {
+                self.state = Some(state)
+            }
             (Some(_), None, Some(_)) => self.conflicts.push("created it anew".to_owned()),
             (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
-            (Some(before), Some(after), Some(state)) => match reverse_edit(&before.value, &after.value, &state.value) {
-                Some(reversed) => {
-                    self.record_conflicts(&change.key, &reversed.conflicts, &after);
-                    self.state = Some(KeyValue { value: reversed.value.into(), ..state });
+            (Some(before), Some(after), Some(state)) => {
+                match reverse_edit(&before.value, &after.value, &state.value, self.scaler) {
+                    Some(reversed) => {
+                        self.record_conflicts(&change.key, &reversed.conflicts, &after);
+                        self.state = Some(KeyValue { value: reversed.value.into(), ..state });
+                    }
+                    None => self.record_other_changes(&change.key, &after, &state),
                 }
-                None => self.record_other_changes(&change.key, &after, &state),
-            },
+            }
         }
         Ok(())
     }
@@ -254,9 +224,8 @@ impl KeyReversal {
             return;
         }
 
-        let [old, new] = [written, state].map(|version| ReadableValue::of(&version.value));
-        let mut later = ValueChanges::between(Some(&old), &new).fields;
-        if new.object().is_some() {
+        let mut later = compared(&written.value, &state.value).fields;
+        if ObjectFacts::of(&state.value).is_object {
             later.retain(|field| !is_bookkeeping(field));
         } else if later.is_empty() {
             self.conflicts.push("changed the value".to_owned());
@@ -275,6 +244,34 @@ impl KeyReversal {
             }
         }
     }
+}
+
+fn is_alive(version: &KeyValue) -> bool {
+    !ObjectFacts::of(&version.value).is_terminating
+}
+
+/// True if reversing these changes of one key, oldest first, would leave its living version as it is.
+pub fn is_undone(changes: &[pb::Change], living: Option<KeyValue>) -> bool {
+    let living = living.filter(is_alive);
+    let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
+    changes.iter().rev().all(|change| reversal.reverse(change).is_ok())
+        && match (reversal.state, living) {
+            (Some(old), Some(new)) if ObjectFacts::of(&new.value).is_object => {
+                !is_edit(&compared(&old.value, &new.value))
+            }
+            (old, new) => old.map(|kv| kv.value) == new.map(|kv| kv.value),
+        }
+}
+
+/// True for a namespace or a definition that a tool has made again with all its fields. Its objects do not need its uid.
+fn is_container_again(deleted: &KeyValue, later: &KeyValue) -> bool {
+    let is_lost = |field: &FieldChange| {
+        field.old.is_some()
+            && !is_bookkeeping(field)
+            && !["metadata.uid", "metadata.creationTimestamp"].contains(&&*field.path)
+    };
+    ["Namespace", "CustomResourceDefinition"].contains(&text(&ReadableValue::of(&later.value).json(), "/kind"))
+        && !compared(&deleted.value, &later.value).fields.iter().any(is_lost)
 }
 
 /// True if a later life of a key is the restored earlier one.

@@ -28,6 +28,7 @@ pub struct SuggestedRetry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UndoTarget {
     Namespace(String),
+    AllObjects,
     Key(String),
     /// The empty prefix stands for all keys.
     Prefix(String),
@@ -75,6 +76,7 @@ impl UndoTarget {
         };
         let (flags, word) = match self {
             UndoTarget::Namespace(name) => (flag("-n", "--namespace", name), None),
+            UndoTarget::AllObjects => (" -A".to_owned(), None),
             UndoTarget::Prefix(prefix) if prefix.is_empty() => (String::new(), None),
             UndoTarget::Prefix(prefix) => (flag("--prefix", "--prefix", prefix), None),
             UndoTarget::Key(name) | UndoTarget::Object { namespace: None, name } => (String::new(), Some(name)),
@@ -111,11 +113,6 @@ impl SuggestedUndo {
         Some(SuggestedUndo { target, since })
     }
 
-    /// The command, without the flags that reach the server.
-    pub fn command_line(&self) -> String {
-        self.command_line_with("")
-    }
-
     /// The command with further flags, each behind a space.
     pub fn command_line_with(&self, flags: &str) -> String {
         self.target.command_line(&format!(" --deleted --since {}", self.since), flags)
@@ -133,6 +130,12 @@ impl SuggestedRetry {
             UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?
         };
         Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
+    }
+
+    /// Restores the objects that were deleted since the deletion of the action's namespace or definition began.
+    pub(super) fn rest(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+        let target = UndoTarget::object(registry, &action.key, None)?;
+        Some(SuggestedRetry { target, revisions: None, flags: format!(" --deleted --since {}", action.valid_at) })
     }
 
     /// Gives the action's key alone the action's version again.

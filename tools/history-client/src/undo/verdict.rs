@@ -1,7 +1,7 @@
 //! Decides from two versions of one key, the wanted and the living one, what an undo does about that key.
 
 use bytes::Bytes;
-use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited};
+use objects::{FieldChange, ObjectEdit, edited};
 use rpc_state::registry::NAMESPACES;
 use rpc_wire::pb::mvccpb::KeyValue;
 
@@ -10,6 +10,7 @@ use super::left_out::LeftOutReason;
 use super::update::ObjectUpdate;
 use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, ObjectFacts, has_status};
+use crate::history::story::compared;
 use crate::{UndoKind, UndoScope, pb};
 
 #[derive(Debug, PartialEq)]
@@ -122,6 +123,6 @@ impl<'a> VersionPair<'a> {
 
 /// The fields that a write changes; `None` if it would only raise an object's generation.
 pub(super) fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec<FieldChange>> {
-    let fields = ValueChanges::between(Some(&ReadableValue::of(now)), &ReadableValue::of(written)).fields;
+    let fields = compared(now, written).fields;
     fields.iter().any(|field| !facts.is_object || field.path != "metadata.generation").then_some(fields)
 }

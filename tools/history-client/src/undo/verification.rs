@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::key_action::KeyAction;
 use super::own_revisions;
-use crate::history::bookkeeping::{is_aggregated, is_bookkeeping, is_taint, manual_taints};
+use crate::history::bookkeeping::{REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_taint, manual_taints};
 use crate::history::facts::{ObjectFacts, has_status};
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, pb};
 
@@ -228,6 +228,7 @@ fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Optio
     // A label or annotation counts if it has the undone value again.
     let put_back = if action.revives.is_some() { Vec::new() } else { action.fields() };
     let written = ReadableValue::of(written);
+    let changes = ValueChanges::between(Some(&written), &value);
     let has_same_taints = manual_taints(&written) == manual_taints(&value);
     let matters = |field: &FieldChange| {
         let undone = put_back.iter().find(|undone| undone.path == field.path);
@@ -237,10 +238,10 @@ fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Optio
         let is_maintained = field.path.starts_with("metadata")
             || field.path.starts_with("status")
             || (is_taint(field) && has_same_taints)
+            || (field.path == REPLICAS && has_autoscaler(&changes.authors))
             || is_aggregated(field, &value);
         !is_maintained && (!has_status(folder) || undone.is_some())
     };
-    let changes = ValueChanges::between(Some(&written), &value);
     let kind = if action.facts.is_opaque { RelapseKind::Rewritten } else { RelapseKind::Overwritten };
     changes.fields.iter().any(matters).then_some(kind)
 }

@@ -1,96 +1,63 @@
-// Recent changes, and deletions with the undo that brings them back.
+// The changes of people and their tools: one folded line for each batch, with the button that undoes it.
 
-import {batchesCard} from "./batches.js";
+import {briefDiff} from "./diff.js";
 import {make} from "./dom.js";
 import {count, counted, moment, shortMoment} from "./format.js";
 import {health} from "./header.js";
-import {restoreDeletions} from "./restore.js";
-import {keyLink, link, namespaceLink, route, toBytes, toText} from "./route.js";
-import {choices, chosen, command, empty, liveCard, routeField, soft, table} from "./widgets.js";
+import {undoBatch} from "./restore.js";
+import {keyLink, route, toText} from "./route.js";
+import {empty, inNamespace, liveCard, pill, routeField, soft, table} from "./widgets.js";
 
-const HOUR_MS = 3_600_000;
-const PERIODS = {"1h": "1 hour", "6h": "6 hours", "24h": "24 hours", "168h": "7 days"};
-const EVERYTHING = {prefix: ""};
+const CHANGES = 200;
+const NO_CHANGE = "No recent change by a person or a tool.";
 
-const timeColumn = at => ({title: "Time", class: "time", cell: row => make("span", {title: moment(at(row))}, shortMoment(at(row)))});
+const verb = text => make("span", {class: `verb ${text}`}, text);
+const time = at => make("span", {class: "soft", title: moment(at)}, shortMoment(at));
+const byTool = tool => tool && soft(` by ${tool}`);
 
-// A namespace counts as its own.
-const namespacePart = ({namespace, kind}) => namespace && kind !== "namespaces" && `${namespace}/`;
+const changeName = change =>
+  [verb(change.verb), " ", make("a", {href: keyLink(change.id), title: change.path}, change.name), inNamespace(change.namespace)];
 
-// The verb of a change is a sign, so that the name has the room.
-const verbSign = verb => make("span", {class: `verb ${verb}`, role: "img", "aria-label": verb, title: verb}, {created: "+", changed: "~", deleted: "−"}[verb]);
-
-const changeName = change => [
-  verbSign(change.verb),
-  make("a", {href: keyLink(change.id), title: change.path}, namespacePart(change), change.name), " ", soft(change.kind),
-];
-
+// The newest change of each key, for the overview.
 export async function recentChanges(ask, limit) {
-  const {changes} = await ask("changes", {scope: EVERYTHING, limit});
-  if (!changes.length) return empty("No recent change by a person or a tool.");
-  const cell = change => [changeName(change), soft(` · ${change.headline}`)];
-  return table([timeColumn(change => change.at), {title: "Key", class: "fill", cell}], changes, change => ({id: `change:${change.id}`}));
-}
-
-// The link leads to the group's namespace, or else to its first name.
-function groupName(group) {
-  const href = group.namespace ? namespaceLink(group.namespace) : link({view: "keys", search: toBytes(group.names[0])});
-  const names = group.names.join(", ") + (group.hasMoreNames ? ", …" : "");
-  return [make("a", {href, title: names}, namespacePart(group), group.kind), " ", soft(names), group.lost > 0 && soft(` (${count(group.lost)} whose value is lost)`)];
-}
-
-// The store cannot tell an undo from a new key of the same name.
-function madeAgainMark({madeAgain, count: deletions}) {
-  const text = madeAgain === deletions ? "made again" : `${count(madeAgain)} made again`;
-  return madeAgain > 0 && [make("span", {class: "pill good", title: "Restored or created anew since the deletion"}, text), " "];
-}
-
-function groupTable(groups) {
+  const {batches} = await ask("changes", {scope: {prefix: ""}, limit});
+  const changes = batches.flatMap(({changes, tool}) => changes.map(change => ({...change, tool})));
+  if (!changes.length) return empty(NO_CHANGE);
   return table([
-    timeColumn(group => group.last),
-    {title: "Deleted", class: "fill", cell: groupName},
-    {title: "Count", class: "number", cell: group => [madeAgainMark(group), count(group.count)]},
-  ], groups, group => ({class: group.madeAgain === group.count && "made-again"}));
+    {title: "Time", class: "time", cell: change => time(change.at)},
+    {title: "Change", class: "fill", cell: change => [changeName(change), byTool(change.tool)]},
+  ], changes, change => ({id: `change:${change.id}`}));
 }
 
-function remainder(found, unlisted) {
-  const parts = [[unlisted + found.ungrouped, "other key"], [found.events, "event"], [found.leases, "lease"]];
-  const also = parts.filter(([number]) => number > 0).map(([number, noun]) => counted(number, noun)).join(", ");
-  return make("p", {class: "soft foot"}, `Since ${shortMoment(found.since)}.`, also && ` Also ${also}.`, found.notes.map(note => ` ${note[0].toUpperCase()}${note.slice(1)}.`));
+function batchLine(batch, scope) {
+  const others = batch.otherKeys > 0 ? ` and ${count(batch.otherKeys)} more` : "";
+  const title = `${batch.verb} ${batch.name}${others}`;
+  const row = change => make("tr", {}, make("td", {},
+    make("div", {class: "row"}, make("span", {class: "grow"}, changeName(change)), soft(`rev ${change.at.revision}`)), briefDiff(change.diff)));
+  const undo = () => undoBatch(title, {scope: batch.isWider ? {objects: {}} : scope, revisions: batch.revisions});
+
+  return make("div", {id: `batch:${parseInt(batch.revisions)}`, class: "batch"},
+    make("details", {},
+      make("summary", {}, time(batch.changes[0].at), " ", verb(batch.verb), " ", make("b", {}, batch.name), inNamespace(batch.namespace), others, byTool(batch.tool)),
+      make("table", {}, make("tbody", {}, batch.changes.map(row))),
+      batch.count > batch.changes.length && make("p", {class: "soft foot"}, `And ${counted(batch.count - batch.changes.length, "earlier change")}.`)),
+    batch.isUndone ? pill("good", "undone") : health?.mayWrite && make("button", {"aria-label": `Undo: ${title}`, onclick: undo}, "Undo"));
 }
 
-// A note means that the search could not cover the whole period.
-const noDeletion = found => empty(found.notes.length ? "No deletion was found, but the search does not cover the whole period." : "Nothing was deleted.");
-
-export async function deletionsSummary(ask, rows) {
-  const found = await ask("deletions", {scope: EVERYTHING, ago_ms: HOUR_MS, whole: false});
-  const listed = found.groups.slice(0, rows - 1);
-  const unlisted = found.groups.slice(rows - 1).reduce((sum, group) => sum + group.count, 0);
-  return [listed.length ? groupTable(listed) : noDeletion(found), remainder(found, unlisted)];
-}
-
-function undoList({undos, namespaceUndos, furtherNamespaces}) {
-  const entry = undo => make("div", {class: "row undo"}, command(undo.command),
-    undo.namespace && health?.mayWrite && make("button", {onclick: () => restoreDeletions(undo.namespace, undo.since)}, "Show the plan"));
-  return undos.length > 0 && make("div", {class: "undos"},
-    make("h3", {}, "To restore them"), undos.map(entry),
-    namespaceUndos.length > 0 && make("h3", {}, "Or only one namespace"), namespaceUndos.map(entry),
-    furtherNamespaces > 0 && soft(`The filter above finds ${counted(furtherNamespaces, "further namespace")}.`, "p"));
-}
-
-const routeScope = () => route.namespace ? {namespace: toText(route.namespace)} : {prefix: btoa(route.prefix ?? "")};
-
-async function allDeletions({ask}) {
-  const found = await ask("deletions", {scope: routeScope(), ago_ms: parseInt(chosen("since", PERIODS)) * HOUR_MS, whole: true});
-  return [undoList(found), found.groups.length ? groupTable(found.groups) : noDeletion(found), remainder(found, 0)];
+async function allChanges({ask}) {
+  const scope = route.namespace ? {namespace: toText(route.namespace)} : {prefix: btoa(route.prefix ?? "")};
+  const {batches, folded, isCut} = await ask("changes", {scope, limit: CHANGES, per_key: "all"});
+  return [
+    batches.length ? batches.map(batch => batchLine(batch, scope)) : empty(NO_CHANGE),
+    folded.map(line => make("p", {class: "soft foot"}, `Folded: ${line}.`)),
+    isCut && make("p", {class: "soft foot"}, "The list ends here, perhaps within a batch. A filter reaches further back."),
+  ];
 }
 
 export function changesView() {
   return [
     make("div", {class: "row toolbar"},
       routeField("namespace", "Namespace", "In the namespace…", {prefix: null}), routeField("prefix", "Prefix", "Or with the prefix…", {namespace: null})),
-    make("div", {class: "halves"},
-      liveCard("deletions", "Deletions", choices("Period", "since", PERIODS), allDeletions, {everyMs: 3000}),
-      batchesCard(routeScope, changeName)),
+    liveCard("recent", "Recent changes", soft("without controllers"), allChanges),
   ];
 }

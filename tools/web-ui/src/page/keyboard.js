@@ -4,10 +4,11 @@ import {$} from "./dom.js";
 import {go, route} from "./route.js";
 import {stepToMark} from "./timeline.js";
 
-// Moves the focus to the first link of another row, or into the tree.
+// Moves the focus to the first link of another row, to a batch, or into the tree.
 function moveByRow(step) {
-  const anchors = [...$("view").querySelectorAll("tbody tr")].map(row => row.querySelector("a")).filter(Boolean);
-  const at = anchors.findIndex(anchor => anchor.closest("tr").contains(document.activeElement));
+  const rows = [...$("view").querySelectorAll("tbody tr, .batch > details > summary")].filter(row => row.checkVisibility());
+  const anchors = rows.map(row => row.matches("summary") ? row : row.querySelector("a")).filter(Boolean);
+  const at = anchors.findIndex(anchor => anchor.closest("tr, summary").contains(document.activeElement));
   const target = $("tree")?.querySelector('[tabindex="0"]') ?? anchors[Math.max(0, at + step)];
   target?.focus();
 }

@@ -1,6 +1,6 @@
 // The first view: problems, members, charts, the top writers, and what has changed.
 
-import {deletionsSummary, recentChanges} from "./changes.js";
+import {recentChanges} from "./changes.js";
 import {trendCharts} from "./charts.js";
 import {$, draw, make} from "./dom.js";
 import {health} from "./header.js";
@@ -28,9 +28,8 @@ export function overviewView() {
     make("div", {id: "problems"}),
     card("members", "Members", make("span", {id: "tolerance"}), make("div", {id: "member-table", class: "card-body"})),
     make("div", {class: "quarters"}, trendCharts(), card("reach", "Reach", null, part(historyReach), part(oldVersions), make("div", {id: "backup"}))),
-    make("div", {class: "thirds"},
+    make("div", {class: "halves"},
       liveCard("writers", "Top writers", more("#/top", "All of top"), ({ask}) => topWriters(ask, ROWS), {isCheap: true}),
-      liveCard("recent", "Recent changes", more("#/changes", "All changes"), ({ask}) => recentChanges(ask, ROWS)),
-      liveCard("deletions", "Deletions", more("#/changes", "All deletions"), ({ask}) => deletionsSummary(ask, ROWS), {everyMs: 3000})),
+      liveCard("recent", "Recent changes", more("#/changes", "All changes"), ({ask}) => recentChanges(ask, ROWS))),
   ];
 }

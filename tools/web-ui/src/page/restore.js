@@ -5,7 +5,7 @@ import {briefDiff, fieldChange} from "./diff.js";
 import {$, draw, make, say} from "./dom.js";
 import {count, counted, moment} from "./format.js";
 import {go, link, toBytes, visit} from "./route.js";
-import {checkbox, empty, sentence, soft} from "./widgets.js";
+import {checkbox, command, empty, inNamespace, sentence, soft} from "./widgets.js";
 
 // Ends the call for a plan that nobody waits for any more.
 let planning = new AbortController();
@@ -76,7 +76,7 @@ export async function undoChange(key, revision, reveal) {
 }
 
 function stepList({steps, stepCount}) {
-  const step = planned => make("div", {}, planned.line, briefDiff(planned.diff));
+  const step = planned => make("div", {}, make("span", {class: planned.deletes && "bad"}, planned.line), inNamespace(planned.namespace), briefDiff(planned.diff));
   return make("div", {class: "code steps", tabindex: 0}, steps.map(step), stepCount > steps.length && soft(`and ${count(stepCount - steps.length)} more`, "div"));
 }
 
@@ -89,30 +89,15 @@ const planDetails = planned => [
   ...planned.warnings.map(warning),
 ];
 
-// `onWrite` is called when the user has confirmed the plan.
-export async function undoChanges(changes, onWrite) {
-  const request = {changes: changes.map(change => [change.id, change.at.revision])};
-  const what = counted(changes.length, "change");
-  const planned = await plan(`Undo ${what}`, "undo_changes", request);
+// `request` has the scope and the revisions of the batch.
+export async function undoBatch(title, request) {
+  const planned = await plan(`Undo: ${title}`, "undo_changes", request);
   if (!planned) return;
-  const confirm = () => {
-    onWrite();
-    write("undo_changes", {...request, shown: planned.shown}, done => `Undid ${what}, as revision ${done.written}.`);
-  };
-  show(
-    [make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")}.` : "Nothing to write."), ...planDetails(planned)],
-    planned.stepCount > 0 ? confirm : null, "Undo");
-}
-
-// The last values of the objects that were deleted after a revision.
-export async function restoreDeletions(name, revision) {
-  const request = {name, revision, deleted: true, changed: false};
-  const planned = await plan(`Restore the namespace ${name}`, "restore_namespace", request);
-  if (!planned) return;
-  const period = `deleted since ${moment(planned.to)}`;
-  show(
-    [make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")} ${period}.` : `Nothing to restore that was ${period}.`), ...planDetails(planned)],
-    planned.stepCount > 0 ? () => write("restore_namespace", {...request, shown: planned.shown}, namespaceReport(name)) : null);
+  const confirm = () => write("undo_changes", {...request, shown: planned.shown}, done => `Undid "${title}", as revision ${done.written}.`);
+  show([
+    make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")}.` : "Nothing to write."), ...planDetails(planned),
+    planned.forced && make("p", {}, "To overwrite the later writes too, run ", command(planned.forced)),
+  ], planned.stepCount > 0 ? confirm : null, "Undo");
 }
 
 // Revision 0 stands for the last one before the namespace was deleted.

@@ -8,6 +8,8 @@ const TYPING_PAUSE_MS = 200;
 
 export const soft = (text, tag = "span") => make(tag, {class: "soft"}, text);
 
+export const inNamespace = name => name && soft(` in ${name}`);
+
 export const empty = text => make("p", {class: "empty"}, text);
 
 // The kinds are good, warn and bad.

@@ -7,7 +7,7 @@ mod reasons;
 use serde_json::{Value, json};
 
 use super::managers;
-use super::merge::reverse_edit;
+use super::merge::{Scaler, reverse_edit};
 use super::reversal::KeyReversal;
 use super::update::{ObjectUpdate, TEMPLATE_GENERATION};
 use super::validation::{quantity, refusal};
@@ -53,9 +53,20 @@ fn only_the_fields_of_an_edit_go_back() {
         "'l':[{'key':1},{'key':2}] | 'l':[{'key':2},{'key':1}] | 'l':[{'key':2}] | 'l':[{'key':1},{'key':2}] | l",
     ] {
         let [before, after, living, result, conflicts] = columns(row);
-        let reversed = reverse_edit(&stored(before), &stored(after), &stored(living)).unwrap();
+        let reversed = reverse_edit(&stored(before), &stored(after), &stored(living), None).unwrap();
         assert_eq!(serde_json::from_slice::<Value>(&reversed.value).unwrap(), object(result), "{row}");
         assert_eq!(reversed.conflicts.iter().map(|field| field.path.as_str()).collect::<String>(), conflicts, "{row}");
+    }
+}
+
+#[test]
+fn only_an_autoscalers_replicas_stay() {
+    let web = |image: u8, replicas: u8| stored(&format!("'spec':{{'image':{image},'replicas':{replicas}}}"));
+    for (scaler, living, result, conflicts) in
+        [(Scaler::Autoscaler, 8, 8, 0), (Scaler::Autoscaler, 2, 2, 0), (Scaler::User, 8, 5, 1)]
+    {
+        let reversed = reverse_edit(&web(1, 5), &web(2, 2), &web(2, living), Some(scaler)).unwrap();
+        assert_eq!((reversed.value.trim_ascii(), reversed.conflicts.len()), (&web(1, result)[..], conflicts), "{living}");
     }
 }
 
@@ -86,10 +97,12 @@ fn whole_values_go_back_unless_others_have_changed_them() {
         "- | 'kind':'Secret','a':1 | 'kind':'Secret','a':2 | - | changed a",
         "a | - | - | a |",
         "a | - | b | a | created it anew",
+        "'kind':'Namespace','metadata':{'uid':'u'} | - | 'kind':'Namespace','a':1 | 'kind':'Namespace','a':1 |",
+        "'kind':'Namespace','a':1 | - | 'kind':'Namespace' | 'kind':'Namespace','a':1 | created it anew",
         "'metadata':{'uid':'u'} | - | 'metadata':{'uid':'u'},'a':1 | 'metadata':{'uid':'u'},'a':1 |",
     ] {
         let [before, after, living, result, conflict] = columns(row);
-        let mut reversal = KeyReversal { state: version(living), has_other_changes: true, conflicts: Vec::new() };
+        let mut reversal = KeyReversal { state: version(living), has_other_changes: true, ..KeyReversal::default() };
         reversal.reverse(&change("a", before, after)).unwrap();
         assert_eq!((reversal.state, reversal.conflicts.concat().as_str()), (version(result), conflict), "{row}");
     }

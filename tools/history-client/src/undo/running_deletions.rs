@@ -1,0 +1,141 @@
+//! Waits for the end of a namespace's or a definition's deletion, because stopping it does not last.
+//!
+//! The controller that has begun goes on deleting objects, and the ReplicaSet controller waits for the pods that the
+//! terminating namespace has refused. After the end, one undo restores everything. So a deletion is stopped only if it
+//! does not end, or would take the data of a volume along.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::key_action::KeyAction;
+use crate::client::{detached, if_permitted};
+use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
+use crate::history::selection::with_prefix;
+use crate::{ApiClient, KeySelection, SuggestedRetry, UndoKind, UndoPlan, UndoScope};
+
+/// The wait ends if no object goes for this long. Pods get 30 seconds to shut down.
+const PATIENCE: Duration = Duration::from_secs(45);
+/// The same if no pod is left, and a finalizer holds an object.
+const FINALIZER_PATIENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why an undo does not wait for the end of a deletion. The keys are escaped.
+#[derive(Debug, thiserror::Error)]
+pub enum DeletionObstacle {
+    #[error("it may delete the data of {0}")]
+    Volume(String),
+    #[error("a finalizer holds {0}")]
+    Finalizer(String),
+    #[error("nothing was deleted for {} s", PATIENCE.as_secs())]
+    Stalled,
+    #[error("the undo does not cover its objects")]
+    NotCovered,
+}
+
+impl UndoPlan {
+    /// The actions that stop the deletion of a namespace or a definition.
+    pub fn stopping<'a>(&'a self, selection: &'a KeySelection) -> impl Iterator<Item = &'a KeyAction> {
+        let stops =
+            |action: &&KeyAction| action.revives.is_some() && action.guard != 0 && selection.is_container(&action.key);
+        self.actions.iter().filter(stops)
+    }
+
+    /// The steps that finish the undo once it has stopped such deletions: a sentence, and its commands.
+    pub fn steps_after_stop(&self, selection: &KeySelection) -> Option<(&'static str, Vec<SuggestedRetry>)> {
+        self.stopping(selection).next()?;
+        let commands = self.stopping(selection).filter_map(|action| SuggestedRetry::rest(&selection.registry, action));
+        let opening = "to finish, restart kube-controller-manager, and then restore what it may still have deleted:";
+        Some((opening, commands.collect()))
+    }
+
+    /// Returns `None` once all these deletions have ended. `progress` gets a key, and the number of its objects that are left.
+    pub async fn await_deletions(
+        &self,
+        client: &ApiClient,
+        scope: &UndoScope,
+        mut progress: impl FnMut(&[u8], usize),
+    ) -> Result<Option<DeletionObstacle>, Status> {
+        let selection = &scope.selection;
+        let covers_all = scope.kind == UndoKind::Changes || selection.has_all_dependents();
+        for KeyAction { key, .. } in self.stopping(selection) {
+            if !covers_all && selection.container.as_ref() != Some(key) {
+                return Ok(Some(DeletionObstacle::NotCovered));
+            }
+            match if_permitted(endangered_claim(client, selection, key).await)? {
+                Some(None) => {}
+                Some(Some(claim)) => return Ok(Some(DeletionObstacle::Volume(escaped_line(claim)))),
+                None => return Ok(Some(DeletionObstacle::Volume("volumes that you may not read".to_owned()))),
+            }
+        }
+
+        for KeyAction { key, .. } in self.stopping(selection) {
+            let contents = KeySelection::key(selection.registry.clone(), key.clone()).with_contents();
+            if let Some(obstacle) = await_end(client, key, &contents, &mut progress).await? {
+                return Ok(Some(obstacle));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// A claim that the deletion may take, and whose volume would not outlast it. A custom resource may own any owned claim.
+async fn endangered_claim(
+    client: &ApiClient,
+    selection: &KeySelection,
+    container: &Bytes,
+) -> Result<Option<Bytes>, Status> {
+    let registry = &selection.registry;
+    let namespace = registry.parse(container).and_then(|object| object.own_namespace());
+    let prefix = registry.key(CLAIMS, &namespace.map(|name| format!("{name}/")).unwrap_or_default());
+    for claim in client.range(with_prefix(prefix), 0).await?.all().await? {
+        let facts = ObjectFacts::in_folder(CLAIMS, &claim.after.unwrap_or_default().value);
+        let name = facts.volume.unwrap_or_default();
+        let is_taken = !name.is_empty() && (namespace.is_some() || !facts.owners.is_empty());
+        let volume = if is_taken { client.get(registry.key(VOLUMES, &name), 0).await? } else { None };
+        let is_kept =
+            |volume: &[u8]| text(&ReadableValue::of(volume).json(), "/spec/persistentVolumeReclaimPolicy") == "Retain";
+        if facts.is_opaque || volume.is_some_and(|volume| !is_kept(&volume.value)) {
+            return Ok(Some(claim.key));
+        }
+    }
+    Ok(None)
+}
+
+async fn await_end(
+    client: &ApiClient,
+    container: &Bytes,
+    contents: &KeySelection,
+    progress: &mut impl FnMut(&[u8], usize),
+) -> Result<Option<DeletionObstacle>, Status> {
+    let mut fewest = usize::MAX;
+    let mut moved = Instant::now();
+    while client.get(container.clone(), 0).await?.is_some_and(|kv| ObjectFacts::of(&kv.value).is_terminating) {
+        let living = client.living(contents.keys.clone(), 0).await?.all().await?;
+        let keys = living.iter().map(|found| &found.key).filter(|key| *key != container);
+        let left: Vec<_> =
+            keys.filter(|key| contents.has(key) && !contents.is_ephemeral(key)).map(|key| (detached(key), 0)).collect();
+        if left.len() < fewest {
+            fewest = left.len();
+            moved = Instant::now();
+            progress(container, fewest);
+        }
+
+        if moved.elapsed() > FINALIZER_PATIENCE && left.iter().all(|(key, _)| contents.registry.folder(key) != "pods") {
+            let facts = client.read_each(&left, |kv| ObjectFacts::of(&kv.value)).await?;
+            if let Some(((key, _), _)) =
+                left.iter().zip(facts).find(|(_, facts)| facts.is_terminating && facts.has_finalizers)
+            {
+                return Ok(Some(DeletionObstacle::Finalizer(escaped_line(key))));
+            }
+        }
+        if moved.elapsed() > PATIENCE {
+            return Ok(Some(DeletionObstacle::Stalled));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(None)
+}
