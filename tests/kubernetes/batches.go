@@ -1,4 +1,4 @@
-// Check 36: the command that ends `history` undoes a bad apply or a bad Helm upgrade, and leaves the work of others alone.
+// Check 36: amid the noise of add-ons, the command below a batch of `history` undoes all of it, and leaves the work of others alone.
 package main
 
 import (
@@ -6,20 +6,28 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
 
 func badBatches(t *test) {
 	s, m := controlledScene(t)
-	lastUndo := func(p *part, namespace string) string {
+	t.part("add-ons begin to write", func(p *part) {
+		p.create(s.a, "/api/v1/namespaces", literal(`{"metadata": {"name": "release"}}`))
+		s.startNoise(p, m.namespace, "release")
+	})
+	// undoOf gives the arguments below the newest batch that has this text.
+	undoOf := func(p *part, namespace, text string) string {
 		p.awaitQuiet(s.c)
 		told := p.sternpost(s.c, "history -n "+namespace)
-		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status."} {
+		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/", "/noise "} {
 			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
 		}
-		_, words, _ := strings.Cut(told[strings.LastIndex(told, "\n  "):], "sternpost undo ")
-		return words
+		p.holds(strings.Count(told, "by status-writer") == 1, "the add-on is not folded into one line:\n%s", told)
+		batches := regexp.MustCompile(regexp.QuoteMeta(text)+`(?s:.*?)\n  sternpost undo (.*)`).FindAllStringSubmatch(told, -1)
+		p.holds(len(batches) > 0, "no batch has %q:\n%s", text, told)
+		return batches[len(batches)-1][1]
 	}
 	undo := func(p *part, words string) {
 		said, exit := p.undo(words)
@@ -61,7 +69,7 @@ func badBatches(t *test) {
 			apply(p, "", fmt.Sprint(3+round), "a", "b")
 			good := state(p, m)
 			apply(p, "", "9", "a", "b", "c")
-			words := lastUndo(p, m.namespace)
+			words := undoOf(p, m.namespace, "by kubectl-client-side-apply")
 			s.kubectl(p, m, "annotate --overwrite cm/a theirs="+fmt.Sprint(round))
 
 			if round == 0 {
@@ -93,9 +101,32 @@ func badBatches(t *test) {
 		p.holds(maps.Equal(good, s.state(p, m)), "the objects differ after\n%s%s", plan, differences)
 	})
 
+	t.part("the undo of a namespace in mid-deletion waits, and the pods run again", func(p *part) {
+		p.awaitQuiet(s.c)
+		good := state(p, m)
+		s.kubectl(p, m, "delete --wait=false ns "+m.namespace)
+		said, exit := p.undo("ns/" + m.namespace + " --endpoints " + s.c.store.url)
+		p.holds(exit == 0 && strings.Contains(said, "waiting for the deletion"), "the exit code is %d after\n%s", exit, said)
+		p.await(time.Minute, "the pods run again", func() bool { return len(p.get(s.a, t.in("pods")).items()) > 0 })
+		p.holds(maps.Equal(good, state(p, m)), "the objects differ after\n%s", said)
+	})
+
+	t.part("a deleted definition and ClusterRole return with the namespace's objects, without the APIService", func(p *part) {
+		role := "/apis/rbac.authorization.k8s.io/v1/clusterroles"
+		p.create(s.a, role, literal(`{"metadata": {"name": "operator"}}`))
+		s.add(p, m, "example.com/widgets", "w", "", `, "apiVersion": "example.com/v1", "kind": "Widget", "spec": 1`)
+		s.kubectl(p, m, "label cm/a a=b")
+		good := state(p, m)
+		s.kubectl(p, m, "delete crd/widgets.example.com clusterrole/operator cm/b")
+
+		words := undoOf(p, m.namespace, "/configmaps/"+m.namespace+"/b  deleted")
+		undo(p, words)
+		p.await(requestLimit, "all objects are back after undo "+words, func() bool { return maps.Equal(good, state(p, m)) })
+		p.expect(p.send(s.a, "GET", role+"/operator", nil), 200, "the ClusterRole after undo "+words)
+	})
+
 	t.part("Helm is consistent after the undo of the same bad upgrade, twice", func(p *part) {
 		release := &mishap{namespace: "release"}
-		p.create(s.a, "/api/v1/namespaces", literal(`{"metadata": {"name": "release"}}`))
 		s.buildRelease(p, release)
 		p.awaitQuiet(s.c)
 		good := state(p, release)
@@ -104,7 +135,7 @@ func badBatches(t *test) {
 
 		for range 2 {
 			s.helm(p, "upgrade web CHART --set colour=broken")
-			undo(p, lastUndo(p, "release"))
+			undo(p, undoOf(p, "release", "by helm"))
 			p.holds(maps.Equal(good, state(p, release)), "the objects differ:\n%s", p.sternpost(s.c, "history -n release"))
 			p.holds(strings.Count(s.helm(p, "history web"), "deployed") == 1 && strings.Contains(s.helm(p, "get values web"), "blue"), "Helm disagrees")
 		}

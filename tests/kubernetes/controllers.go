@@ -196,12 +196,12 @@ func (s *scene) helm(p *part, line string) string {
 	return p.program("", "HELM_BINARY", append(words, "-n", "release", "--kubeconfig", s.config)...)
 }
 
-// state is the uid and the content of each object that is not terminating, by its key.
+// state is the uid and the content of each object that is neither terminating nor noise, by its key.
 func (s *scene) state(p *part, m *mishap) map[string]string {
 	all := map[string]string{}
 	for folder, path := range comparedTypes {
 		for _, o := range p.send(s.a, "GET", fmt.Sprintf(path, m.namespace), nil).body.items() {
-			if o.text("metadata", "deletionTimestamp") == "" {
+			if o.text("metadata", "deletionTimestamp") == "" && o.name() != "noise" {
 				key := fmt.Sprintf("/registry/%s/%s/%s", folder, m.namespace, o.name())
 				all[key] = fmt.Sprint(o.text("metadata", "uid"), o.at("metadata", "labels"), o["spec"], o["data"])
 			}

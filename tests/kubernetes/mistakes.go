@@ -58,13 +58,14 @@ func badEdits(t *test) {
 		return fmt.Sprint(o.at("metadata", "labels"), o["spec"])
 	}
 	t.part("the Deployment is made", func(p *part) {
+		s.startNoise(p, m.namespace)
 		s.add(p, m, "deployments", "web", "", deploymentSpec("web"))
 		s.awaitRollouts(p)
 	})
 
 	for round := 0; round < rounds && t.failed == 0; round++ {
 		edit := edits[round%len(edits)]
-		t.part(fmt.Sprintf("round %d: the last line of history undoes `%s`", round+1, edit), func(p *part) {
+		t.part(fmt.Sprintf("round %d: the command of history undoes `%s`", round+1, edit), func(p *part) {
 			good := content(p)
 			s.kubectl(p, m, edit)
 			s.awaitRollouts(p)

@@ -24,8 +24,9 @@ func undoing(t *test) {
 	kubectl := func(p *part, input, line string) string {
 		return p.program(input, "KUBECTL_BINARY", append(strings.Fields(line+n), "--kubeconfig", config, "--cache-dir", c.dir)...)
 	}
+	var manager *exec.Cmd
 	t.part("controllers make the pods", func(p *part) {
-		p.startControllers(c, s, config)
+		manager = p.startControllers(c, s, config)
 		p.stock(a, shops)
 		p.awaitRest(a)
 	})
@@ -104,18 +105,20 @@ func undoing(t *test) {
 		p.await(requestLimit, "the definition is served again", served)
 		p.holds(len(before) == 50 && maps.Equal(before, p.essence(a, widgets)), "the objects differ")
 	})
-	t.part("a namespace that is stuck terminating comes back", func(p *part) {
+	t.part("a namespace that is stuck terminating comes back by the printed steps", func(p *part) {
 		kubectl(p, "", `patch cm/web-3 -p {"metadata":{"finalizers":["example.com/stuck"]}}`)
 		to := must(c.store.revision(p.ctx))
 		kubectl(p, "", "delete --wait=false ns "+t.namespace)
 		kubectl(p, "", "wait --timeout=2m --for=condition=NamespaceFinalizersRemaining ns/"+t.namespace)
-		// An undo during a pass of the namespace's controller has to be repeated, as its warning says.
-		p.awaitEvery(time.Second, 2*time.Minute, "nothing is left to undo", func() bool {
-			p.awaitQuiet(c)
-			line := strings.Fields(fmt.Sprint("undo --yes --endpoints ", c.store.url, n, "--to ", to))
-			said, _ := exec.CommandContext(p.ctx, os.Getenv("STERNPOST_BINARY"), line...).CombinedOutput()
-			return strings.Contains(string(said), "nothing to undo")
-		})
+		said, exit := p.undo(fmt.Sprint("--endpoints ", c.store.url, n, "--to ", to))
+		p.holds(exit == 1 && strings.Contains(said, "a finalizer holds"), "the exit code is %d after\n%s", exit, said)
+		p.must(manager.Process.Kill(), "the end of kube-controller-manager")
+		_ = manager.Wait()
+		p.startControllers(c, s, config)
+		_, rest, _ := strings.Cut(said[strings.Index(said, "to finish, restart kube-controller-manager"):], "\n  sternpost undo ")
+		rest, _, _ = strings.Cut(rest, "\n")
+		said, exit = p.undo(rest)
+		p.holds(exit == 0 || strings.Contains(said, "nothing to undo"), "the exit code is %d after\n%s", exit, said)
 		p.awaitRest(a)
 		p.holds(p.get(a, t.in("configmaps/web-3")).text("metadata", "deletionTimestamp") == "", "it is still terminating")
 	})

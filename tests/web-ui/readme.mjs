@@ -35,17 +35,16 @@ async function startKubernetes(server) {
   return kubectl;
 }
 
-// The history of the Deployment, with the plan to undo its bad edit.
+// The namespace's batches, with the bad edit unfolded.
 async function takePicture(url, path) {
   const browser = await chromium.launch({executablePath: process.env.CHROMIUM, args: ["--disable-lcd-text"]});
   try {
-    const page = await browser.newPage({viewport: {width: 1280, height: 620}});
+    const page = await browser.newPage({viewport: {width: 1000, height: 500}});
     page.setDefaultTimeout(120_000);
-    await page.goto(`${url}/#/namespace?name=shop&key=/registry/deployments/shop/web`);
-    for (const selector of ["#health.good", "#tree", "#marks svg"]) await page.locator(selector).first().waitFor();
-    await page.getByRole("button", {name: "Undo this change"}).first().click();
-    await page.getByRole("button", {name: "Undo", exact: true}).waitFor();
-    await page.locator("#plan", {hasText: "nginx:1.27"}).waitFor();
+    await page.goto(`${url}/#/changes?namespace=shop`);
+    await page.locator("#health.good").waitFor();
+    await page.locator(".batch", {hasText: "nginx:broken"}).locator("summary").first().click();
+    await page.locator("details[open]", {hasText: "nginx:1.27"}).waitFor();
     await page.screenshot({path});
   } finally {
     await browser.close();
@@ -67,6 +66,8 @@ async function play(path) {
   await pods(1);
   await kubectl("-n shop set env deploy/web MODE=production");
   await pods(2);
+  await kubectl("-n shop delete cm conf");
+  await sternpost("undo -n shop cm/conf --yes");
   await show("kubectl", kubectl, "-n shop set image deploy/web nginx=nginx:broken");
   await until("the rollout", () => sleep(2000).then(() => sternpost("show -n shop deploy/web")).then(text => text.includes("observedGeneration: 3")));
 

@@ -72,7 +72,7 @@ check_deletion() {
     passed "the namespace is deleted, and the Service stops answering"
 }
 
-# The manual's block defines `sternpost` and lists the history. The listing's last line is the undo, which asks first.
+# The manual's block defines `sternpost` and lists the history. The deletion is the newest batch, and its undo asks first.
 check_undo() {
     # shellcheck source=/dev/null
     . /runbook.sh >/tmp/history

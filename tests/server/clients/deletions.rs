@@ -84,7 +84,10 @@ fn owned(key: &str, owner: &str) -> String {
 
 /// The keys that an undo writes, in order.
 fn restored(server: &Server, line: &str) -> Vec<String> {
-    let output = server.run(&format!("{line} --yes --no-wait")).unwrap();
+    written_keys(&server.run(&format!("{line} --yes --no-wait")).unwrap())
+}
+
+fn written_keys(output: &str) -> Vec<String> {
     let steps = output.lines().filter(|line| line.starts_with("restore ") || line.starts_with("put back "));
     steps.filter_map(|line| Some(line.split_once("/registry/")?.1.split(' ').next()?.to_owned())).collect()
 }
@@ -118,7 +121,9 @@ async fn what_a_living_owner_removed_stays_deleted_also_in_a_second_undo() {
     // A teardown may delete a dependent before its owner. It is still under way.
     write(&mut client, &[&object("namespaces/ci", TERMINATING, ""), "/registry/jobs/", "/registry/cronjobs/"]).await;
     let undo = "undo --deleted --since 1h";
-    assert_eq!(restored(&server, undo), ["namespaces/ci", "cronjobs/ci/tick", "jobs/ci/new"]);
+    let stopped = server.client_command(&format!("{undo} --yes --no-wait")).run();
+    assert!(stopped.stderr.contains("a running deletion was stopped"), "{}", stopped.stderr);
+    assert_eq!(written_keys(&stopped.stdout), ["namespaces/ci", "cronjobs/ci/tick", "jobs/ci/new"]);
     assert!(!value(&mut client, "/registry/namespaces/ci").await.unwrap().contains("deletionTimestamp"));
     assert!(server.run(&format!("{undo} --yes")).unwrap_err().contains("nothing to undo"));
     assert_eq!(restored(&server, &format!("{undo} -n ci job/old")), ["jobs/ci/old"]);

@@ -30,7 +30,8 @@ pub(super) async fn write_and_compact(client: &mut Client, changes: &[&str]) {
 fn told(server: &Server, line: &str) -> String {
     let output = server.run(&line.replacen("undo ", "undo --no-wait ", 1)).unwrap();
     assert!(output.starts_with("as of "), "{output}");
-    let lines = output.lines().skip(1).filter(|line| !line.starts_with("20") || line.contains(' '));
+    let lines =
+        output.lines().skip(1).filter(|line| !line.is_empty() && (!line.starts_with("20") || line.contains(' ')));
     lines.map(|line| line.split_once("  rev ").map_or(line, |(_, rest)| rest).trim()).collect::<Vec<_>>().join("|")
 }
 
@@ -232,7 +233,12 @@ async fn a_terminating_namespace_comes_back_with_its_defaults_and_before_its_oth
     }
     let terminating = object("namespaces/43", r#","deletionTimestamp":"then""#, "");
     let now = write(&mut client, &["/registry/", &terminating]).await;
-    assert!(told(&server, &format!("undo --prefix /registry/ --to {to} --yes")).contains("wrote 103 keys"));
+    super::last_change::check(
+        &server,
+        &format!("--prefix /registry/ --to {to}"),
+        1,
+        &["wrote 103 keys", "was stopped"],
+    );
     let mut txn_of =
         async |key: &str| client.get(format!("/registry/{key}"), None).await.unwrap().kvs()[0].mod_revision() - now;
     for name in names {

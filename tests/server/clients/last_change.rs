@@ -402,7 +402,7 @@ async fn a_second_undo_of_a_stopped_deletion_names_the_flags_for_the_rest() {
     let shop = |metadata| object("namespaces/shop", metadata, "");
     let since = write_all(&mut client, &[shop(""), object("configmaps/shop/conf", "", "")]).await;
     write_all(&mut client, &[shop(TERMINATING)]).await;
-    check(&server, "ns/shop", 0, &["once more"]);
+    check(&server, "ns/shop", 1, &["restart kube-controller-manager"]);
     write_all(&mut client, &[deleted("configmaps")]).await;
 
     let flags = format!("--deleted --since {since}");

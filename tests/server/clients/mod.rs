@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
 mod audit;
+mod batches;
 mod connecting;
 mod dashboards;
 mod deletions;
@@ -17,6 +18,7 @@ mod metrics;
 mod operators;
 mod pages;
 mod reversal;
+mod running_deletions;
 mod top;
 mod undo_early_end;
 mod undo_safety;

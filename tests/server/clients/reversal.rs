@@ -185,7 +185,7 @@ async fn replicas_outside_an_autoscalers_bounds_are_an_edit() {
 }
 
 #[tokio::test]
-async fn half_a_run_of_helm_is_withheld_and_its_cluster_role_is_named() {
+async fn half_a_run_of_helm_is_withheld_and_a_typed_range_names_its_cluster_role() {
     let (server, mut client) = connected().await;
     let record =
         |status| object("secrets/a/sh.helm.release.v1.web.v1", &format!(r#","labels":{{"status":"{status}"}}"#), "");

@@ -67,7 +67,7 @@ scene("no call tells a user of keys that the user may not read", {begin: withUse
   const scope = {prefix: ""};
   const moment = {revision: 0, with_deleted: true};
   const surveys = [
-    {search: {scope, text: "", from: "", ...moment}}, {changes: {scope, limit: 100}}, {deletions: {scope, ago_ms: 3_600_000, whole: true}},
+    {search: {scope, text: "", from: "", ...moment}}, {changes: {scope, limit: 100}}, {changes: {scope: {namespace: "shop"}, limit: 100, per_key: "all"}},
     {namespace: {name: "shop", ...moment}},
   ];
   const activity = {activity: {scope, window: {from: 1, upto: 15, step: 1}}};
@@ -86,7 +86,6 @@ scene("no call tells a user of keys that the user may not read", {begin: withUse
 
   await logIn("ann");
   await sees("#recent", /colour.*backup/);
-  await sees("#deletions", "colour");
   await anchor("Top").click();
   await sees("#largest", "/app/web");
   assert.doesNotMatch(await page.locator("main").innerText(), OTHERS);

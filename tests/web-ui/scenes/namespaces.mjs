@@ -52,7 +52,7 @@ scene("a deleted namespace comes back from its plan", {...WRITABLE, at: "#/names
   await picture("namespaces");
   await anchor("shop").click();
   await button("Restore…").click();
-  await sees("#plan", /writes 4 keys as of .*revision 20.*restore +\/registry\/namespaces\/shop.*Left out: .*started: an event/);
+  await sees("#plan", /writes 4 keys as of .*revision 20.*restore +namespace shop.*Left out: .*started: an event/);
   await picture("plan");
   assert.equal(await server.get(CONF), "");
   await button("Restore").click();
@@ -93,7 +93,7 @@ scene("the plan of a namespace puts changes back on request, and shows no Secret
   await button("Restore…").click();
   await sees("#plan", "Nothing to bring back");
   await page.getByLabel("also put 1 changed object back").check();
-  await sees("#plan", /put back +\/registry\/secrets\/shop\/db.*data\.password/);
+  await sees("#plan", /put back +secret\/db.*data\.password/);
   assert(!(await page.content()).includes("hunter2"));
   await button("Restore").click();
   await sees("#notice", "Restored 1 key");
@@ -102,22 +102,28 @@ scene("the plan of a namespace puts changes back on request, and shows no Secret
 
 scene("a namespace is not restored over a key that changed after the plan", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
   await deleteShop();
-  await sees("#deletions", "namespaces shop");
-  await button("Show the plan").click();
+  await page.getByRole("button", {name: "Undo: deleted namespace shop"}).click();
   await sees("#plan", "writes 4 keys");
   await server.put(CONF, "mine");
-  await button("Restore").click();
+  await button("Undo").click();
   await sees("#plan", `${CONF} has changed since`);
   assert.equal(await server.get(CONF), "mine");
 });
 
 scene("a restore that does not hold names the key", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
   await deleteShop();
-  await sees("#deletions", "namespaces shop");
-  await button("Show the plan").click();
+  await page.getByRole("button", {name: "Undo: deleted namespace shop"}).click();
   await sees("#plan", "writes 4 keys");
-  await button("Restore").click();
+  await button("Undo").click();
   while (await server.get("/registry/secrets/shop/db") === "") await sees("#plan", "Writing");
   await server.put("/registry/secrets/shop/db", object("Secret", "db", {data: {password: "made up"}}));
   await sees("#plan", /restore is incomplete.*\/registry\/secrets\/shop\/db: it was overwritten/);
+});
+
+scene("a restore that stops a deletion names the further steps", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
+  await server.put("/registry/namespaces/shop", object("Namespace", "shop", {metadata: {deletionTimestamp: "2026-01-01T00:00:00Z"}}));
+  await button("Undo: deleted namespace shop").click();
+  await sees("#plan", "still being deleted");
+  await button("Undo").click();
+  await sees("#plan", /incomplete.*restart kube-controller-manager.*sternpost undo namespaces\/shop --deleted --since 20/);
 });

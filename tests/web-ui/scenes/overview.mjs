@@ -20,11 +20,11 @@ scene("the page opens on an overview that follows the store", {}, async () => {
   await sees("#members tbody tr", /default.*up.*leader/);
   await sees("#history-reach", /\d+ (s|min) of history/);
   await sees("#backup", "No backup");
-  await sees("#deletions tbody tr", /\/app\/.*colour/);
+  await sees("#recent tbody tr", "deleted /app/colour");
   await whileRewriting("/registry/configmaps/shop/hot", async () => {
     await sees("#writers tbody tr:first-child", "configmaps");
     await sees("#writers .foot", "/registry/configmaps/shop/hot");
-    await sees("#recent tbody tr:first-child", "shop/hot");
+    await sees("#recent tbody tr:first-child", "configmap/hot in shop");
     await sees("#requests .figures", /^[1-9][\d.]* writes/);
     await sees("#sync .figures", /^[\d.]+ ms/);
     await sees("#space .figures", /^[\d.]+ [KM]iB used/);
@@ -33,7 +33,7 @@ scene("the page opens on an overview that follows the store", {}, async () => {
   });
   await press(page.locator("#requests .plot"), "Home");
   await sees("#space .axis", /\d\d:\d\d:\d\d/);
-  await page.locator("#recent").getByRole("link", {name: "shop/hot"}).click();
+  await page.locator("#recent").getByRole("link", {name: "configmap/hot"}).click();
   await sees("#value", "round");
 });
 
@@ -102,18 +102,16 @@ scene("top names the key of a failed compare-and-swap", {at: "#/top?order=confli
   await picture("conflicts");
 });
 
-scene("the view Changes names deletions and their undo", {at: "#/changes"}, async () => {
+scene("the view Changes names a deletion in the words of Kubernetes", {at: "#/changes"}, async () => {
   await server.put("/registry/configmaps/shop/conf", "1");
   await server.put("/registry/events/shop/noise", "1");
   await server.delete("/registry/configmaps/shop/conf");
   await server.delete("/registry/events/shop/noise");
-  await sees("#deletions", /shop\/configmaps conf.*Also 1 event\./);
-  await sees("#recent tbody tr:first-child", "shop/conf");
+  await sees("#recent .batch:first-child summary", "deleted configmap/conf in shop");
   await picture("changes");
   await page.getByLabel("Namespace").fill("shop");
-  await lacks("#deletions", "colour");
-  await sees(".command", /^sternpost undo --deleted --since \d+ -n shop$/);
-  assert.equal(await page.getByRole("button", {name: "Show the plan"}).count(), 0);
+  await lacks("#recent", /colour|noise/);
+  assert.equal(await page.locator("#recent button").count(), 0);
 });
 
 scene("keys lead to every view, to a search, and through rows", {}, async () => {
@@ -123,9 +121,9 @@ scene("keys lead to every view, to a search, and through rows", {}, async () => 
     await sees("#views [aria-current]", name);
   }
   await sees("#recent", "colour");
-  await sees("#deletions", "colour");
-  for (const key of "jjjk") await page.keyboard.press(key);
-  await sees("#recent tbody tr:first-child:focus-within", "colour");
+  await page.locator("#recent .batch").first().waitFor();
+  for (const key of "jjk") await page.keyboard.press(key);
+  await page.locator("#recent .batch:first-child summary:focus").waitFor();
   await page.keyboard.press("?");
   await sees("#shortcuts", "search names");
   await page.keyboard.press("Escape");
@@ -136,16 +134,10 @@ scene("keys lead to every view, to a search, and through rows", {}, async () => 
   await sees("#value", "daily");
 });
 
-scene("the overview marks a restored key, and has the old bytes of Top", {}, async () => {
-  await sees("#deletions tbody tr", "colour");
-  assert.equal(await page.locator("#deletions .pill").count(), 0);
+scene("the overview has the old bytes of Top", {}, async () => {
   await server.put("/app/colour", "red".repeat(100_000));
   await server.put("/app/colour", "red");
-  await sees("#deletions tr.made-again", "made again");
   await sees("#old-versions", /^293 KiB/);
-  await picture("made-again");
-  await open("#/changes");
-  await sees("#deletions tr.made-again", "made again");
   await open("#/top");
   await sees("#groups tr.total td:last-child", /^293 KiB/);
 });

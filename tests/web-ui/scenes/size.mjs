@@ -28,7 +28,6 @@ async function timed(what, step) {
 scene(`${KEYS.toLocaleString("en")} keys in one folder come 1,000 at a time`, {begin: largeServer, patienceMs: 600_000}, async () => {
   await timed("health", () => sees("#health", "healthy"));
   await timed("recent changes", () => sees("#recent tbody tr:first-child", nameOf(KEYS - 1)));
-  await timed("deletions", () => sees("#deletions", "colour"));
   await timed("namespaces", async () => {
     await anchor("Namespaces").click();
     await sees("#namespaces tbody tr:first-child", /^big.*\d{3},\d{3}/);

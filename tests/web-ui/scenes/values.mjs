@@ -94,7 +94,6 @@ scene("stored text stays text, and a secret needs a click", {at: "#/keys", flags
   await server.delete(key);
   await open("#/changes");
   await isText("#recent");
-  await isText("#deletions");
   await open("#/namespaces");
   await page.getByRole("link", {name: HOSTILE}).click();
   await isText(".tree-head");

@@ -134,7 +134,8 @@ impl<'a> ChangeSearch<'a> {
             }
 
             let versions = changes.iter().flat_map(|change| change.before.iter().chain(&change.after)).chain(&living);
-            let Some(bytes) = versions.map(|version| self.permit.memory_for(&version.value)).sum::<Option<usize>>() else {
+            let Some(bytes) = versions.map(|version| self.permit.memory_for(&version.value)).sum::<Option<usize>>()
+            else {
                 return Ok(false);
             };
             if !self.permit.reserve(bytes).is_ok_and(|_reserved| is_undone(&changes, living)) {

@@ -54,8 +54,9 @@ impl HistoryRun<'_> {
             entry
         };
         let has_enough = |entries: &[BatchEntry]| {
-            let listed =
-                || ChangeList::of(entries, &self.selection).batches.iter().map(|batch| batch.entries.len()).sum::<usize>();
+            let listed = || {
+                ChangeList::of(entries, &self.selection).batches.iter().map(|batch| batch.entries.len()).sum::<usize>()
+            };
             entries.len().is_power_of_two() && limit.is_some_and(|limit| limit + CONTEXT_CHANGES <= listed())
         };
 

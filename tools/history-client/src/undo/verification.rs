@@ -13,8 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::key_action::KeyAction;
 use super::own_revisions;
-use crate::history::bookkeeping::{REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_taint, manual_taints};
-use crate::history::facts::{ObjectFacts, has_status};
+use crate::history::bookkeeping::{
+    MANAGERS, REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_manual, is_taint, manual_taints,
+};
+use crate::history::facts::{ObjectFacts, has_status, items, text};
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
@@ -229,6 +231,13 @@ fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Optio
     let put_back = if action.revives.is_some() { Vec::new() } else { action.fields() };
     let written = ReadableValue::of(written);
     let changes = ValueChanges::between(Some(&written), &value);
+    // An add-on goes on writing its restored ConfigMap.
+    let managers = written.object().map_or(&[][..], |object| items(object, MANAGERS));
+    let was_its_own =
+        |author: &String| !is_manual(author) && managers.iter().any(|entry| text(entry, "/manager") == author);
+    if folder == "configmaps" && action.revives.is_some() && changes.authors.iter().any(was_its_own) {
+        return None;
+    }
     let has_same_taints = manual_taints(&written) == manual_taints(&value);
     let matters = |field: &FieldChange| {
         let undone = put_back.iter().find(|undone| undone.path == field.path);

@@ -66,7 +66,11 @@ fn only_an_autoscalers_replicas_stay() {
         [(Scaler::Autoscaler, 8, 8, 0), (Scaler::Autoscaler, 2, 2, 0), (Scaler::User, 8, 5, 1)]
     {
         let reversed = reverse_edit(&web(1, 5), &web(2, 2), &web(2, living), Some(scaler)).unwrap();
-        assert_eq!((reversed.value.trim_ascii(), reversed.conflicts.len()), (&web(1, result)[..], conflicts), "{living}");
+        assert_eq!(
+            (reversed.value.trim_ascii(), reversed.conflicts.len()),
+            (&web(1, result)[..], conflicts),
+            "{living}"
+        );
     }
 }
 

@@ -1,0 +1,106 @@
+//! The batches that `history` lists with their commands, and the edits that an undo must tell from the work of programs.
+
+use super::connected;
+use super::history::{object, write_all};
+use super::last_change::{answer_late, check, deleted, follow_advice, text};
+
+/// The metadata of an object whose `spec` one tool manages.
+fn by(tool: &str) -> String {
+    format!(r#","managedFields":[{{"manager":"{tool}","fieldsV1":{{"f:spec":{{}}}}}}]"#)
+}
+
+fn written(key: &str, tool: &str, spec: usize) -> String {
+    object(key, &by(tool), &format!(r#","spec":{spec}"#))
+}
+
+#[tokio::test]
+async fn an_add_on_neither_buries_a_change_nor_takes_its_command() {
+    let (server, mut client) = connected().await;
+    let status = |round| written("configmaps/a/status", "scaler", round);
+    let since = write_all(&mut client, &[written("configmaps/a/dns", "kubectl-create", 1), status(0)]).await;
+    write_all(&mut client, &[written("configmaps/a/dns", "kubectl-edit", 2)]).await;
+    write_all(&mut client, &Vec::from_iter((1..=150).map(status))).await;
+    let owned = by("agent") + r#","ownerReferences":[{"uid":"pod"}]"#;
+    write_all(&mut client, &[object("a.io/links/a/pod", &owned, "")]).await;
+
+    let limited = server.run("history -n a --limit 1").unwrap();
+    assert!(limited.contains("spec: 1 -> 2") && !limited.contains("kubectl-create"), "{limited}");
+    let told = server.run(&format!("history -n a --since {since}")).unwrap();
+    assert!(
+        told.contains("folded: 150 recurring changes by scaler, the last of /registry/configmaps/a/status"),
+        "{told}"
+    );
+    assert!(told.lines().count() < 12 && !told.contains("links"), "{told}");
+    assert_eq!(follow_advice(&server, &told), ["4..4 -n a"]);
+    assert!(text(&mut client, "configmaps/a/dns").await.contains(r#""spec":1"#));
+}
+
+#[tokio::test]
+async fn each_command_follows_its_batch_and_covers_all_of_it_and_nothing_else() {
+    let (server, mut client) = connected().await;
+    let keys = ["clusterroles/reader", "configmaps/b/theirs", "configmaps/a/conf", "configmaps/a/other"];
+    let since = write_all(&mut client, &keys.map(|key| written(key, "kubectl-create", 1))).await;
+    let tools = ["kubectl-apply", "kubectl-edit", "kubectl-apply", "kubectl-patch"];
+    write_all(&mut client, &Vec::from_iter(keys.iter().zip(tools).map(|(key, tool)| written(key, tool, 2)))).await;
+
+    let told = server.run(&format!("history -n a --since {since}")).unwrap();
+    let order =
+        ["clusterroles/reader", "a/conf", "to undo 2 changes by kubectl-apply:", "a/other", "by kubectl-patch:"];
+    assert!(order.map(|part| told.find(part).expect(&told)).is_sorted() && !told.contains("theirs"), "{told}");
+    assert_eq!(follow_advice(&server, &told), ["6..6,8..8 -A", "9..9 -n a"]);
+    for (key, spec) in keys.into_iter().zip([1, 2, 1, 1]) {
+        assert!(text(&mut client, key).await.contains(&format!(r#""spec":{spec}"#)), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn the_apiservers_own_apiservice_is_left_out() {
+    let (server, mut client) = connected().await;
+    let label = r#","labels":{"kube-aggregator.kubernetes.io/automanaged":"true"}"#;
+    let service = object("apiregistration.k8s.io/apiservices/v1.a.io", label, "");
+    let own = object("services/specs/default/kubernetes", &by("kube-apiserver"), "");
+    write_all(&mut client, &[service, own.clone(), object("configmaps/a/conf", "", ""), deleted("")]).await;
+
+    check(&server, "--deleted --since 1 --dry-run", 0, &["v1.a.io: the apiserver repairs it"]);
+    assert_eq!(answer_late(&server, &mut client, "--deleted --since 1", &[own]).await.0, Some(0));
+    assert_ne!(text(&mut client, "configmaps/a/conf").await, "");
+}
+
+#[tokio::test]
+async fn an_autoscalers_replicas_stay_and_a_persons_are_a_conflict() {
+    let (server, mut client) = connected().await;
+    let web = |image: &str, replicas: u8, scaler: &str| {
+        let managers = format!(
+            r#","managedFields":[{{"manager":"helm","fieldsV1":{{"f:spec":{{"f:image":{{}}}}}}}},
+            {{"manager":{scaler},"fieldsV1":{{"f:spec":{{"f:replicas":{{}}}}}}}}]"#
+        );
+        object("deployments/a/web", &managers, &format!(r#","spec":{{"image":"{image}","replicas":{replicas}}}"#))
+    };
+    let [helm, autoscaler, person] =
+        [r#""helm","operation":"Apply""#, r#""keda","subresource":"scale""#, r#""kubectl","subresource":"scale""#];
+    write_all(&mut client, &[web("good", 5, autoscaler), web("bad", 2, helm), web("bad", 3, person)]).await;
+    check(&server, "3..3", 1, &["conflict: a later write changed spec.replicas (2 -> 3)"]);
+
+    write_all(&mut client, &[web("bad", 8, autoscaler)]).await;
+    check(&server, "3..3", 0, &["bad -> good"]);
+    assert!(text(&mut client, "deployments/a/web").await.contains(r#""good","replicas":8"#));
+}
+
+#[tokio::test]
+async fn a_field_that_is_newer_than_our_tables_is_an_edit_even_if_it_is_false() {
+    let (server, mut client) = connected().await;
+    let field = |number: u8, content: &[u8]| [&[(number << 3) | 2, content.len() as u8], content].concat();
+    let kind = field(1, &[field(1, b"apps/v1"), field(2, b"Deployment")].concat());
+    let web = |spec: &[u8]| {
+        [&b"k8s\0"[..], &kind, &field(2, &[field(1, &field(1, b"web")), field(2, spec)].concat())].concat()
+    };
+    // The replicas are field 1, and the last version has a field 99 of 0.
+    for spec in [&b"\x08\x01"[..], b"\x08\x02", b"\x08\x02\x98\x06\x00"] {
+        client.put("/registry/deployments/a/web", web(spec), None).await.unwrap();
+    }
+
+    check(&server, "-n a deploy/web -o patch", 1, &["does not know the name of a changed field"]);
+    assert!(!check(&server, "-n a deploy/web", 0, &["spec.unknownField99"]).contains("replicas"));
+    let stored = client.get("/registry/deployments/a/web", None).await.unwrap();
+    assert!(!stored.kvs()[0].value().windows(3).any(|bytes| bytes == b"\x98\x06\x00"));
+}
