@@ -143,7 +143,8 @@ impl HistoryRun<'_> {
 
         changes.add(&key, last.moment.revision);
         let revisions = changes.revisions_of(&key).expect("a change is chosen");
-        let heading = format!("undoing {moment}: {}", last.headline);
+        let earlier = if is_deleted { "deleted, and then " } else { "" };
+        let heading = format!("undoing {moment}: {earlier}{}", last.headline);
         let flags = format!(" with {revisions} as its first argument");
         Ok(ImpliedMoment {
             kind: UndoKind::Changes,

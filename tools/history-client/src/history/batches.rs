@@ -269,6 +269,7 @@ impl<'a> ChangeBatch<'a> {
         let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
         let has_only = |kinds: &[WriteKind]| self.writes.values().all(|kind| kinds.contains(kind));
         match (self.tool, entry.tool.as_str()) {
+            ("", "") if entry.is_teardown => has_only(&[WriteKind::Deletion, WriteKind::OpaqueEdit]),
             // An encrypted Secret may open the next tool's run.
             ("", "") => follows_at_once || entry.kind != WriteKind::OpaqueEdit || !has_only(&[WriteKind::Deletion]),
             (own, other) if own == other => true,

@@ -107,6 +107,8 @@ fn a_batch_is_one_run_of_a_tool() {
         "1::-:/namespaces/n 30:create:+:/namespaces/n 31:create:+:a 60::-:a | 1..1 2..3 4..4",
         "1::-:/namespaces/n 9:apply:~:a 40::-:a | 2..2 1..1,3..3",
         "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
+        "1::+:a 2::-:/namespaces/n | 1..1 2..2",
+        "1::-:a 2::-:/namespaces/n | 1..2",
         "1::?:a 1:apply:~:b | 1..2",
         "1::-:x 6::?:a 6:apply:~:b | 1..1 2..3",
         "1:helm:+:2 2::?:/secrets/m/a 3:helm:~:2 | 2..2 1..1,3..3",
