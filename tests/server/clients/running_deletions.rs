@@ -13,7 +13,7 @@ use super::last_change::{check, deleted, follow_advice, text};
 const TERMINATING: &str = r#","deletionTimestamp":"then""#;
 
 fn shop(metadata: &str) -> String {
-    object("namespaces/shop", metadata, "")
+    object("namespaces/shop", metadata, "").replace(r#""K""#, r#""Namespace""#)
 }
 
 fn conf(name: &str, metadata: &str) -> String {
