@@ -104,7 +104,8 @@ impl<'a> ChangeSearch<'a> {
 
     /// Reads a change again: the search keeps no values.
     async fn change_of(&self, entry: &BatchEntry) -> Result<pb::Change, ClientError> {
-        let (keys, revision) = (Some(one_key(entry.key.clone())), entry.moment.revision);
+        let keys = Some(one_key(entry.key.clone()));
+        let revision = entry.moment.revision;
         let request =
             pb::VersionsRequest { keys, from: revision, upto: revision, marks_corrupt: true, ..Default::default() };
         Ok(self.client.versions(request).await?.all().await?.pop().unwrap_or_default())
