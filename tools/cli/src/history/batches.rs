@@ -76,6 +76,9 @@ impl HistoryRun<'_> {
                 break;
             }
         }
+        if limit.is_some() {
+            entries.reverse();
+        }
         if hidden > 0 {
             print(format_args!("hidden: {} of controllers (--all lists them)", counted(hidden, "write")))?;
         }

@@ -102,7 +102,7 @@ impl BatchEntry {
         }
     }
 
-    /// Identifies the change, and sorts changes as they happened.
+    /// Identifies the change, and sorts changes by revision.
     pub fn order(&self) -> (i64, &Bytes) {
         (self.moment.revision, &self.key)
     }

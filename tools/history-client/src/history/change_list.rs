@@ -27,10 +27,10 @@ pub struct ChangeList<'a> {
 }
 
 impl<'a> ChangeList<'a> {
-    /// Takes the changes of the selection and those of `surroundings`, in any order.
+    /// Takes the changes of the selection and those of `surroundings`. Those of one revision keep their order.
     pub fn of(entries: &'a [BatchEntry], selection: &'a KeySelection) -> ChangeList<'a> {
         let mut all = Vec::from_iter(entries);
-        all.sort_by_key(|entry| entry.order());
+        all.sort_by_key(|entry| entry.moment.revision);
 
         // The chatter of named tools goes first: it would take the changes that name no tool into its batches.
         let mut chatter = take_chatter(&mut group(all.iter().copied().filter(|entry| !entry.tool.is_empty())));
