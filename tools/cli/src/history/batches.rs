@@ -48,9 +48,14 @@ impl HistoryRun<'_> {
         since: i64,
         limit: Option<usize>,
     ) -> Result<Vec<BatchEntry>, CommandError> {
-        let entry = |story: &ChangeStory| {
-            let mut entry = BatchEntry::of(story, &self.selection);
-            entry.text = self.story_text(story);
+        let entry = |mut story: ChangeStory| {
+            let mut entry = BatchEntry::of(&story, &self.selection);
+            // The mark of a deletion stands for the deletion, and its fields are noise.
+            if entry.verb() == "deleted" {
+                story.verb = "deleted";
+                story.changes.fields.clear();
+            }
+            entry.text = self.story_text(&story);
             entry
         };
         let has_enough = |entries: &[BatchEntry]| {
@@ -71,7 +76,7 @@ impl HistoryRun<'_> {
                 hidden += u64::from(is_selected);
                 continue;
             };
-            entries.push(entry(&story));
+            entries.push(entry(story));
             if has_enough(&entries) {
                 break;
             }
@@ -90,7 +95,7 @@ impl HistoryRun<'_> {
                 if !self.selection.has(&change.key) && !widened.is_ephemeral(&change.key) {
                     let story = ChangeStory::new(change);
                     if story.is_by_user(self.client, &widened).await? {
-                        entries.push(entry(&story));
+                        entries.push(entry(story));
                     }
                 }
             }
