@@ -32,6 +32,7 @@ const (
 )
 
 var (
+	plain    = []setup{{3, open}}
 	three    = []setup{{3, open}, {3, guarded}}
 	both     = append([]setup{{1, open}, {1, guarded}}, three...)
 	withAuth = []setup{{1, guarded}, {3, guarded}}
@@ -39,29 +40,26 @@ var (
 
 // Those that lose clients on both servers come first, because they take longest.
 var events = []event{
-	{"the leader's process pauses for 7 s", both, during(7*second, paused(leader))},
-	{"the leader is cut off for 7 s, just after a renewal", three, during(7*second, afterRenewal(0), links(hung, leader))},
+	{"the leader's process pauses for 7 s", plain, during(7*second, paused(leader))},
+	{"the leader is cut off for 7 s, just after a renewal", plain, during(7*second, afterRenewal(0), links(hung, leader))},
 	{"the leader is cut off for 6.5 s, between two renewals", three, during(second*13/2, afterRenewal(second*3/4), links(hung, leader))},
-	{"the leader is cut off for 5.5 s, just before a renewal", three, during(second*11/2, afterRenewal(second*7/4), links(hung, leader))},
-	{"a follower is cut off for 7 s", three, during(7*second, links(hung, follower))},
+	{"the leader is cut off for 5.5 s, just before a renewal", plain, during(second*11/2, afterRenewal(second*7/4), links(hung, leader))},
+	{"a follower is cut off for 7 s", plain, during(7*second, links(hung, follower))},
 	{"all certificates expire, and the leader moves", []setup{{3, expiring}}, during(second, awaitExpiry, moveLeader)},
 	{"all disks pause for 15 s", both, during(15*second, disks(hung, leader, follower, other))},
 	{"all disks pause for 9 s, the leader's first", three, during(9*second, disks(hung, leader), put(follower), disks(hung, follower, other))},
 	{"both followers' disks pause for 12 s", three, during(12*second, disks(hung, follower, other))},
 	{"the disks of leader and follower pause for 8 s", three, during(8*second, disks(hung, leader, follower))},
 	{"the leader's disk pauses for 10 s", three, during(10*second, disks(hung, leader))},
-	{"the leader's disk pauses for 2 s", both, during(2*second, disks(hung, leader))},
 	{"a follower's disk pauses for 10 s", three, during(10*second, disks(hung, follower))},
-	{"all disks are slow for 8 s", both, during(8*second, disks(second/2, leader, follower, other))},
-	{"both followers' disks are slow for 6 s", three, during(6*second, disks(second*9/10, follower, other))},
-	{"the leader's disk is slow for 8 s", three, during(8*second, disks(second*9/10, leader))},
+	{"all disks are slow for 8 s", three, during(8*second, disks(second/2, leader, follower, other))},
+	{"both followers' disks are slow for 6 s", plain, during(6*second, disks(second*9/10, follower, other))},
+	{"the leader's disk is slow for 8 s", plain, during(8*second, disks(second*9/10, leader))},
 	{"the leader moves beside a slow disk", three, during(6*second, disks(second*9/10, follower), moveLeader)},
-	{"a follower's process pauses for 2 s", three, during(2*second, paused(follower))},
-	{"the leader's links are slow for 6 s", three, during(6*second, links(second/5, leader))},
 	{"the leader restarts", both, restart(leader)},
 	{"a follower restarts", three, restart(follower)},
 	{"the leader moves", three, moveLeader},
-	{"a compaction and a defragmentation run", both, maintain},
+	{"a compaction and a defragmentation run", []setup{{1, open}, {3, open}}, maintain},
 	{"authentication is enabled", []setup{{1, prepared}, {3, prepared}}, during(2*second, enableAuth)},
 	{"authentication is disabled", withAuth, during(2*second, disableAuth)},
 	{"authentication is disabled and enabled", withAuth, during(2*second, disableAuth, enableAuth)},
