@@ -42,17 +42,37 @@ type openClient struct {
 	check check
 }
 
-func (c *cluster) openClients() ([]openClient, error) {
-	type place struct {
-		name     string
-		members  []*member
-		autoSync time.Duration
-	}
+// place is the endpoints of a client.
+type place struct {
+	name     string
+	members  []*member
+	autoSync time.Duration
+}
+
+func (c *cluster) singlePlaces() []place {
 	var places []place
 	for role, m := range c.members {
-		places = append(places, place{[]string{"the leader", "the follower", "the other follower"}[role], []*member{m}, 0})
+		places = append(places, place{name: roleNames[role], members: []*member{m}})
 	}
-	places = append(places, place{"all endpoints", c.members[:1], second})
+	return places
+}
+
+// openAll starts every client. It returns the long-lived ones; the cluster keeps the writers and holders.
+func (c *cluster) openAll(course course) (clients []openClient, err error) {
+	if err := c.openWriters(); err != nil {
+		return nil, err
+	}
+	if course != writersOnly {
+		if clients, err = c.openClients(); err != nil {
+			return nil, err
+		}
+	}
+	// The holders come last, so that the lease of the crashed one is still running when the event begins.
+	return clients, c.openHolders()
+}
+
+func (c *cluster) openClients() ([]openClient, error) {
+	places := append(c.singlePlaces(), place{"all endpoints", c.members[:1], second})
 	if len(c.members) > 1 {
 		places = append(places, slices.Repeat([]place{{"all endpoints", c.members, 0}}, clientsWithAllEndpoints-1)...)
 	}
@@ -108,6 +128,15 @@ func (c *cluster) check(clients []openClient) (outcome, error) {
 			return nil, fmt.Errorf("no write after the event: %w\n%s", err, m.LogTail())
 		}
 	}
+
+	for _, w := range c.writers {
+		clients = append(clients, openClient{w.kind, w.check})
+	}
+	clients = append(clients,
+		openClient{noEarlyExpiry, c.holders.checkExpiries},
+		openClient{oneHolder, c.holders.checkLocks},
+		openClient{noLostWrite, c.checkWrites},
+	)
 
 	ctx, cancel := context.WithTimeout(c.ctx, 15*second)
 	defer cancel()

@@ -1,4 +1,4 @@
-// One node or three members of either kind, each with a disk and links that an event can delay.
+// One node or three members of either kind, each with a disk and links that an event can impair.
 package main
 
 import (
@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -25,7 +27,7 @@ const secret = "secret"
 type member struct {
 	*servers.Server
 	disk  *disk
-	link  delay
+	link  link
 	admin *clientv3.Client
 }
 
@@ -33,10 +35,17 @@ type cluster struct {
 	ctx    context.Context
 	access access
 	dir    string
+	// The value of --initial-cluster.
+	founders string
 	// The leader is the first.
 	members []*member
 	// Signals a renewal of the short lease at the leader.
 	renewedAtLeader chan struct{}
+
+	writers []*writer
+	holders holders
+	// Set for three members without passwords and TLS.
+	grpcio *grpcio
 
 	// These are set with TLS.
 	authority servers.Identity
@@ -50,12 +59,38 @@ func (m *member) start(ctx context.Context) error {
 	return <-done
 }
 
-func (c *cluster) start(kind servers.Kind, size int) error {
+func (m *member) spawn() error {
+	done := make(chan error)
+	m.disk.starts <- func() { done <- m.Spawn() }
+	return <-done
+}
+
+// status uses the open connection. The client's own Status opens a new one, which an expired certificate prevents.
+func (m *member) status(ctx context.Context) (*pb.StatusResponse, error) {
+	return pb.NewMaintenanceClient(m.admin.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+}
+
+func endpoints(members []*member) []string {
+	var all []string
+	for _, m := range members {
+		all = append(all, m.Endpoint)
+	}
+	return all
+}
+
+func (c *cluster) start(kind servers.Kind, s setup) error {
+	size := s.members
 	if err := c.prepare(kind, size); err != nil {
 		return err
 	}
 	if err := inParallel(size, func(i int) error { return c.members[i].start(c.ctx) }); err != nil {
 		return err
+	}
+
+	if s.hasLearner {
+		if err := c.addStoppedLearner(kind); err != nil {
+			return fmt.Errorf("the learner: %w", err)
+		}
 	}
 
 	var ordered servers.Members
@@ -105,6 +140,7 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 		c.members = append(c.members, &member{disk: d})
 	}
 
+	c.founders = strings.Join(founders, ",")
 	for i, m := range c.members {
 		name, advertised, _ := strings.Cut(founders[i], "=")
 		client, clientErr := servers.FreePort()
@@ -113,7 +149,7 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 		flags := append([]string{"--bcrypt-cost=4"}, tlsFlags...)
 		if size > 1 {
 			flags = append(flags, "--name", name, "--listen-peer-urls", scheme+peer,
-				"--initial-advertise-peer-urls", advertised, "--initial-cluster", strings.Join(founders, ","))
+				"--initial-advertise-peer-urls", advertised, "--initial-cluster", c.founders)
 		}
 		m.Server, err = servers.Prepare(kind, binary, dir, scheme+client, c.tls, flags...)
 		if err := errors.Join(err, clientErr, peerErr, os.Mkdir(dir, 0o700)); err != nil {
@@ -122,6 +158,56 @@ func (c *cluster) prepare(kind servers.Kind, size int) error {
 		go relay(c.ctx, relays[i], peer, m, c.members)
 	}
 	return nil
+}
+
+// addStoppedLearner adds a learner, and kills it once it has joined.
+func (c *cluster) addStoppedLearner(kind servers.Kind) error {
+	admin, err := c.connect("", 0, c.members[0])
+	peer, peerErr := servers.FreePort()
+	client, clientErr := servers.FreePort()
+	binary, binaryErr := servers.Binary(kind)
+	dir := filepath.Join(c.dir, "learner")
+	if err := errors.Join(err, peerErr, clientErr, binaryErr, os.Mkdir(dir, 0o700)); err != nil {
+		return err
+	}
+
+	// etcd refuses a new member until the others have been connected for 5 s.
+	url := "http://" + peer
+	err = c.retry(func(ctx context.Context) error {
+		_, err := admin.MemberAddAsLearner(ctx, []string{url})
+		// An attempt that timed out may have added it.
+		if errors.Is(err, rpctypes.ErrPeerURLExist) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	learner, err := servers.Prepare(kind, binary, dir, "http://"+client, nil,
+		"--name", "learner", "--listen-peer-urls", url, "--initial-advertise-peer-urls", url,
+		"--initial-cluster", c.founders+",learner="+url, "--initial-cluster-state", "existing")
+	if err != nil {
+		return err
+	}
+	// etcd's learner exits if the member that it asks has not applied the addition yet.
+	err = c.retry(func(ctx context.Context) error {
+		if !learner.Alive() {
+			if err := learner.Spawn(); err != nil {
+				return err
+			}
+		}
+		list, err := admin.MemberList(ctx)
+		if err == nil && !slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.IsLearner && len(m.ClientURLs) > 0 }) {
+			return fmt.Errorf("it has not joined\n%s", learner.LogTail())
+		}
+		return err
+	})
+	if learner.Alive() {
+		err = errors.Join(err, learner.Kill())
+	}
+	return err
 }
 
 // addUsers adds root, and the user of the long-lived clients.
@@ -149,9 +235,7 @@ func (c *cluster) connect(user string, autoSync time.Duration, members ...*membe
 	if user != "" && c.access.hasPassword() {
 		config.Username, config.Password = user, secret
 	}
-	for _, m := range members {
-		config.Endpoints = append(config.Endpoints, m.Endpoint)
-	}
+	config.Endpoints = endpoints(members)
 
 	client, err := clientv3.New(config)
 	if err == nil {

@@ -1,25 +1,30 @@
-// Survival keeps clients of etcd's Go library open through disk pauses, cut links and other events.
-// A client that survives an event on etcd in every round must survive it on Sternpost.
+// Survival keeps watches, leases, locks and writers busy through disk pauses, faulty links and other events.
+// A client that survives an event on etcd in every round must survive it on Sternpost, and no event may break a guarantee.
 package main
 
 import (
 	"context"
 	"flag"
 	"fmt"
+	"log"
 	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"sternpost/tests/etcd/servers"
 )
 
+// The start, two outages and the checks fit into it.
+const trialLimit = 5 * time.Minute
+
 type setup struct {
 	members int
 	access  access
+	// The cluster also has a learner, which is down.
+	hasLearner bool
 }
 
 // trial is one event on one set-up.
@@ -29,39 +34,51 @@ type trial struct {
 }
 
 func (t trial) String() string {
-	return fmt.Sprintf("%s (members: %d, %s)", t.name, t.members, t.access)
+	learner := ""
+	if t.hasLearner {
+		learner = ", a learner is down"
+	}
+	return fmt.Sprintf("%s (members: %d, %s%s)", t.name, t.members, t.access, learner)
 }
-
-// outcome has each kind of client, and why it was lost; nil if it has survived.
-type outcome map[string]error
 
 func main() {
 	only := flag.String("only", "", "a pattern for the trials to run")
 	rounds := flag.Int("rounds", 3, "the rounds in which a client must survive on etcd")
 	together := flag.Int("together", 5, "the trials that run at once")
+	falsify := flag.String("falsify", "", "expiry, lock or write: breaks that guarantee after each event; the run must fail")
 	verbose := flag.Bool("v", false, "also print what both servers lose")
 	flag.Parse()
 
-	begun := time.Now()
-	var passed, failed atomic.Int64
-	var group sync.WaitGroup
-	slots := make(chan struct{}, *together)
+	var jobs []func() verdict
 	for _, t := range trials(regexp.MustCompile(*only)) {
-		slots <- struct{}{}
-		group.Go(func() {
-			defer func() { <-slots }()
-			kinds, faults := t.judge(*rounds, *verbose)
-			for _, fault := range faults {
-				fmt.Printf("FAILED %s: %s\n", t, fault)
+		if *falsify != "" {
+			f, isKnown := falsifications[*falsify]
+			if !isKnown {
+				log.Fatalf("-falsify %s: choose expiry, lock or write", *falsify)
 			}
-			passed.Add(int64(max(kinds-len(faults), 0)))
-			failed.Add(int64(len(faults)))
-		})
+			t.happen = inOrder(t.happen, f.commit)
+		}
+		jobs = append(jobs, func() verdict { return t.judge(*rounds) })
 	}
-	group.Wait()
+	if *only == "" {
+		for _, name := range slices.Sorted(maps.Keys(falsifications)) {
+			jobs = append(jobs, func() verdict { return falsifications[name].prove(name) })
+		}
+	}
 
-	servers.Result(passed.Load(), failed.Load(), time.Since(begun))
-	if failed.Load() > 0 || passed.Load() == 0 {
+	begun := time.Now()
+	var passed, excused, sporadic, failed int
+	for v := range runAll(jobs, *together) {
+		fmt.Print(v.report(*verbose))
+		passed += v.passed
+		excused += len(v.excused)
+		sporadic += len(v.sporadic)
+		failed += len(v.failed)
+	}
+
+	fmt.Printf("not counted as passed: %d losses that etcd has too, %d that did not recur\n", excused, sporadic)
+	servers.Result(int64(passed), int64(failed), time.Since(begun))
+	if failed > 0 || passed == 0 {
 		os.Exit(1)
 	}
 }
@@ -78,49 +95,44 @@ func trials(only *regexp.Regexp) []trial {
 	return all
 }
 
-// judge returns the number of kinds of clients, and a line for each that only Sternpost loses.
-// etcd runs only as long as its outcome can change the verdict.
-func (t trial) judge(rounds int, verbose bool) (int, []string) {
-	lost, err := t.run(servers.Sternpost)
-	if err != nil {
-		return 0, []string{err.Error()}
-	}
-	kinds := len(lost)
-	maps.DeleteFunc(lost, func(_ string, why error) bool { return why == nil })
-	fmt.Printf("%s: %d of %d survive\n", t, kinds-len(lost), kinds)
-
-	for round := 0; round < rounds && len(lost) > 0; round++ {
-		control, err := t.run(servers.Etcd)
-		if err != nil {
-			return 0, []string{"etcd: " + err.Error()}
+// runAll starts the jobs in order, that many at once.
+func runAll(jobs []func() verdict, together int) <-chan verdict {
+	verdicts := make(chan verdict)
+	go func() {
+		defer close(verdicts)
+		var group sync.WaitGroup
+		slots := make(chan struct{}, together)
+		for _, job := range jobs {
+			slots <- struct{}{}
+			group.Go(func() {
+				begun := time.Now()
+				v := job()
+				v.took = time.Since(begun)
+				verdicts <- v
+				<-slots
+			})
 		}
-		maps.DeleteFunc(lost, func(kind string, why error) bool {
-			if verbose && control[kind] != nil {
-				fmt.Printf("%s: both lose %s: %v; on etcd: %v\n", t, kind, why, control[kind])
-			}
-			return control[kind] != nil
-		})
-	}
-
-	var faults []string
-	for _, kind := range slices.Sorted(maps.Keys(lost)) {
-		faults = append(faults, fmt.Sprintf("%s survives only on etcd: %v", kind, lost[kind]))
-	}
-	return kinds, faults
+		group.Wait()
+	}()
+	return verdicts
 }
 
 func (t trial) run(kind servers.Kind) (outcome, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), trialLimit)
 	c := &cluster{ctx: ctx, access: t.access, renewedAtLeader: make(chan struct{})}
 	defer c.close()
 	defer cancel()
 
-	if err := c.start(kind, t.members); err != nil {
+	if err := c.start(kind, t.setup); err != nil {
 		return nil, fmt.Errorf("the start: %w", err)
 	}
-	clients, err := c.openClients()
+	clients, err := c.openAll(t.course)
 	if err != nil {
 		return nil, fmt.Errorf("before the event: %w", err)
+	}
+	// On a busy machine, the leader may have changed while the clients began. The event would then miss it.
+	if err := leadershipTo(leader)(c); err != nil {
+		return nil, fmt.Errorf("the roles: %w", err)
 	}
 	if err := t.happen(c); err != nil {
 		return nil, fmt.Errorf("the event: %w", err)
