@@ -84,6 +84,8 @@ async fn an_autoscalers_replicas_stay_and_a_persons_are_a_conflict() {
     write_all(&mut client, &[web("bad", 8, autoscaler)]).await;
     check(&server, "3..3", 0, &["bad -> good"]);
     assert!(text(&mut client, "deployments/a/web").await.contains(r#""good","replicas":8"#));
+
+    check(&server, "4..4", 1, &["an autoscaler controls it"]);
 }
 
 #[tokio::test]

@@ -90,3 +90,56 @@ async fn a_namespace_that_a_tool_has_made_again_gets_its_missing_objects_back() 
         check(&server, words, 0, &["restore   configmaps/shop/mine", "wrote 1 key"]);
     }
 }
+
+#[tokio::test]
+async fn a_deletion_is_stopped_before_an_operator_cleans_up() {
+    let (server, mut client) = connected().await;
+    let database = object("a.io/databases/shop/orders", r#","finalizers":["a.io/drop"]"#, "");
+    write_all(&mut client, &[shop(""), database, shop(TERMINATING)]).await;
+    check_stops(&server, "a finalizer of /registry/a.io/databases/shop/orders may delete data");
+}
+
+#[tokio::test]
+async fn the_last_write_of_an_encrypted_namespace_may_be_the_mark_of_its_deletion() {
+    let (server, mut client) = connected().await;
+    let encrypted = |bytes: &str| format!("/registry/namespaces/shop=k8s:enc:aescbc:v1:one:{bytes}");
+    write_all(&mut client, &[encrypted("a"), encrypted("b")]).await;
+
+    check(&server, "ns/shop", 1, &["may still be terminating"]);
+    check(&server, "ns/shop --force", 0, &["put back  namespaces/shop"]);
+}
+
+#[tokio::test]
+async fn the_user_picks_between_the_deletion_of_a_remade_namespace_and_its_later_edit() {
+    let (server, mut client) = connected().await;
+    write_all(&mut client, &[shop(""), conf("mine", ""), shop(TERMINATING)]).await;
+    write_all(&mut client, &[deleted("configmaps"), deleted("namespaces")]).await;
+    let made_again =
+        [shop(""), shop(r#","labels":{"a":"b"}"#)].map(|line| line.replace(r#""uid":""#, r#""uid":"new-"#));
+    write_all(&mut client, &made_again).await;
+
+    check(&server, "ns/shop", 1, &["4..4 restores its objects, and 8..8 undoes the edit"]);
+    check(&server, "4..4 ns/shop", 0, &["restore   configmaps/shop/mine", "wrote 1 key"]);
+}
+
+#[tokio::test]
+async fn the_first_deletion_of_a_namespace_has_no_object_of_its_second_life() {
+    let (server, mut client) = connected().await;
+    for life in ["first", "second"] {
+        let both = conf("both", &format!(r#","labels":{{"life":"{life}"}}"#));
+        write_all(&mut client, &[shop(""), conf(life, ""), both, shop(TERMINATING)]).await;
+        write_all(&mut client, &[deleted("configmaps"), deleted("namespaces")]).await;
+    }
+
+    check(&server, "5..5 -n shop", 0, &["restore   configmaps/shop/first", "wrote 3 keys"]);
+    assert!(text(&mut client, "configmaps/shop/both").await.contains("first"));
+}
+
+#[tokio::test]
+async fn an_undo_fails_if_the_namespace_of_some_objects_is_gone() {
+    let (server, mut client) = connected().await;
+    write_all(&mut client, &[shop(""), conf("a", ""), object("clusterroles/a", "", "")]).await;
+    write_all(&mut client, &[deleted("configmaps"), deleted("clusterroles"), deleted("namespaces")]).await;
+
+    check(&server, "5..6 -A", 1, &["restore   clusterroles/a", "it needs namespaces/shop, which is deleted"]);
+}

@@ -24,7 +24,9 @@ impl HistoryRun<'_> {
         let limit = limit.map(|limit| limit as usize);
         let entries = self.read_entries(request, since, limit).await?;
         let list = ChangeList::of(&entries, &self.selection);
-        list.chatter_lines().iter().try_for_each(|line| print(format_args!("folded: {line} (--all lists them)")))?;
+        for line in list.chatter_lines() {
+            print(format_args!("folded: {line} (--all lists them; `history KEY` has an undo)"))?;
+        }
 
         let mut orders: Vec<_> =
             list.batches.iter().flat_map(|batch| &batch.entries).map(|entry| entry.order()).collect();

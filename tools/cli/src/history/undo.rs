@@ -428,7 +428,7 @@ async fn why_nothing(
     let missed = if may_be_missed { scope.before_deletion(inquiry.client).await? } else { None };
     let missed =
         missed.map(|whole| format!("{} did not exist then, but --to {whole} brings it back", scope.selection.label()));
-    let left_out = first_of("left out", plan.left_out_keys_by_cause());
+    let left_out = first_of("left out", plan.left_out_keys());
     let mut reasons: Vec<String> = missed.into_iter().chain(spared(plan)).chain(left_out).collect();
 
     if scope.kind == UndoKind::Changes && plan.left_out.is_empty() && plan.lost.is_empty() {

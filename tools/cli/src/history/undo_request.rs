@@ -123,7 +123,16 @@ impl HistoryRun<'_> {
                     warnings: Vec::new(),
                 });
             }
-            LastChangeKind::Edit => {}
+            LastChangeKind::Edit => {
+                if has_contents && let Some(deleted) = last.earlier_deletion(self.client, &self.selection).await? {
+                    let edited = last.moment.revision;
+                    return Err(format!(
+                        "{label} was deleted, made again, and then edited; as the first argument, {deleted}..{deleted} \
+                         restores its objects, and {edited}..{edited} undoes the edit"
+                    )
+                    .into());
+                }
+            }
             _ if undoable.creation && has_contents => {
                 return Err(format!(
                     "deleting {label} alone would leave its objects behind; \

@@ -5,12 +5,12 @@
 //! objects that its tool writes at the same time. Batches only suggest revisions: the user sees the plan, and no rule of
 //! an undo depends on them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 
-use super::bookkeeping::{MANAGERS, UNDO_MANAGER};
+use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
 use super::facts::{ObjectFacts, items, text};
 use super::helm_records::{is_unfinished, release_of};
 use crate::client::detached;
@@ -126,6 +126,8 @@ pub struct ChangeBatch<'a> {
     pub last: pb::Moment,
     /// The last write of each key.
     writes: HashMap<&'a Bytes, WriteKind>,
+    /// The tools that managed its deleted objects.
+    managers: HashSet<&'a str>,
     /// The record of a Helm release that is under way.
     pending: Option<&'a Bytes>,
     namespace: Option<&'a str>,
@@ -204,6 +206,7 @@ impl<'a> ChangeBatch<'a> {
         }
         self.namespace = self.namespace.or(entry.namespace.as_deref());
         self.writes.insert(&entry.key, entry.kind);
+        self.managers.extend(entry.managers.iter().map(String::as_str));
         self.entries.push(entry);
         self.last = entry.moment;
     }
@@ -264,12 +267,26 @@ impl<'a> ChangeBatch<'a> {
         }
     }
 
+    /// False if other tools managed a deleted object than those of the batch. People mix kubectl and Helm.
+    fn may_share_manager(&self, entry: &BatchEntry) -> bool {
+        let is_shared = |manager: &String| {
+            if is_manual(manager) {
+                self.managers.iter().any(|own| is_manual(own))
+            } else {
+                self.managers.contains(manager.as_str()) && !are_controllers(&[manager])
+            }
+        };
+        self.managers.is_empty() || entry.managers.is_empty() || entry.managers.iter().any(is_shared)
+    }
+
     /// True if the batch's tool may have made a change.
     fn may_have_made(&self, entry: &BatchEntry) -> bool {
         let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
         let has_only = |kinds: &[WriteKind]| self.writes.values().all(|kind| kinds.contains(kind));
         match (self.tool, entry.tool.as_str()) {
             ("", "") if entry.is_teardown => has_only(&[WriteKind::Deletion, WriteKind::OpaqueEdit]),
+            // An add-on deletes cluster-wide objects of its own beside a person's deletion.
+            ("", "") if self.namespace != entry.namespace.as_deref() && !self.may_share_manager(entry) => false,
             // An encrypted Secret may open the next tool's run.
             ("", "") => follows_at_once || entry.kind != WriteKind::OpaqueEdit || !has_only(&[WriteKind::Deletion]),
             (own, other) if own == other => true,

@@ -105,14 +105,18 @@ impl<'a> ChangeList<'a> {
 }
 
 fn take_chatter<'a>(batches: &mut Vec<ChangeBatch<'a>>) -> Vec<&'a BatchEntry> {
-    let mut times_ms = HashMap::<_, Vec<u64>>::new();
-    for batch in batches.iter() {
-        times_ms.entry(source(batch)).or_default().push(batch.last.time_ms);
+    let mut alike = HashMap::<_, Vec<(usize, u64)>>::new();
+    for (nth, batch) in batches.iter().enumerate() {
+        if let Some(source) = source(batch) {
+            alike.entry(source).or_default().push((nth, batch.last.time_ms));
+        }
     }
-    let is_dense = |some: &[u64]| matches!(some, [first, .., last] if last.saturating_sub(*first) <= CHATTER_MS);
-    times_ms.retain(|source, times_ms| source.is_some() && times_ms.windows(CHATTER_BATCHES).any(is_dense));
+    let is_dense = |some: &&[(usize, u64)]| matches!(some, [(_, first_ms), .., (_, last_ms)] if last_ms.saturating_sub(*first_ms) <= CHATTER_MS);
+    let dense = alike.values().flat_map(|all| all.windows(CHATTER_BATCHES)).filter(is_dense);
+    let chatter: HashSet<usize> = dense.flatten().map(|(nth, _)| *nth).collect();
 
-    batches.extract_if(.., |batch| times_ms.contains_key(&source(batch))).flat_map(|batch| batch.entries).collect()
+    let mut is_chatter = (0..).map(|nth| chatter.contains(&nth));
+    batches.extract_if(.., |_| is_chatter.next() == Some(true)).flat_map(|batch| batch.entries).collect()
 }
 
 /// The tool and the folders of a batch that may be chatter. Without a tool, only the same keys make like batches.

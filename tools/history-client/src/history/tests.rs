@@ -57,7 +57,8 @@ fn entries(changes: &str) -> Vec<BatchEntry> {
             "*" => ("'spec':{'template':{'a':1}}", "'spec':{'template':{'a':2}}"),
             "?" => ("k8s:enc:a", "k8s:enc:b"),
             ">" => ("'a':1", "'metadata':{'labels':{'status':'pending-upgrade'}}"),
-            _ if name == "theirs" => ("'metadata':{'managedFields':[{'manager':'other'}]}", "-"),
+            _ if name.ends_with("mine") => ("'metadata':{'managedFields':[{'manager':'kubectl'}]}", "-"),
+            _ if name.ends_with("theirs") => ("'metadata':{'managedFields':[{'manager':'other'}]}", "-"),
             _ if name.ends_with("charted") => {
                 ("'metadata':{'annotations':{'meta.helm.sh/release-namespace':'n'}}", "-")
             }
@@ -127,6 +128,9 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
         "1::-:a 1::-:/clusterroles/a | 1..2-A",
         "1::-:/clusterroles/a 1::-:a | 1..2-A",
         "1::-:a 6::-:/clusterroles/a | 1..1",
+        "1::-:mine 1::-:/clusterroles/mine | 1..2-A",
+        "1::-:mine 1::-:/a.io/handles/theirs | 1..1",
+        "1::-:/a.io/handles/theirs 1::-:mine 1::-:theirs | 2..3",
         "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:b | 1..3",
         "1:apply:~:/clusterroles/a 1:edit:~:/configmaps/m/a 1:apply:~:b | 1..1,3..3-A",
         "1:apply:~:a 6:apply:~:/clusterroles/a 6:apply:~:/configmaps/m/a | 1..1",
@@ -144,6 +148,7 @@ fn only_the_recurring_batches_of_an_add_on_are_folded() {
         "1:bot:~:a 2:bot:~:a 2::?:/secrets/n/b 3:bot:~:a 4:bot:~:a 5:bot:~:a | 3..3 folded",
         "1:bot:+:a 21:bot:+:b 41:bot:+:c 61:bot:+:d 81:bot:+:e | folded",
         "1::?:a 2::?:a 3::?:a 4::?:a 5::?:a | folded",
+        "1:ci:~:a 2:ci:~:a 3:ci:~:a 4:ci:~:a 5:ci:~:a 9000:ci:~:a | 6..6 folded",
         "1:bot:~:a 2:bot:~:a 3:bot:~:a 4:bot:~:a 5:bot:~:a 6:bot:~:a 6:bot:~:/secrets/n/b | 6..7 folded",
         "1:kubectl:~:a 2:kubectl:~:a 3:kubectl:~:a 4:kubectl:~:a 5:kubectl:~:a | 1..1 2..2 3..3 4..4 5..5",
         "1:ci:*:a 2:ci:*:a 3:ci:*:a 4:ci:*:a 5:ci:*:a | 1..1 2..2 3..3 4..4 5..5",

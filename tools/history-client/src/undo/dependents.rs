@@ -63,8 +63,7 @@ async fn add_to_living_containers(
             continue;
         }
 
-        let ends = client.deletions(&one_key(key.clone()), *began, scope.now).await?.all().await?;
-        let end = ends.first().and_then(|deletion| deletion.moment).map_or(scope.now, |moment| moment.revision);
+        let end = deletion_end(client, key, *began, scope.now).await?;
         let selection = KeySelection::key(scope.selection.registry.clone(), key.clone());
         let contents = selection.clone().with_contents();
         let deletions = UndoScope { selection, to: began - 1, kind: UndoKind::Deletions, ..scope.clone() };
@@ -73,6 +72,12 @@ async fn add_to_living_containers(
         add_contents(client, deletions, plan, &contents, end, &mut seen).await?;
     }
     Ok(())
+}
+
+/// The revision at which a deletion that had begun ended, or `now`.
+async fn deletion_end(client: &ApiClient, key: &Bytes, began: i64, now: i64) -> Result<i64, ClientError> {
+    let ends = client.deletions(&one_key(key.clone()), began, now).await?.all().await?;
+    Ok(ends.first().and_then(|deletion| deletion.moment).map_or(now, |moment| moment.revision))
 }
 
 /// Adds the missing objects of a namespace or a definition that were deleted up to a revision.
@@ -160,11 +165,15 @@ async fn add_unselected(
 
     // The objects in a namespace or of a definition do not name it as their owner.
     for contents in containers {
-        // What was deleted before a chosen deletion began is no part of it.
+        // What was deleted before a chosen deletion began, or in a later life, is no part of it.
         let chosen =
             plan.actions.iter().find(|action| action.reverses.is_some() && Some(&action.key) == contents.named_key());
         let to = chosen.map_or(scope.to, |action| action.as_of);
-        add_contents(client, UndoScope { to, ..scope.clone() }, plan, &contents, scope.now, &mut seen).await?;
+        let now = match chosen.filter(|action| action.guard == 0) {
+            Some(gone) => deletion_end(client, &gone.key, to + 1, scope.now).await?,
+            None => scope.now,
+        };
+        add_contents(client, UndoScope { to, now, ..scope.clone() }, plan, &contents, now, &mut seen).await?;
     }
 
     for (key, change) in

@@ -87,6 +87,21 @@ impl LastChange {
         Ok(oldest)
     }
 
+    /// For an edit: the revision at which the deletion of the key's earlier life began, if a tool has made it again and
+    /// that life is kept.
+    pub async fn earlier_deletion(
+        &self,
+        client: &ApiClient,
+        selection: &KeySelection,
+    ) -> Result<Option<i64>, ClientError> {
+        let Some(living) = &self.newest else { return Ok(None) };
+        match LastChange::find(client, selection, living.create_revision).await {
+            Ok(Some(LastChange { kind: LastChangeKind::Replacement(deleted), .. })) => Ok(Some(deleted)),
+            Err(ClientError::Refused(refusal)) if rpc_wire::status::oldest_retained_in(&refusal).is_some() => Ok(None),
+            found => found.map(|_| None),
+        }
+    }
+
     /// For a deletion, also a stopped one, the revision before it began. Its dependents and contents were deleted after that.
     pub async fn before_deletion(&self, client: &ApiClient, selection: &KeySelection) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));

@@ -120,7 +120,7 @@ impl fmt::Display for LeftOutReason {
                 "it cannot be read, and may belong to an object that comes back; undo this key too, or add --force",
             ),
             LeftOutReason::MayBeTerminating => f.write_str(
-                "it cannot be read, and may still be terminating; if kubectl says so, undo it with --to WHEN --changed",
+                "it cannot be read, and may still be terminating; if kubectl says so, undo it once it is gone; otherwise add --force",
             ),
             LeftOutReason::MadeAnew => f.write_str(
                 "it was deleted and made anew, and the new one stays; undo it with --to WHEN --changed to get the old data",
@@ -203,7 +203,6 @@ impl LeftOutReason {
             LeftOutReason::OwnerLived(_) => format!("{kind}: they were removed while their owners lived"),
             LeftOutReason::Controlled(_) => format!("{kind}: a controller owns them"),
             LeftOutReason::OwnerGone(_) => format!("{kind}: their owners are gone"),
-            LeftOutReason::ContainerGone(_) => format!("{kind}: their namespace or definition is deleted"),
             _ => return None,
         })
     }
@@ -227,13 +226,6 @@ impl UndoPlan {
     /// A line for each other key that is left out.
     pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
         self.left_out.iter().filter(|(_, why)| !why.is_withheld()).map(line_of_key)
-    }
-
-    /// The same lines, beginning with the keys whose namespace or definition is deleted: that explains the others.
-    pub fn left_out_keys_by_cause(&self) -> impl Iterator<Item = String> {
-        let mut entries: Vec<_> = self.left_out.iter().filter(|(_, why)| !why.is_withheld()).collect();
-        entries.sort_by_key(|(_, why)| !matches!(why, LeftOutReason::ContainerGone(_)));
-        entries.into_iter().map(line_of_key)
     }
 
     /// The same keys with a line for each type and reason, and their number. A single key keeps its own line.

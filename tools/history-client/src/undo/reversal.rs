@@ -11,7 +11,7 @@ use super::findings::KeyFinding;
 use super::left_out::{LeftOutReason, LossReason};
 use super::merge::{Scaler, reverse_edit};
 use crate::client::{READS_AT_ONCE, detached};
-use crate::history::bookkeeping::{is_bookkeeping, is_edit};
+use crate::history::bookkeeping::{REPLICAS, is_bookkeeping, is_edit};
 use crate::history::facts::{ObjectFacts, text};
 use crate::history::story::compared;
 use crate::{
@@ -104,11 +104,14 @@ async fn reverse_key(
     let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
     let alone = KeySelection::key(scope.selection.registry.clone(), key.clone());
     let mut left = revisions.len();
+    // The changes only scaled the object, and an autoscaler has done so since.
+    let mut is_overtaken = true;
     let moment = loop {
         if revisions.contains(&change.moment.unwrap_or_default().revision) {
             if let Err(why) = reversal.reverse(&change) {
                 return lost(why);
             }
+            is_overtaken &= reversal.scaler == Some(Scaler::Autoscaler) && only_scales(&change);
             left -= 1;
             if left == 0 {
                 break change.moment;
@@ -125,7 +128,15 @@ async fn reverse_key(
         change = earlier;
     };
 
+    if is_overtaken {
+        return Ok(KeyFinding::LeftOut(key.clone(), LeftOutReason::Controlled("an autoscaler".to_owned())));
+    }
     Ok(reversal.finding(scope, key.clone(), living, moment))
+}
+
+fn only_scales(change: &pb::Change) -> bool {
+    let Some((before, after)) = change.before.as_ref().zip(change.after.as_ref()) else { return false };
+    compared(&before.value, &after.value).fields.iter().all(|field| field.path == REPLICAS || is_bookkeeping(field))
 }
 
 /// Warns of each key that the plan deletes although its earlier life is kept: the end of that life is not chosen.

@@ -2,7 +2,7 @@
 //!
 //! The controller that has begun goes on deleting objects, and the ReplicaSet controller waits for the pods that the
 //! terminating namespace has refused. After the end, one undo restores everything. So a deletion is stopped only if it
-//! does not end, or would take the data of a volume along.
+//! does not end, or would take data along that no undo brings back: a volume's, or what an operator cleans up.
 
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub enum DeletionObstacle {
     #[error("it may delete the data of {0}")]
     Volume(String),
+    #[error("a finalizer of {0} may delete data outside the cluster")]
+    Cleanup(String),
     #[error("a finalizer holds {0}")]
     Finalizer(String),
     #[error("nothing was deleted for {} s", PATIENCE.as_secs())]
@@ -70,11 +72,13 @@ impl UndoPlan {
                 Some(Some(claim)) => return Ok(Some(DeletionObstacle::Volume(escaped_line(claim)))),
                 None => return Ok(Some(DeletionObstacle::Volume("volumes that you may not read".to_owned()))),
             }
+            if let Some(resource) = finalized_resource(client, selection, key).await? {
+                return Ok(Some(DeletionObstacle::Cleanup(escaped_line(resource))));
+            }
         }
 
         for KeyAction { key, .. } in self.stopping(selection) {
-            let contents = KeySelection::key(selection.registry.clone(), key.clone()).with_contents();
-            if let Some(obstacle) = await_end(client, key, &contents, &mut progress).await? {
+            if let Some(obstacle) = await_end(client, selection, key, &mut progress).await? {
                 return Ok(Some(obstacle));
             }
         }
@@ -105,26 +109,50 @@ async fn endangered_claim(
     Ok(None)
 }
 
+/// A custom resource that has a finalizer, or may have one. It may stand for a database or a snapshot.
+async fn finalized_resource(
+    client: &ApiClient,
+    selection: &KeySelection,
+    container: &Bytes,
+) -> Result<Option<Bytes>, Status> {
+    let mut resources = objects_left(client, selection, container).await?;
+    resources.retain(|(key, _)| selection.registry.folder(key).contains('.'));
+
+    let facts = client.read_each(&resources, |kv| ObjectFacts::of(&kv.value)).await?;
+    let found = resources.into_iter().zip(facts).find(|(_, facts)| facts.has_finalizers || facts.is_opaque);
+    Ok(found.map(|((key, _), _)| key))
+}
+
+/// The keys that a deletion has yet to take, as `read_each` wants them.
+async fn objects_left(
+    client: &ApiClient,
+    selection: &KeySelection,
+    container: &Bytes,
+) -> Result<Vec<(Bytes, i64)>, Status> {
+    let contents = KeySelection::key(selection.registry.clone(), container.clone()).with_contents();
+    let living = client.living(contents.keys.clone(), 0).await?.all().await?;
+    let keys = living.iter().map(|found| &found.key).filter(|key| *key != container);
+    Ok(keys.filter(|key| contents.has(key) && !contents.is_ephemeral(key)).map(|key| (detached(key), 0)).collect())
+}
+
 async fn await_end(
     client: &ApiClient,
+    selection: &KeySelection,
     container: &Bytes,
-    contents: &KeySelection,
     progress: &mut impl FnMut(&[u8], usize),
 ) -> Result<Option<DeletionObstacle>, Status> {
     let mut fewest = usize::MAX;
     let mut moved = Instant::now();
     while client.get(container.clone(), 0).await?.is_some_and(|kv| ObjectFacts::of(&kv.value).is_terminating) {
-        let living = client.living(contents.keys.clone(), 0).await?.all().await?;
-        let keys = living.iter().map(|found| &found.key).filter(|key| *key != container);
-        let left: Vec<_> =
-            keys.filter(|key| contents.has(key) && !contents.is_ephemeral(key)).map(|key| (detached(key), 0)).collect();
+        let left = objects_left(client, selection, container).await?;
         if left.len() < fewest {
             fewest = left.len();
             moved = Instant::now();
             progress(container, fewest);
         }
 
-        if moved.elapsed() > FINALIZER_PATIENCE && left.iter().all(|(key, _)| contents.registry.folder(key) != "pods") {
+        if moved.elapsed() > FINALIZER_PATIENCE && left.iter().all(|(key, _)| selection.registry.folder(key) != "pods")
+        {
             let facts = client.read_each(&left, |kv| ObjectFacts::of(&kv.value)).await?;
             if let Some(((key, _), _)) =
                 left.iter().zip(facts).find(|(_, facts)| facts.is_terminating && facts.has_finalizers)

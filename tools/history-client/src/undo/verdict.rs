@@ -93,6 +93,11 @@ impl<'a> VersionPair<'a> {
 
     fn reverted(&self, old: &KeyValue, living: &KeyValue) -> Result<KeyVerdict, LeftOutReason> {
         let force = self.scope.force;
+        // The mark of its deletion looks like any edit, and removing it does not end the deletion.
+        if self.folder == NAMESPACES && self.new.is_opaque && self.scope.kind == UndoKind::Changes && !force {
+            return Err(LeftOutReason::MayBeTerminating);
+        }
+
         // One life of a key has one uid. A namespace has no generation, and its status only tells of its deletion.
         let needs_no_edit =
             (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
