@@ -179,7 +179,7 @@ impl RaftNode {
 
     /// True for a live follower that waits neither for its own disk, nor for old entries from the leader's.
     fn waits_for_no_disk(&self, id: MemberId) -> bool {
-        self.live_report(id).is_synced && self.next_old_entry(id).is_none()
+        self.live_report(id).is_synced && !self.next_old_entry(id).is_some_and(|next| self.store.is_ordered(next))
     }
 
     /// Tells nothing for a silent member, and for the leader itself.

@@ -62,6 +62,12 @@ impl RaftStore {
         index.slot(at).is_some() && index.cached(at).is_none()
     }
 
+    /// True while an order that begins with this entry waits for the disk.
+    pub(crate) fn is_ordered(&self, at: u64) -> bool {
+        let read_ahead = &self.index().read_ahead;
+        read_ahead.orders.contains(&at) || read_ahead.in_progress.contains(&at)
+    }
+
     /// The first index of an order, which [`OldEntryReader::read`] must get. After a failed read there is none: the next
     /// tick ends the member.
     pub(crate) fn next_order(&self) -> Option<u64> {
