@@ -127,7 +127,7 @@ fn an_election_ends_although_it_needs_a_vote_that_takes_most_of_two_timeouts() {
 /// Run it with `--nocapture` for the figures in `docs/design/replication.md`.
 #[test]
 fn nearly_every_failover_takes_one_term_and_less_than_two_timeouts() {
-    let runs = kit::size(100, 2000, 10_000) as usize;
+    let runs: usize = kit::size(100, 2000, 10_000);
     for (voters, fsync_ms) in [(3, 2), (3, 10), (3, 50), (5, 10)] {
         let outcomes = (0..runs as u64).map(|seed| Failover::begin(cluster_of(voters), seed, |_| fsync_ms).run());
         let (mut pauses_ms, terms): (Vec<_>, Vec<_>) = outcomes.unzip();

@@ -279,6 +279,7 @@ impl Base {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use redb::backends::InMemoryBackend;
 
