@@ -25,8 +25,8 @@ impl<'a> PemBlocks<'a> {
 
         for section in lines.chunk_by(|_, next| !next.starts_with(BEGIN)) {
             let [first, rest @ ..] = section else { continue };
-            // A further end belongs to a block whose first line is lost, or is joined to other text.
-            let ends = section.iter().filter(|line| line.starts_with(END)).count();
+            // A further end belongs to a block whose first line is lost, indented, or joined to other text.
+            let ends = section.iter().filter(|line| line.trim_ascii_start().starts_with(END)).count();
             found.is_corrupt |= ends > usize::from(first.starts_with(BEGIN));
 
             let Some(label) = first.strip_prefix(BEGIN) else { continue };
@@ -40,10 +40,14 @@ impl<'a> PemBlocks<'a> {
                 None => found.is_corrupt = true,
             }
         }
+
+        // A file in DER or UTF-16 was joined to this one. Zeros at the end are only padding.
+        let has_binary_part = text.iter().rev().skip_while(|byte| **byte == 0).any(|byte| *byte == 0);
+        found.is_corrupt |= has_binary_part && !found.blocks.is_empty();
         found
     }
 
-    /// True if a block is cut off, or is not in base64.
+    /// True if a block is cut off, indented, or not in base64.
     pub fn is_corrupt(&self) -> bool {
         self.is_corrupt
     }

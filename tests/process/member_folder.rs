@@ -165,6 +165,9 @@ async fn a_start_after_a_hand_back_names_both_ways_on_and_the_undo_works() {
         let data = server.data();
         sternpost("hand-back --data-dir").arg(&data).run().printed();
         sternpost("hand-back --data-dir").arg(&data).run().check_refusal("so start etcd");
+        let mut export = sternpost("export etcd");
+        export.arg(server.scratch().join("again.db")).arg("--data-dir").arg(&data);
+        export.run().check_refusal("it was handed back to etcd");
         let table = sternpost("check-migration --data-dir").arg(&data).run();
         assert!(table.stdout.contains("obstacle  folder   it was handed back to etcd"), "{table:?}");
 

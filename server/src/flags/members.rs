@@ -68,7 +68,8 @@ fn stray_peers(matches: &ArgMatches, advertised: &[String]) -> Option<String> {
     let whole = entries.join(",");
     // A wrong separator makes one entry of several peers.
     let addresses = whole.split([',', ';', ' ', '\t', '\n']).filter(|word| word.contains(':')).count();
-    if entries.len().max(addresses).max(whole.matches("://").count()) < 2 {
+    let counts = [entries.len(), addresses, whole.matches("://").count(), whole.matches('=').count()];
+    if counts.iter().all(|count| *count < 2) {
         return None;
     }
 

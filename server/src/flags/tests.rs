@@ -279,6 +279,7 @@ fn a_list_of_several_peers_that_makes_no_cluster_has_its_cause() {
         ("a=http://10.0.0.1:1;b=http://10.0.0.2:1", own, Some("is not NAME=URL")),
         ("a=http://10.0.0.1:1|b=http://10.0.0.2:1", own, Some("is not NAME=URL")),
         ("a=10.0.0.1:1\nb=10.0.0.2:1", own, Some("is not NAME=URL")),
+        ("a=10.0.0.1 b=10.0.0.2", own, Some("is not NAME=URL")),
         ("a,b,c", own, Some("is not NAME=URL")),
         ("a=http://10.0.0.1:1,b=http://10.0.0.2:1", "--replicated=false", Some("--replicated=false")),
         ("a=http://10.0.0.1:1,b=http://10.0.0.2:1", own, None),

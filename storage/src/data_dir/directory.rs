@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use super::entries::{Entry, SORT_FILE_PREFIX};
 use super::files::{exists, write_atomic};
+use super::hand_back::HandBack;
 use super::identity::{COMPLETE, CREATING, FILLING, Identity, encode, random_id, read_identity};
 use super::layout::{locate, locate_whole};
 use super::listing::{
@@ -430,7 +431,10 @@ fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, 
         None if stored_data(fs.as_ref(), path, &names).is_some() => {
             Err(Error::corrupt(path.display().to_string(), "its file identity is missing"))
         }
-        None => Err(Refusal::foreign(path, "it is not a data directory").into()),
+        None => {
+            let ways_on = HandBack::ways_on(fs.as_ref(), path);
+            Err(Refusal::foreign(path, ways_on.as_deref().unwrap_or("it is not a data directory")).into())
+        }
     }
 }
 

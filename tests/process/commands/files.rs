@@ -131,6 +131,9 @@ async fn a_fault_at_the_end_of_the_file_keeps_load_from_its_first_write() {
         ("", with("a/00007", ""), "the key a/00007 stands twice"),
         ("", with("a/large", &"x".repeat(30_000)), "a/large: "),
         ("", with("b", "").replacen('{', r#"{"prefix": "a/","#, 1), "the key b does not begin with the prefix 'a/'"),
+        ("--prefix b/", good.clone(), "it names no prefix"),
+        ("--prefix b", good.replacen('{', r#"{"prefix": "a/","#, 1), "ends with a slash, and --prefix does not"),
+        ("", r#"{"kvs":[{"key":"YS9i"}]}"#.to_owned(), "would write 1 key without one"),
         ("--old-prefix a/ --prefix=", with("a/", ""), "the key a/ would become empty"),
     ] {
         load(&server, flags, &file).run().check_refusal(cause);
@@ -146,7 +149,7 @@ async fn load_reads_the_output_of_etcdctl_from_standard_input() {
     let kvs = r#"[{"key":"YS9i","create_revision":2,"mod_revision":2,"version":1,"value":"Ymx1ZQ=="}]"#;
     std::fs::write(&path, format!(r#"{{"header":{{"revision":2}},"kvs":{kvs},"count":1}}"#)).unwrap();
 
-    for flags in ["", "--prefix copy/", "--old-prefix a/ --prefix c/"] {
+    for flags in ["", "--old-prefix= --prefix copy/", "--old-prefix a/ --prefix c/"] {
         server
             .client_command(&format!("load - {flags}"))
             .stdin(File::open(&path).unwrap())
@@ -156,7 +159,7 @@ async fn load_reads_the_output_of_etcdctl_from_standard_input() {
 
     let keys_only = r#"{"header":{"revision":2},"kvs":[{"key":"YS9i","version":1}],"count":1}"#;
     let ended = load(&server, "--overwrite", keys_only).run();
-    assert!(ended.stderr.contains("would empty 1 key"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("would write 1 key without one"), "{}", ended.stderr);
     check(&server, "get a --from-key", "a/b\nblue\nc/b\nblue\ncopy/a/b\nblue\n");
 }
 

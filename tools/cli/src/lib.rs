@@ -43,6 +43,7 @@ mod hand_back;
 mod health;
 mod history;
 mod import;
+mod interruption;
 mod keys;
 mod kine;
 mod lease;

@@ -100,11 +100,10 @@ pub(super) fn warn_of_stray_call(greeting: &PeerGreeting) {
 }
 
 fn call(greeting: &PeerGreeting) -> String {
+    let urls = greeting.peer_urls.join(",");
+    let place = if urls.is_empty() { urls } else { format!(" at {}", urls.escape_debug()) };
     format!(
-        "member {:x} at {} of cluster {:x} expects its member {:x} at this node's peer URLs",
-        greeting.from.0,
-        greeting.peer_urls.join(",").escape_debug(),
-        greeting.cluster,
-        greeting.to.0
+        "member {:x}{place} of cluster {:x} expects its member {:x} at this node's peer URLs",
+        greeting.from.0, greeting.cluster, greeting.to.0
     )
 }

@@ -5,7 +5,6 @@ mod batches;
 mod deleted;
 mod follow;
 pub(super) mod forget;
-mod interruption;
 pub(super) mod listing;
 mod patch;
 pub(super) mod show;

@@ -11,13 +11,13 @@ use tools_history_client::{
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
-use super::interruption::CaughtSignals;
 use super::undo_request::{ImpliedMoment, SEVERAL_KEYS, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{confirm, counted, print, summarize};
 use crate::error::{CommandError, note};
+use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
 
 const HELP: &str = "`undo KEY` reverses the last edit, creation or deletion of one key or object, or the deletion of a namespace.

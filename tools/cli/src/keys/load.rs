@@ -29,6 +29,7 @@ use super::{KeyFlags, file};
 use crate::client::{self, Client};
 use crate::console::{confirm, counted, print, summarize};
 use crate::error::{CommandError, note};
+use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
@@ -82,21 +83,36 @@ enum LoadError {
         "the key {key} does not begin with the prefix '{prefix}'; correct the key, the file's prefix or --old-prefix"
     )]
     Outside { key: String, prefix: String },
+    #[error("it names no prefix that --prefix could replace; add --old-prefix, which may be empty")]
+    NoPrefix,
+    #[error(
+        "its prefix '{0}' ends with a slash, and --prefix does not; add the slash, or repeat that prefix as --old-prefix"
+    )]
+    LostSlash(String),
     #[error("the key {0} would become empty")]
     Emptied(String),
     #[error("{0} would be overwritten: give --overwrite, or --skip-existing to create only the missing keys")]
     Unconfirmed(String),
     #[error(
-        "it has no values, as after etcdctl's --keys-only, and would empty {0}; --skip-existing creates only the \
-         missing keys"
+        "it has no values, as after etcdctl's --keys-only, and would write {0} without one; --skip-existing creates \
+         the missing keys all the same"
     )]
     NoValues(String),
     #[error("{0} has changed since it was compared")]
     Conflict(String),
+    #[error("interrupted")]
+    Interrupted,
     #[error("{keys}: {cause}")]
     Refused { keys: String, cause: CommandError },
     #[error(transparent)]
     Command(#[from] CommandError),
+}
+
+impl LoadError {
+    /// True if the server may still commit a transaction.
+    fn leaves_doubt(&self) -> bool {
+        matches!(self, LoadError::Interrupted | LoadError::Refused { cause: CommandError::OutcomeUnknown(_), .. })
+    }
 }
 
 impl From<serde_json::Error> for LoadError {
@@ -131,7 +147,7 @@ pub(crate) fn run(args: &LoadArgs) -> Result<(), CommandError> {
 
     outcome.map_err(|error| match error {
         LoadError::Command(error) => error,
-        error if written > 0 || matches!(error, LoadError::Refused { cause: CommandError::OutcomeUnknown(_), .. }) => {
+        error if written > 0 || error.leaves_doubt() => {
             format!("{error}; wrote {} before that: run the command again for the rest", counted(written, "key")).into()
         }
         error => format!("nothing was loaded from {}: {error}", args.file.display()).into(),
@@ -150,7 +166,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
         return Err(LoadError::Repeated(escaped_line(key)));
     }
 
-    let old_prefix = args.old_prefix.clone().or(facts.prefix).unwrap_or_default();
+    let old_prefix = old_prefix(args, facts.prefix)?;
     let new_prefix = args.prefix.as_ref().unwrap_or(&old_prefix);
     let mut moved = KeySpool::new()?;
     for stored in given.keys()? {
@@ -178,6 +194,18 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     Ok(WantedKeys { keys: moved, lack_values: facts.lacks_values })
 }
 
+/// Refuses the usual slips with `--prefix`, since `load` creates keys without asking.
+fn old_prefix(args: &LoadArgs, of_file: Option<String>) -> Result<String, LoadError> {
+    match (&args.old_prefix, &args.prefix, of_file) {
+        (Some(given), ..) => Ok(given.clone()),
+        (None, Some(_), None) => Err(LoadError::NoPrefix),
+        (None, Some(new), Some(old)) if old.ends_with('/') && !new.is_empty() && !new.ends_with('/') => {
+            Err(LoadError::LostSlash(escaped_line(old)))
+        }
+        (None, _, of_file) => Ok(of_file.unwrap_or_default()),
+    }
+}
+
 async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written: &mut u64) -> Result<(), LoadError> {
     let WantedKeys { mut keys, lack_values } = wanted;
     let (mut changes, overwrites) = compare(client, &mut keys, args).await?;
@@ -188,8 +216,8 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
         return Ok(());
     }
 
-    if overwrites > 0 && lack_values {
-        return Err(LoadError::NoValues(counted(overwrites, "key")));
+    if lack_values && changes.count > 0 && !args.skip_existing {
+        return Err(LoadError::NoValues(counted(changes.count, "key")));
     }
     let must_ask = overwrites > 0 && !args.overwrite;
     if must_ask && !stdin().is_terminal() {
@@ -201,14 +229,15 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
         confirm(&format!("Overwrite {}?", counted(overwrites, "key")), "nothing was written").await?;
     }
 
-    in_transactions(client, &mut changes, LoadStep::Write, |batch, reply| {
+    let mut signals = CaughtSignals::catch()?;
+    let writing = in_transactions(client, &mut changes, LoadStep::Write, |batch, reply| {
         if !reply.succeeded {
             return Err(LoadError::Conflict(named(batch)));
         }
         *written += batch.len() as u64;
         Ok(())
-    })
-    .await?;
+    });
+    signals.unless_interrupted(writing).await.ok_or(LoadError::Interrupted)??;
     summarize(format!("wrote {}", counted(*written, "key")));
     Ok(())
 }

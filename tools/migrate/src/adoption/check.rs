@@ -21,6 +21,8 @@ use rpc_state::units::size;
 /// A read of a running etcd's files fails if it meets a write, so it is tried several times.
 const READS_MAX: u32 = 10;
 const READ_PAUSE: Duration = Duration::from_millis(130);
+/// etcd stores this cluster version until it has heard from all members.
+const UNDECIDED_RELEASE: (u64, u64) = (3, 0);
 const OLDEST_RELEASE: (u64, u64) = (3, 4);
 /// Before this release, etcd has habits that clients rely on, and that the API of 3.7 lacks.
 const PRESENT_API: (u64, u64) = (3, 6);
@@ -239,7 +241,7 @@ fn missing_trust(etcd: &EtcdMember, settings: &MemberSettings) -> Option<String>
 
 /// The reader of the database file has refused a newer storage version.
 fn version(etcd: &EtcdMember) -> Finding {
-    match etcd.file.release {
+    match etcd.file.release.filter(|release| *release != UNDECIDED_RELEASE) {
         Some((major, minor)) if (major, minor) < OLDEST_RELEASE => {
             Topic::Version.warning(format!("the cluster version is {major}.{minor}; only 3.4 and later are tested"))
         }
@@ -249,7 +251,7 @@ fn version(etcd: &EtcdMember) -> Finding {
 }
 
 fn old_clients(release: Option<(u64, u64)>) -> Option<Finding> {
-    let (major, minor) = release.filter(|release| *release < PRESENT_API)?;
+    let (major, minor) = release.filter(|release| *release != UNDECIDED_RELEASE && *release < PRESENT_API)?;
     Some(Topic::Clients.warning(format!(
         "the clients of etcd {major}.{minor} will meet the API of etcd 3.7: with RBAC, MemberList, Status and lease \
          renewals need a valid login, and the JSON gateway's refusals lack the field `error`. With RBAC, Patroni 4.0 \

@@ -119,7 +119,9 @@ fn files_that_were_joined_without_a_newline_are_read_whole() {
 #[test]
 fn a_block_that_is_joined_to_other_text_counts_as_damage() {
     let list = fs::read_to_string(fixture("keytool", "crl")).unwrap();
-    for text in [format!("{list}# the end{list}"), format!("{}# {list}", list.trim_end())] {
+    let indented = format!("{list}  {}", list.replace('\n', "\n  "));
+    let with_utf16 = format!("{list}{}", list.replace("", "\0"));
+    for text in [format!("{list}# the end{list}"), format!("{}# {list}", list.trim_end()), indented, with_utf16] {
         assert!(named(file_with(&text).path()).revocation_lists().unwrap_err().contains("it is damaged"), "{text}");
     }
 }

@@ -5,14 +5,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::error::CommandError;
 
 /// The signals that no longer end the process.
-pub(super) struct CaughtSignals {
+pub(crate) struct CaughtSignals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl CaughtSignals {
     /// They stay caught until the process ends, so all later waiting must go through `unless_interrupted`.
-    pub(super) fn catch() -> Result<CaughtSignals, CommandError> {
+    pub(crate) fn catch() -> Result<CaughtSignals, CommandError> {
         let catch = |kind: SignalKind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
 
         // The work goes on after a hangup: nobody would read what is left to do.
@@ -21,7 +21,7 @@ impl CaughtSignals {
     }
 
     /// `None` if a signal has cancelled the work.
-    pub(super) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             done = work => Some(done),
             _ = self.interrupt.recv() => None,
