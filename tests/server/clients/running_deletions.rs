@@ -93,10 +93,11 @@ async fn a_namespace_that_a_tool_has_made_again_gets_its_missing_objects_back() 
 
 #[tokio::test]
 async fn a_deletion_is_stopped_before_an_operator_cleans_up() {
-    let (server, mut client) = connected().await;
-    let database = object("a.io/databases/shop/orders", r#","finalizers":["a.io/drop"]"#, "");
-    write_all(&mut client, &[shop(""), database, shop(TERMINATING)]).await;
-    check_stops(&server, "a finalizer of /registry/a.io/databases/shop/orders may delete data");
+    for key in ["a.io/databases/shop/orders", "services/specs/shop/web"] {
+        let (server, mut client) = connected().await;
+        write_all(&mut client, &[shop(""), object(key, r#","finalizers":["a.io/drop"]"#, ""), shop(TERMINATING)]).await;
+        check_stops(&server, &format!("a finalizer of /registry/{key} may delete something"));
+    }
 }
 
 #[tokio::test]
@@ -120,6 +121,7 @@ async fn the_user_picks_between_the_deletion_of_a_remade_namespace_and_its_later
 
     check(&server, "ns/shop", 1, &["4..4 restores its objects, and 8..8 undoes the edit"]);
     check(&server, "4..4 ns/shop", 0, &["restore   configmaps/shop/mine", "wrote 1 key"]);
+    assert_eq!(follow_advice(&server, &server.run("history ns/shop").unwrap()), ["8..8 ns/shop"]);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! `sternpost history` for several keys: prints each batch of changes with its undo command below it.
 
+use objects::escaped_line;
 use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, UndoTarget, pb};
 
 use super::HistoryRun;
@@ -143,6 +144,9 @@ impl HistoryRun<'_> {
         let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
         let part = if rows.len() < batch.entries.len() { ", the end of a longer batch" } else { "" };
         let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
+        for namespace in list.neighbours(batch).into_iter().map(escaped_line) {
+            print(format_args!("note: the same command may have changed {namespace}; see `history -n {namespace}`"))?;
+        }
         print(format_args!("to undo {changes}{tool}{part}:\n  {command}"))
     }
 }

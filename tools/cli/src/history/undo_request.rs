@@ -192,9 +192,17 @@ impl HistoryRun<'_> {
         } else {
             UndoTarget::key(key)
         };
-        let command = target.map(|target| target.command_line("", &self.question.repeated_flags()));
 
         let last = LastChange::find(self.client, &self.selection, now).await?;
+        let mut revisions = String::new();
+        if let Some(edit) = last.as_ref().filter(|last| last.kind == LastChangeKind::Edit)
+            && self.selection.is_container(key)
+            && edit.earlier_deletion(self.client, &self.selection).await?.is_some()
+        {
+            revisions = format!(" {0}..{0}", edit.moment.revision);
+        }
+
+        let command = target.map(|target| target.command_line(&revisions, &self.question.repeated_flags()));
         let futile = [LastChangeKind::Restoration, LastChangeKind::Revival, LastChangeKind::Unknown];
         Ok(last.filter(|last| !futile.contains(&last.kind)).zip(command))
     }

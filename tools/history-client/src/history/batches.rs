@@ -130,7 +130,8 @@ pub struct ChangeBatch<'a> {
     managers: HashSet<&'a str>,
     /// The record of a Helm release that is under way.
     pending: Option<&'a Bytes>,
-    namespace: Option<&'a str>,
+    pub(super) namespace: Option<&'a str>,
+    has_cluster_wide: bool,
     /// The namespaces and definitions that it deletes.
     teardowns: Vec<&'a Bytes>,
 }
@@ -138,8 +139,11 @@ pub struct ChangeBatch<'a> {
 /// Takes changes in order, and returns the batches in the order of their last changes.
 pub(super) fn group<'a>(entries: impl Iterator<Item = &'a BatchEntry>) -> Vec<ChangeBatch<'a>> {
     let mut batches = Vec::new();
+    let mut lives = ContainerLives::default();
     for entry in entries {
-        let mut batch = match index_of(&batches, entry) {
+        let life_began = lives.begin_of(entry);
+        lives.add(entry);
+        let mut batch = match index_of(&batches, entry, life_began) {
             Some(nth) => {
                 let mut batch = batches.remove(nth);
                 batch.follow_helm(entry);
@@ -158,13 +162,35 @@ pub(super) fn group<'a>(entries: impl Iterator<Item = &'a BatchEntry>) -> Vec<Ch
     batches
 }
 
-fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry) -> Option<usize> {
+/// The deleted namespaces and definitions, each with the revision at which it was last made again, or 0.
+#[derive(Default)]
+struct ContainerLives<'a>(HashMap<&'a Bytes, i64>);
+
+impl<'a> ContainerLives<'a> {
+    fn add(&mut self, entry: &'a BatchEntry) {
+        if entry.is_teardown {
+            self.0.entry(&entry.key).or_default();
+        } else if entry.kind == WriteKind::Creation
+            && let Some(began) = self.0.get_mut(&entry.key)
+        {
+            *began = entry.moment.revision;
+        }
+    }
+
+    /// The batches that ended before this revision concern an earlier life.
+    fn begin_of(&self, entry: &BatchEntry) -> i64 {
+        entry.containers.iter().chain([&entry.key]).filter_map(|key| self.0.get(key)).copied().max().unwrap_or(0)
+    }
+}
+
+fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry, life_began: i64) -> Option<usize> {
     if batches.last()?.last.revision == entry.moment.revision {
         return Some(batches.len() - 1);
     }
     let open = batches.iter().enumerate().rev().take(OPEN_BATCHES_MAX);
-    let recent = open.take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry));
-    let mut in_reach = recent.clone().filter(|(_, batch)| batch.reaches(entry));
+    let recent =
+        open.take_while(|(_, batch)| batch.is_within(LONG_PAUSE_MS, entry) && batch.last.revision >= life_began);
+    let in_reach = recent.clone().filter(|(_, batch)| batch.reaches(entry));
     if release_of(&entry.key).is_none()
         && let Some((nth, _)) = in_reach.clone().find(|(_, batch)| batch.pending.is_some() && batch.tool == entry.tool)
     {
@@ -182,7 +208,14 @@ fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry) -> Option<usize> {
         return None;
     }
 
-    let (nth, batch) = in_reach.find(|(_, batch)| batch.may_have_made(entry))?;
+    // The cluster-wide objects of a run in several namespaces stay together.
+    let mut candidates = in_reach.filter(|(_, batch)| batch.may_have_made(entry));
+    let with_others = if entry.namespace.is_none() {
+        candidates.clone().find(|(_, batch)| batch.has_cluster_wide && batch.is_within(SHORT_PAUSE_MS, entry))
+    } else {
+        None
+    };
+    let (nth, batch) = with_others.or_else(|| candidates.next())?;
     let is_first_write = match batch.writes.get(&entry.key) {
         None | Some(WriteKind::Deletion) => true,
         Some(earlier) => (*earlier, entry.kind) == (WriteKind::OpaqueEdit, WriteKind::Deletion),
@@ -205,6 +238,7 @@ impl<'a> ChangeBatch<'a> {
             self.tool = &entry.tool;
         }
         self.namespace = self.namespace.or(entry.namespace.as_deref());
+        self.has_cluster_wide |= entry.namespace.is_none();
         self.writes.insert(&entry.key, entry.kind);
         self.managers.extend(entry.managers.iter().map(String::as_str));
         self.entries.push(entry);
@@ -215,6 +249,16 @@ impl<'a> ChangeBatch<'a> {
     pub fn main_entry(&self) -> &'a BatchEntry {
         let rank = |entry: &&BatchEntry| (!entry.is_teardown, release_of(&entry.key).is_some());
         self.entries.iter().copied().min_by_key(rank).expect("a batch has a change")
+    }
+
+    /// True if one run of kubectl or Helm may have made both batches.
+    pub(super) fn may_share_run(&self, other: &ChangeBatch<'_>) -> bool {
+        let reaches = |one: &ChangeBatch<'_>, next: &ChangeBatch<'_>| {
+            next.entries
+                .first()
+                .is_some_and(|first| one.is_within(SHORT_PAUSE_MS, first) && one.may_share_manager(first))
+        };
+        self.tool == other.tool && self.may_be_manual() && reaches(self, other) && reaches(other, self)
     }
 
     fn is_within(&self, pause_ms: u64, entry: &BatchEntry) -> bool {
@@ -284,9 +328,9 @@ impl<'a> ChangeBatch<'a> {
         let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
         let has_only = |kinds: &[WriteKind]| self.writes.values().all(|kind| kinds.contains(kind));
         match (self.tool, entry.tool.as_str()) {
+            // An add-on deletes objects of its own beside a person's deletion.
+            ("", "") if !self.may_share_manager(entry) => false,
             ("", "") if entry.is_teardown => has_only(&[WriteKind::Deletion, WriteKind::OpaqueEdit]),
-            // An add-on deletes cluster-wide objects of its own beside a person's deletion.
-            ("", "") if self.namespace != entry.namespace.as_deref() && !self.may_share_manager(entry) => false,
             // An encrypted Secret may open the next tool's run.
             ("", "") => follows_at_once || entry.kind != WriteKind::OpaqueEdit || !has_only(&[WriteKind::Deletion]),
             (own, other) if own == other => true,

@@ -20,6 +20,8 @@ const MARGIN_REVISIONS: i64 = 2000;
 pub struct ChangeList<'a> {
     /// Those with a change of the selection, in the order of their last changes.
     pub batches: Vec<ChangeBatch<'a>>,
+    /// Those without one.
+    others: Vec<ChangeBatch<'a>>,
     chatter: Vec<&'a BatchEntry>,
     /// In order, also those that are not listed.
     all: Vec<&'a BatchEntry>,
@@ -39,8 +41,9 @@ impl<'a> ChangeList<'a> {
         chatter.extend(take_chatter(&mut batches));
 
         chatter.retain(|entry| selection.has(&entry.key));
-        batches.retain(|batch| batch.entries.iter().any(|entry| selection.has(&entry.key)));
-        ChangeList { batches, chatter, all, selection }
+        let is_selected = |batch: &ChangeBatch<'_>| batch.entries.iter().any(|entry| selection.has(&entry.key));
+        let (batches, others) = batches.into_iter().partition(is_selected);
+        ChangeList { batches, others, chatter, all, selection }
     }
 
     /// The reads of `widened` that complete a namespace's batches, between two revisions that are both included.
@@ -66,6 +69,11 @@ impl<'a> ChangeList<'a> {
             }
         }
         requests
+    }
+
+    /// The namespaces with unlisted batches that may come from the same command as this one.
+    pub fn neighbours(&self, batch: &ChangeBatch<'_>) -> BTreeSet<&'a str> {
+        self.others.iter().filter(|other| other.may_share_run(batch)).filter_map(|other| other.namespace).collect()
     }
 
     /// True if an undo of these changes needs all objects in place of the selection.

@@ -110,6 +110,9 @@ fn a_batch_is_one_run_of_a_tool() {
         "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
         "1::+:a 2::-:/namespaces/n | 1..1 2..2",
         "1::-:a 2::-:/namespaces/n | 1..2",
+        "1::-:/a.io/handles/theirs 1::-:/namespaces/mine | 1..1 2..2",
+        "1::-:/namespaces/n 2:create:+:/namespaces/n 3::-:/namespaces/n | 1..1 2..2 3..3",
+        "1:apply:~:a 2::-:/namespaces/n 3:create:+:/namespaces/n 4:apply:+:b | 1..1 2..2 3..3 4..4",
         "1::?:a 1:apply:~:b | 1..2",
         "1::-:x 6::?:a 6:apply:~:b | 1..1 2..3",
         "1:helm:+:2 2::?:/secrets/m/a 3:helm:~:2 | 2..2 1..1,3..3",
@@ -130,7 +133,9 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
         "1::-:a 6::-:/clusterroles/a | 1..1",
         "1::-:mine 1::-:/clusterroles/mine | 1..2-A",
         "1::-:mine 1::-:/a.io/handles/theirs | 1..1",
-        "1::-:/a.io/handles/theirs 1::-:mine 1::-:theirs | 2..3",
+        "1::-:/a.io/handles/theirs 1::-:mine | 2..2",
+        "1::-:theirs 1::-:mine | 1..1 2..2",
+        "1::-:a 1::-:/clusterroles/a 1::-:/rolebindings/m/a 1::-:/clusterrolebindings/a 1::-:b | 1..2,4..5-A",
         "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:b | 1..3",
         "1:apply:~:/clusterroles/a 1:edit:~:/configmaps/m/a 1:apply:~:b | 1..1,3..3-A",
         "1:apply:~:a 6:apply:~:/clusterroles/a 6:apply:~:/configmaps/m/a | 1..1",
@@ -139,6 +144,14 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
         let [changes, expected] = columns(row);
         assert_eq!(listed(changes, &namespace), expected, "{row}");
     }
+}
+
+#[test]
+fn a_batch_names_the_other_namespaces_that_its_tool_wrote_at_the_time() {
+    let namespace = KeySelection::namespace(everything().registry, "n");
+    let entries = entries("1:kubectl:~:a 1:kubectl:~:/secrets/m/a 1:helm:~:/secrets/o/a 9:kubectl:~:/secrets/p/a");
+    let list = ChangeList::of(&entries, &namespace);
+    assert_eq!(Vec::from_iter(list.neighbours(&list.batches[0])), ["m"]);
 }
 
 #[test]

@@ -73,12 +73,14 @@ impl ChangeStory {
             scalers => scalers?,
         };
         let replicas = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
+        // Some autoscalers stop a workload themselves, because a HorizontalPodAutoscaler cannot.
+        let is_stopped = replicas == 0 && has_autoscaler(&self.changes.authors);
         let mut is_target = false;
         while let Some(found) = scalers.next().await? {
             let scaler = ReadableValue::of(&found.after.unwrap_or_default().value).json();
             let bound = |name: &str| scaler.get("spec").and_then(|spec| spec.get(name)?.as_i64());
             let allowed = bound("minReplicas").unwrap_or(1)..=bound("maxReplicas").unwrap_or(i64::MAX);
-            is_target |= allowed.contains(&replicas)
+            is_target |= (is_stopped || allowed.contains(&replicas))
                 && text(&scaler, "/spec/scaleTargetRef/kind") == text(object, "/kind")
                 && text(&scaler, "/spec/scaleTargetRef/name") == text(object, "/metadata/name");
         }

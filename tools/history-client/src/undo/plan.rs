@@ -190,7 +190,7 @@ impl UndoPlan {
             ),
             (
                 value.is_some() && pair.new.is_terminating && is_container,
-                "it is still being deleted: stopping that needs further steps, and an undo after its end needs none",
+                "it is still being deleted: stopping that needs further steps",
             ),
             (
                 value.is_some() && pair.new.is_terminating && !is_container,

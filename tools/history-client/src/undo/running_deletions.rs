@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub enum DeletionObstacle {
     #[error("it may delete the data of {0}")]
     Volume(String),
-    #[error("a finalizer of {0} may delete data outside the cluster")]
+    #[error("a finalizer of {0} may delete something outside the cluster")]
     Cleanup(String),
     #[error("a finalizer holds {0}")]
     Finalizer(String),
@@ -109,14 +109,18 @@ async fn endangered_claim(
     Ok(None)
 }
 
-/// A custom resource that has a finalizer, or may have one. It may stand for a database or a snapshot.
+/// A custom resource, Service or Ingress that has a finalizer, or may have one. It may stand for a database, a snapshot or
+/// a public address.
 async fn finalized_resource(
     client: &ApiClient,
     selection: &KeySelection,
     container: &Bytes,
 ) -> Result<Option<Bytes>, Status> {
     let mut resources = objects_left(client, selection, container).await?;
-    resources.retain(|(key, _)| selection.registry.folder(key).contains('.'));
+    resources.retain(|(key, _)| {
+        let folder = selection.registry.folder(key);
+        folder.contains('.') || ["services/specs", "ingress"].contains(&folder)
+    });
 
     let facts = client.read_each(&resources, |kv| ObjectFacts::of(&kv.value)).await?;
     let found = resources.into_iter().zip(facts).find(|(_, facts)| facts.has_finalizers || facts.is_opaque);
