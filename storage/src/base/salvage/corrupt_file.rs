@@ -18,7 +18,7 @@ use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::{Definition, KEPT_INDEX, TableId};
 use crate::base::usage::PAGE_BYTES;
-use crate::base::{BaseReader, Features, open};
+use crate::base::{BaseReader, Features, KeptHistory, open};
 use crate::fs::FileSystem;
 use crate::locks::lock;
 use crate::log::ValueFiles;
@@ -159,6 +159,12 @@ impl CorruptBase {
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
         let CorruptBase { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.meta))?
+    }
+
+    /// The row that says which versions are kept history.
+    pub(crate) fn kept(&self) -> Result<Option<KeptHistory>, Error> {
+        let CorruptBase { fs, file, cache_bytes } = self.clone();
+        catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.kept().cloned()))?
     }
 
     /// The features of the file; none if corruption hides them. Errors: `Io` for a newer format or an unknown feature,

@@ -11,6 +11,7 @@
 //!
 //! If any version is missing, the past is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
+//! Kept history survives only if base has lost nothing.
 
 pub(super) mod corrupt_file;
 mod hollow_removal;
@@ -109,6 +110,9 @@ pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Resul
     let whole = join.whole && meta.is_ok();
     let mut builder = Builder::create(target.fs, target.file, target.cache_bytes)?;
     builder.take_features(features);
+    if whole && lost.is_empty() && join.hollow.by_key().is_empty() {
+        builder.kept = source.kept()?;
+    }
     let mut copy = Copy { join: &join, builder: &mut builder, attached: target.sorter("leases"), small: &small };
     copy.index(source)?;
     copy.history(source)?;

@@ -156,9 +156,8 @@ fn a_named_feature_outlives_flush_defragmentation_transfer_and_salvage() {
     directory.check("/received", &both);
     assert!(matches!(directory.receive("/without-first", &chunks[1..]), Err(Error::Corrupt { .. })));
 
-    // A salvage leaves kept history to the first start.
     assert_eq!(directory.salvage().unwrap().lost, []);
-    directory.check("/saved/base.redb", &[Feature::Trial]);
+    directory.check("/saved/base.redb", &both);
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Keyspace {
         let Ok(directory) = Directory::open_read_only(fs, dir) else { return Vec::new() };
         let log = LocalLog::stored_format(fs.as_ref(), &directory.log());
         let log = log.map(|found| OlderFormat { part: "log", found: found.into(), raised: LocalLog::FORMAT.into() });
-        // An import, restore or salvage leaves the format of the kept history to the first start.
+        // An import, a restore or a salvage with losses leaves the format of the kept history to the first start.
         let keeps_history = history.is_some() && !directory.is_as_filled();
         let raised = Features::NONE
             .with(Feature::KeptHistory, keeps_history)

@@ -280,3 +280,16 @@ mod slow {
         assert!(refusals[0] > 0 && refusals[1] > 3, "{refusals:?}");
     }
 }
+
+#[test]
+fn a_salvage_without_a_loss_has_all_kept_history() {
+    let (machine, keyspace) = aged(200, 20);
+    let versions = kept_versions(&keyspace).unwrap();
+    keyspace.close().unwrap();
+    drop(keyspace);
+
+    assert_eq!(salvaged(&machine).unwrap().lost, []);
+    assert_eq!(verify(&out(), &disk_of(&machine), 1 << 20).unwrap().damage, []);
+    let saved = Keyspace::open(&out(), small(), machine.environment()).unwrap();
+    assert_eq!(kept_versions(&saved).unwrap(), versions);
+}
