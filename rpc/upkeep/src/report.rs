@@ -34,6 +34,7 @@ pub async fn run(
     let mut kept_history = KeptHistoryNotice::new(history_retention, keyspace.status().compacted);
     let mut before = Distribution::default();
     let mut waited_before = Duration::ZERO;
+    let mut doubted_clock = false;
     for poll in (0..POLLS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(until_aligned_tick(INTERVAL), stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.log_changes(&keyspace, quota_bytes);
@@ -44,6 +45,14 @@ pub async fn run(
         for report in keyspace.server().take_file_reports() {
             error!("{report}. Find the program that changes files in the data directory");
         }
+        let doubts_clock = keyspace.server().doubts_clock();
+        if doubts_clock && !doubted_clock {
+            warn!(
+                "the clock is behind the time of the last write; correct it within five minutes, or it is believed. \
+                 Until then, `history` and `undo` take only revisions, and no times"
+            );
+        }
+        doubted_clock = doubts_clock;
         keyspace.server().take_clock_correction().iter().for_each(log_clock_correction);
         if poll == 0 || stopped {
             keyspace.take_history_losses().iter().for_each(|loss| metrics.space.record_history_loss(loss));

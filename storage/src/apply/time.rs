@@ -99,6 +99,10 @@ impl StoreTime {
         wall_ms.saturating_add(SKEW_MS) < self.now_ms
     }
 
+    pub(crate) fn has_open_doubt(self) -> bool {
+        self.doubted_since_ms.is_some()
+    }
+
     /// True if the open doubt covers a clock that shows this time. A clock that has gone back again needs a new one.
     pub(crate) fn doubts(self, wall_ms: u64) -> bool {
         self.doubted_since_ms.is_some_and(|since_ms| since_ms <= wall_ms.saturating_add(SKEW_MS))

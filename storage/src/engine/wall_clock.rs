@@ -5,7 +5,7 @@
 //! reading. The time of an hour ago is then now, minus an hour, minus the jumps ahead within that hour.
 //!
 //! A jump back cancels the newest jumps ahead, and never makes anything older. Jumps are kept in memory only, so after a
-//! restart they count as downtime.
+//! restart they count as downtime, which is doubted for a while.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use crate::api::env::Clock;
 use crate::apply::time::{BOOT_GRACE_MS, SKEW_MS, StoreTime, TimeCorrection};
 use crate::locks::lock;
+use crate::read::Sources;
 
 /// Beyond this number, the two oldest jumps become one, at the time of the later.
 const JUMPS_MAX: usize = 64;
@@ -33,7 +34,9 @@ struct ClockRecord {
     steady_ms: u64,
     /// The jumps ahead that no jump back has cancelled, oldest first.
     jumps: Vec<Jump>,
-    /// The lead of the first reading on the store's time: downtime, or a clock that is ahead.
+    /// A time that the store had reached some minutes before its last frame. The clock may have jumped since.
+    confirmed_ms: u64,
+    /// The lead of the first reading on that time: downtime, or a clock that is ahead.
     downtime_ms: u64,
     /// The highest lead of the wall clock on the monotonic one, and the monotonic time of its last jump to a new height.
     highest_lead_ms: Option<i128>,
@@ -59,7 +62,15 @@ impl WallClock {
         WallClock { clock, seen: Mutex::default() }
     }
 
-    /// Reads the clocks after the replay, and after each frame.
+    /// Reads the clocks after the replay.
+    pub(crate) fn begin(&self, time: StoreTime, sources: &Sources) {
+        // Without a readable mark, no time is confirmed.
+        let mark = sources.mark_at(time.now_ms().saturating_sub(BOOT_GRACE_MS)).ok().flatten();
+        lock(&self.seen).confirmed_ms = mark.map_or(0, |(time_ms, _)| time_ms);
+        self.follow(time);
+    }
+
+    /// Reads the clocks after each frame.
     pub(crate) fn follow(&self, time: StoreTime) {
         let mut seen = lock(&self.seen);
         seen.store_ms = time.now_ms();
@@ -122,7 +133,7 @@ impl ClockRecord {
         let now = Reading { monotonic_ms, dating_ms: wall_ms.max(self.store_ms) };
         match self.last.replace(now) {
             Some(last) => self.compare(last, now),
-            None if self.store_ms > 0 => self.downtime_ms = now.dating_ms - self.store_ms,
+            None if self.store_ms > 0 => self.downtime_ms = now.dating_ms.saturating_sub(self.confirmed_ms),
             None => {}
         }
         wall_ms

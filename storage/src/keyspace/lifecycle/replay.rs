@@ -57,7 +57,8 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
         };
     }
 
-    shared.wall_clock.follow(state.time());
+    let sources = shared.published().sources.clone();
+    shared.wall_clock.begin(state.time(), &sources);
     shared.publish_frame(|head| head.set_applied(state, shared.volume.member));
     shared.publish_access(state);
     Ok(replayed)

@@ -82,6 +82,12 @@ impl ServerHandle<'_> {
         self.0.inner.shared.published().clock_correction.take()
     }
 
+    /// True while a clock that was behind at a start has time to be corrected.
+    #[doc(hidden)]
+    pub fn doubts_clock(self) -> bool {
+        self.0.inner.shared.published().time.has_open_doubt()
+    }
+
     /// What the wall clock showed `age` ago, in milliseconds since 1970. A jump ahead does not count as time that has
     /// passed, and downtime counts only once a clock that was ahead at boot has had time to be corrected.
     #[doc(hidden)]

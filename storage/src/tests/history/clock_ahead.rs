@@ -60,12 +60,30 @@ fn downtime_expires_kept_history_only_after_the_clock_has_had_time_to_be_correct
 
         let keyspace = open(&machine);
         machine.clock.advance(4 * MINUTE);
-        assert_eq!(floor_after_compaction(&keyspace), 2);
+        assert!(floor_after_compaction(&keyspace) <= 2);
         assert!(keyspace.server().time_ago_ms(RETENTION) < EPOCH_MS + 60 * MINUTE, "young backups would be pruned");
         machine.clock.step(-back_ms);
         machine.clock.advance(MINUTE);
         assert_eq!(floor_after_compaction(&keyspace), floor);
     }
+}
+
+#[test]
+fn a_restart_just_after_a_jump_ahead_expires_no_young_history() {
+    let machine = Machine::new(1);
+    let first = open(&machine);
+    write_three(&machine, &first);
+    machine.clock.step(48 * HOUR);
+    assert_eq!(floor_after_compaction(&first), 2);
+    let machine = machine.after_power_cut(CrashStyle::Pages);
+    drop(first);
+
+    let keyspace = open(&machine);
+    machine.clock.advance(4 * MINUTE);
+    assert_eq!(floor_after_compaction(&keyspace), 2);
+    machine.clock.step(-48 * HOUR);
+    machine.clock.advance(2 * MINUTE);
+    assert_eq!(floor_after_compaction(&keyspace), 2);
 }
 
 #[test]

@@ -97,6 +97,7 @@ fn a_clock_that_stays_behind_is_believed_and_undates_only_the_future() {
         let late = put_one(&keyspace);
         for _ in 0..5 {
             assert_eq!(keyspace.server().take_clock_correction(), None);
+            assert!(keyspace.server().doubts_clock());
             if restarts {
                 keyspace = boot(&mut machine, 0);
             }
