@@ -24,6 +24,12 @@ const BYTES_MAX: usize = 16 << 10;
 /// The transactions under way.
 const AT_ONCE: usize = 64;
 
+/// The deleted pods of one transaction, and the bytes of each. Short values let the kept history have all of them.
+const DELETED_PODS_PER_TXN: u64 = 100;
+const DELETED_POD_BYTES: usize = 160;
+/// Far above the numbers of the pods that a run creates.
+const FIRST_DELETED_POD: u64 = 1 << 40;
+
 /// Fills the store. Errors: it cannot be reached, or is not empty.
 pub(super) async fn all(run: &Rc<Run>) -> Result<(), Failure> {
     for member in run.members.iter() {
@@ -40,6 +46,16 @@ pub(super) async fn all(run: &Rc<Run>) -> Result<(), Failure> {
     concurrently(batches(0..run.plan.events, EVENTS_PER_LEASE).map(|events| put_events(Rc::clone(run), events)))
         .await?;
     println!("  filled in {:.1?}", began.elapsed());
+    Ok(())
+}
+
+/// Gives the store a past: creates and deletes pods, whose keys lie between those of the living ones.
+pub(super) async fn deleted_pods(run: &Rc<Run>, count: u64) -> Result<(), Failure> {
+    let began = Instant::now();
+    let all = FIRST_DELETED_POD..FIRST_DELETED_POD + count;
+    concurrently(batches(all, DELETED_PODS_PER_TXN).map(|numbers| put_and_delete_pods(Rc::clone(run), numbers)))
+        .await?;
+    println!("  created and deleted {count} pods in {:.1?}", began.elapsed());
     Ok(())
 }
 
@@ -97,6 +113,24 @@ async fn put_objects(run: Rc<Run>, resource: Resource, slots: Range<u64>) -> Res
     Ok(())
 }
 
+async fn put_and_delete_pods(run: Rc<Run>, numbers: Range<u64>) -> Result<(), Failure> {
+    let link = run.apiserver(numbers.start).links.of(Resource::Pods);
+    let sample = &run.objects.of(Resource::Pods).sample;
+    let mut puts = Vec::new();
+    let mut deletions = Vec::new();
+    for number in numbers {
+        let identity = first_version(number, run.plan.pods, START_S);
+        let key = sample.key.fill(&identity);
+        let mut value = sample.value.fill(&identity);
+        value.truncate(DELETED_POD_BYTES);
+        puts.push(op(Request::RequestPut(pb::PutRequest { key: key.clone(), value, ..Default::default() })));
+        deletions.push(op(Request::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() })));
+    }
+
+    commit(&run, link, puts).await?;
+    commit(&run, link, deletions).await.map(drop)
+}
+
 /// Puts the events of one lease. The leases run out one after the other, as fast as new events come.
 async fn put_events(run: Rc<Run>, events: Range<u64>) -> Result<(), Failure> {
     let link = &run.apiserver(events.start).event_link;
@@ -123,7 +157,10 @@ async fn put(
         lease,
         ..Default::default()
     };
-    let success = identities.map(|identity| op(Request::RequestPut(put(identity)))).collect();
+    commit(run, link, identities.map(|identity| op(Request::RequestPut(put(identity)))).collect()).await
+}
+
+async fn commit(run: &Run, link: &Link, success: Vec<pb::RequestOp>) -> Result<i64, Failure> {
     let answer = run.call::<pb::TxnResponse>(link, TXN, &pb::TxnRequest { success, ..Default::default() }).await;
     let reply = answer
         .map_err(|failure| {

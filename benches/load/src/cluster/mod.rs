@@ -3,6 +3,7 @@
 //! All tasks run on one thread and share one `Run`.
 
 mod audit;
+mod capacity;
 mod fill;
 mod ledger;
 mod link;
@@ -22,6 +23,7 @@ mod timeline;
 mod upkeep;
 mod usage;
 mod verdict;
+mod watch_cache;
 mod watches;
 mod windows;
 mod writes;
@@ -35,6 +37,7 @@ use tokio::task::LocalSet;
 use crate::bench::data_volume::DataVolume;
 use crate::bench::server::{Binaries, Kind};
 use crate::{Failure, keys, process};
+use capacity::CapacityOptions;
 use overload::OverloadOptions;
 use plan::{ApiserverOptions, Plan, Profile, Scales};
 use results::{OpenRound, ResultOptions};
@@ -60,6 +63,8 @@ pub(crate) struct Arguments {
     overload: OverloadOptions,
     #[command(flatten)]
     steady: SteadyOptions,
+    #[command(flatten)]
+    capacity: CapacityOptions,
     /// Starts these servers in turn: sternpost, plain, before, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["endpoint", "server_pid", "data_dir"])]
     servers: Vec<Kind>,
@@ -144,6 +149,7 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
         let round = arguments.results.begin(kind, &run_name)?;
         volume.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
         let outcome_of_run = match Store::start(kind, arguments, plan.quota_bytes, &volume).await {
+            Ok(store) if arguments.capacity.capacity => find_capacity(plan, store, arguments, round.as_ref()).await,
             Ok(store) => run_and_check(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
             Err(failure) => Err(failure),
         };
@@ -157,6 +163,21 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
 
 fn verdict_of(failed: Vec<String>) -> Result<(), Failure> {
     if failed.is_empty() { Ok(()) } else { Err(format!("not passed: {}", failed.join("; ")).into()) }
+}
+
+/// Any capacity is a result, so this names no store as failed.
+async fn find_capacity(
+    plan: Plan,
+    mut store: Store<'_>,
+    arguments: &Arguments,
+    round: Option<&OpenRound>,
+) -> Result<Option<String>, Failure> {
+    let figures = capacity::find(plan, &store, arguments).await?;
+    if let Some(round) = round {
+        round.append_figures(figures, store.counts_by())?;
+    }
+    store.stop_all().await?;
+    Ok(None)
 }
 
 /// Fills one store, puts it under load and prints the report. Answers the store's name if it has failed.

@@ -15,6 +15,8 @@ const WRITES_PER_GET: f64 = 10.0;
 /// Of each apiserver, a second.
 const REVISION_READS: f64 = 50.0;
 const PROGRESS_REQUESTS: f64 = 10.0;
+/// With `with_spare_leases`, the leases for each stored node.
+const SPARE_LEASES: u64 = 20;
 /// The default quota of both servers.
 const QUOTA_BYTES_MIN: u64 = 2 << 30;
 
@@ -58,6 +60,19 @@ pub(super) struct ApiserverOptions {
     /// The restarting apiserver lists in pages, as before Kubernetes 1.37, instead of streaming.
     #[arg(long)]
     pub(super) paged_lists: bool,
+    /// The release whose watches and gets the apiservers imitate.
+    #[arg(long, default_value = "1.34")]
+    pub(super) kubernetes: KubernetesRelease,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum KubernetesRelease {
+    /// Watches ask for `prev_kv`, and a get reads its object from the store.
+    #[value(name = "1.34")]
+    V1_34,
+    /// Watches ask for no `prev_kv`, and a get waits for the progress of a watch.
+    #[value(name = "1.38")]
+    V1_38,
 }
 
 /// What a run does. Rates are per second, of all apiservers together.
@@ -65,6 +80,7 @@ pub(super) struct ApiserverOptions {
 pub(super) struct Plan {
     pub(super) apiservers: usize,
     pub(super) nodes: u64,
+    pub(super) leases: u64,
     pub(super) pods: u64,
     pub(super) pod_bytes: usize,
     /// The events that exist at any time.
@@ -131,6 +147,7 @@ impl Plan {
         Plan {
             apiservers: full.apiservers,
             nodes,
+            leases: nodes,
             pods: whole(full.pods * scale_size),
             pod_bytes: full.pod_bytes,
             events: whole(event_rate * event_ttl_s),
@@ -144,6 +161,32 @@ impl Plan {
             minute: Duration::from_secs(60).mul_f64(scale_time),
             quota_bytes: whole(full.quota_bytes * scale_size).max(QUOTA_BYTES_MIN),
         }
+    }
+
+    /// The nodes of a cluster that has these rates.
+    pub(super) fn simulated_nodes(&self) -> u64 {
+        whole(self.lease_rate * LEASE_PERIOD_S)
+    }
+
+    /// The same objects at the rates of so many nodes.
+    pub(super) fn at_rates_of(self, nodes: u64) -> Plan {
+        let factor = nodes as f64 / (self.lease_rate * LEASE_PERIOD_S);
+        let event_rate = self.event_rate * factor;
+        Plan {
+            event_ttl_s: whole(self.events as f64 / event_rate),
+            replacement_rate: self.replacement_rate * factor,
+            lease_rate: self.lease_rate * factor,
+            node_rate: self.node_rate * factor,
+            event_rate,
+            revision_read_rate: self.revision_read_rate * factor,
+            progress_rate: self.progress_rate * factor,
+            ..self
+        }
+    }
+
+    /// For rates far above those of the stored nodes. Otherwise the renewals of one lease would wait for each other.
+    pub(super) fn with_spare_leases(self) -> Plan {
+        Plan { leases: self.nodes * SPARE_LEASES, ..self }
     }
 
     pub(super) fn write_rate(&self) -> f64 {
@@ -179,6 +222,13 @@ mod tests {
     fn the_profiles_have_their_documented_rates() {
         let rate = |profile| whole(Plan::new(profile, FULL).write_rate());
         assert_eq!([Profile::FiveThousand, Profile::Fat, Profile::HundredThousand].map(rate), [1117, 997, 16_333]);
+    }
+
+    #[test]
+    fn few_objects_can_have_the_rates_of_many_nodes() {
+        let plan = Plan::new(Profile::FiveThousand, Scales { scale_size: 0.1, ..FULL }).at_rates_of(10_000);
+        assert_eq!([plan.simulated_nodes(), whole(plan.write_rate())], [10_000, 2233]);
+        assert_eq!([plan.pods, plan.events, plan.event_ttl_s], [15_000, 90_000, 180]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use tokio::time::timeout;
 use tonic::Code;
 
 use crate::Failure;
@@ -9,7 +10,8 @@ use crate::cluster::audit;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Resource, in_turn};
 use crate::cluster::phase::Phase;
-use crate::cluster::run::{LONG_TIMEOUT, Run};
+use crate::cluster::plan::KubernetesRelease;
+use crate::cluster::run::{Apiserver, LONG_TIMEOUT, Run};
 use crate::connection::code_of;
 use crate::keys::mix;
 use crate::listed::{self, Listed, Part};
@@ -24,6 +26,10 @@ const PAGE: i64 = 10_000;
 /// Gets any object. Errors: it is not the last acknowledged version.
 pub(super) async fn object(run: &Run, turn: u64, planned: Instant) -> Result<(), Failure> {
     let resource = *in_turn(&Resource::ALL, mix(!turn));
+    if run.options.kubernetes == KubernetesRelease::V1_38 {
+        return cached_object(run, resource, turn, planned).await;
+    }
+
     let objects = run.objects.of(resource);
     let object = objects.slot(mix(turn)).lock().await;
     let request = pb::RangeRequest { key: objects.sample.key.fill(&object.identity), ..Default::default() };
@@ -32,19 +38,34 @@ pub(super) async fn object(run: &Run, turn: u64, planned: Instant) -> Result<(),
     audit::compare(&objects.sample, &object, reply.kvs.first())
 }
 
-/// Asks for the revision, as before a consistent read from the cache. Errors: it is older than an acknowledged write.
+/// Errors: the watch does not reach the revision.
+async fn cached_object(run: &Run, resource: Resource, turn: u64, planned: Instant) -> Result<(), Failure> {
+    let apiserver = run.apiserver(turn);
+    let revision = current_revision(run, apiserver, resource).await?;
+    let reached = apiserver.waiters.of(resource).await_revision(apiserver.ledgers.of(resource), revision);
+    timeout(LONG_TIMEOUT, reached).await.map_err(|_| format!("a watch has not reached revision {revision}"))?;
+    record(&mut run.tally.borrow_mut().reads, planned.elapsed());
+    Ok(())
+}
+
+/// Asks for the revision, as before a consistent list from the cache.
 pub(super) async fn revision(run: &Run, turn: u64, planned: Instant) -> Result<(), Failure> {
-    let resource = *in_turn(&Resource::ALL, mix(turn));
+    current_revision(run, run.apiserver(turn), *in_turn(&Resource::ALL, mix(turn))).await?;
+    record(&mut run.tally.borrow_mut().reads, planned.elapsed());
+    Ok(())
+}
+
+/// Errors: it is older than an acknowledged write.
+async fn current_revision(run: &Run, apiserver: &Apiserver, resource: Resource) -> Result<i64, Failure> {
     let key = run.objects.of(resource).sample.prefix.into();
     let request = pb::RangeRequest { key, limit: 1, ..Default::default() };
     let acknowledged = run.revision.get();
-    let reply: pb::RangeResponse = run.call(run.apiserver(turn).links.of(resource), RANGE, &request).await?.reply;
-    record(&mut run.tally.borrow_mut().reads, planned.elapsed());
+    let reply: pb::RangeResponse = run.call(apiserver.links.of(resource), RANGE, &request).await?.reply;
     match reply.header.map_or(0, |header| header.revision) {
         stale if stale < acknowledged => {
             Err(format!("a read has revision {stale} after a write of {acknowledged}").into())
         }
-        _ => Ok(()),
+        revision => Ok(revision),
     }
 }
 

@@ -56,14 +56,15 @@ impl OpenRound {
     ) -> Result<(), Failure> {
         match (outcome, lost_and_invented_events(run)) {
             (Err(failure), _) => self.append_failure(&failure.to_string()),
-            (Ok(()), (0, 0)) => {
-                let record = Record { figures, bytes_by: usage.counts_by.to_owned(), ..self.record.clone() };
-                record::append(&self.results, &record)
-            }
+            (Ok(()), (0, 0)) => self.append_figures(figures, usage.counts_by),
             (Ok(()), (lost, invented)) => {
                 self.append_failure(&format!("{lost} lost events, {invented} without a write"))
             }
         }
+    }
+
+    pub(super) fn append_figures(&self, figures: Figures, bytes_by: &str) -> Result<(), Failure> {
+        record::append(&self.results, &Record { figures, bytes_by: bytes_by.to_owned(), ..self.record.clone() })
     }
 
     pub(super) fn append_failure(&self, reason: &str) -> Result<(), Failure> {

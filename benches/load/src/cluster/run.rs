@@ -17,6 +17,7 @@ use crate::cluster::phase::Phase;
 use crate::cluster::plan::{ApiserverOptions, Plan};
 use crate::cluster::tally::Tally;
 use crate::cluster::timeline::Timeline;
+use crate::cluster::watch_cache::CacheWaiters;
 use crate::cluster::writes::EventLease;
 use crate::connection::{Connection, code_of};
 use crate::samples::{START_S, Sample};
@@ -34,8 +35,10 @@ pub(super) struct Run {
     pub(super) options: ApiserverOptions,
     pub(super) members: Rc<[Member]>,
     pub(super) apiservers: Vec<Apiserver>,
-    pub(super) objects: ByResource<Objects>,
+    pub(super) objects: Rc<ByResource<Objects>>,
     pub(super) event: Sample,
+    /// The number of the first event that the schedule creates.
+    pub(super) first_event: u64,
     pub(super) event_lease: Mutex<Option<EventLease>>,
     /// The newest revision that a write was acknowledged with.
     pub(super) revision: Cell<i64>,
@@ -50,6 +53,7 @@ pub(super) struct Apiserver {
     pub(super) links: ByResource<Link>,
     pub(super) event_link: Link,
     pub(super) ledgers: ByResource<RefCell<Ledger>>,
+    pub(super) waiters: ByResource<CacheWaiters>,
     /// While it restarts, the next apiserver takes its requests.
     pub(super) is_restarting: Cell<bool>,
 }
@@ -67,27 +71,39 @@ impl Run {
             links: ByResource::new(|_| Link::new(&members, number)),
             event_link: Link::new(&members, number),
             ledgers: ByResource::new(|_| RefCell::default()),
+            waiters: ByResource::new(|_| CacheWaiters::default()),
             is_restarting: Cell::new(false),
         };
         let stored = |sample: Sample| if options.random_values { sample.with_random_values() } else { sample };
         let objects = |resource| match resource {
             Resource::Pods => Objects::new(resource, stored(Sample::pod(plan.pod_bytes)), plan.pods),
             Resource::Nodes => Objects::new(resource, stored(Sample::node()), plan.nodes),
-            Resource::Leases => Objects::new(resource, stored(Sample::lease()), plan.nodes),
+            Resource::Leases => Objects::new(resource, stored(Sample::lease()), plan.leases),
         };
         Run {
             plan,
             options,
             apiservers: (0..plan.apiservers as u64).map(apiserver).collect(),
             members,
-            objects: ByResource::new(objects),
+            objects: Rc::new(ByResource::new(objects)),
             event: stored(Sample::event()),
+            first_event: plan.events,
             event_lease: Mutex::new(None),
             revision: Cell::new(0),
             tally: RefCell::new(Tally::new()),
             overload: Cell::new(None),
             began: Cell::new(Instant::now()),
             is_over: watch::Sender::new(false),
+        }
+    }
+
+    /// A run on the objects that this one has left, with new connections and counts.
+    pub(super) fn successor(&self, plan: Plan) -> Run {
+        Run {
+            objects: Rc::clone(&self.objects),
+            first_event: self.first_event + self.tally.borrow().sum(|_| true).writes.len(),
+            revision: self.revision.clone(),
+            ..Run::new(plan, self.options, Rc::clone(&self.members))
         }
     }
 

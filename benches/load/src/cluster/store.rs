@@ -63,7 +63,7 @@ impl<'a> Store<'a> {
             server.tls.clone_from(&tls);
             server.last_flags =
                 [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
-            if arguments.steady.is_chosen() && kind.is_sternpost() {
+            if (arguments.steady.is_chosen() || arguments.capacity.capacity) && kind.is_sternpost() {
                 let address = free_address()?;
                 server.last_flags.push(format!("--listen-metrics-urls=http://{address}"));
                 metrics_addresses.push(address);

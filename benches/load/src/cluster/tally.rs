@@ -67,7 +67,7 @@ pub(super) struct Tally {
     pub(super) refused: u64,
     /// Known once the overload is over.
     pub(super) expired_leases: Option<usize>,
-    open_writes: usize,
+    pub(super) open_writes: usize,
     /// The last acknowledgement, or the planned time of the next write if no other was open.
     silent_since: Instant,
 }

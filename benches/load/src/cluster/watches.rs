@@ -1,4 +1,4 @@
-//! The watches of the apiservers: one for each resource, with `prev_kv` and notices of progress.
+//! The watches of the apiservers: one for each resource, with notices of progress.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -13,8 +13,10 @@ use crate::Failure;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Resource, in_turn};
+use crate::cluster::plan::KubernetesRelease;
 use crate::cluster::reads;
 use crate::cluster::run::{LAST_PAUSE, Run, TIMEOUT};
+use crate::cluster::watch_cache::CacheWaiters;
 use crate::connection::{Connection, Replies, Requests};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
@@ -22,6 +24,8 @@ use crate::worker::WATCH;
 
 /// An apiserver 1.34 has 56 watches. Those of the other resources get no events here, but the store must pass them by.
 const QUIET_WATCHES: usize = 53;
+/// While a get waits for its cache, an apiserver asks for progress this often.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two checks whether all events have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -129,13 +133,14 @@ pub(super) async fn await_events(run: &Run) {
 async fn follow(run: Rc<Run>, number: u64, resource: Resource) {
     let apiserver = in_turn(&run.apiservers, number);
     let ledger = apiserver.ledgers.of(resource);
+    let waiters = apiserver.waiters.of(resource);
     let sample = &run.objects.of(resource).sample;
     let watch = async |connection: &mut Connection| {
-        let request = create(sample.prefix.into(), sample.end(), ledger.borrow().delivered + 1);
+        let request = create(&run, sample.prefix.into(), sample.end(), ledger.borrow().delivered + 1);
         let (requests, replies) = connection.converse(WATCH, &request).await?;
         tokio::select! {
-            ended = take_events(&run, ledger, replies) => ended,
-            ended = ask_for_progress(&run, requests) => ended,
+            ended = take_events(&run, ledger, waiters, replies) => ended,
+            ended = ask_for_progress(&run, waiters, requests) => ended,
         }
     };
     loop {
@@ -144,7 +149,12 @@ async fn follow(run: Rc<Run>, number: u64, resource: Resource) {
     }
 }
 
-async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) -> Result<Infallible, Failure> {
+async fn take_events(
+    run: &Run,
+    ledger: &RefCell<Ledger>,
+    waiters: &CacheWaiters,
+    mut replies: Replies,
+) -> Result<Infallible, Failure> {
     loop {
         let (reply, bytes) = next_reply(run, &mut replies).await?;
         let arrived = Instant::now();
@@ -156,7 +166,7 @@ async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) 
         }
         for Event { kv, prev_kv } in reply.events {
             let Numbers { mod_revision, version } = kv.unwrap_or_default();
-            if prev_kv.is_some() == (version == 1) {
+            if prev_kv.is_some() != (asks_for_prev_kv(run) && version != 1) {
                 tally.record_error(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
             }
             match ledger.receive(mod_revision, arrived) {
@@ -165,15 +175,29 @@ async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) 
                 Err(failure) => tally.record_error(|| failure.to_string()),
             }
         }
+        waiters.wake();
     }
 }
 
-async fn ask_for_progress(run: &Run, mut requests: Requests) -> Result<Infallible, Failure> {
-    let pause = Duration::from_secs_f64(Resource::ALL.len() as f64 / run.plan.progress_rate);
+fn asks_for_prev_kv(run: &Run) -> bool {
+    run.options.kubernetes == KubernetesRelease::V1_34
+}
+
+async fn ask_for_progress(run: &Run, waiters: &CacheWaiters, mut requests: Requests) -> Result<Infallible, Failure> {
     let request = pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})) };
     loop {
-        requests.send(&request)?;
-        sleep(pause).await;
+        match run.options.kubernetes {
+            KubernetesRelease::V1_34 => {
+                requests.send(&request)?;
+                sleep(Duration::from_secs_f64(Resource::ALL.len() as f64 / run.plan.progress_rate)).await;
+            }
+            KubernetesRelease::V1_38 => {
+                if !waiters.is_empty() {
+                    requests.send(&request)?;
+                }
+                sleep(PROGRESS_INTERVAL).await;
+            }
+        }
     }
 }
 
@@ -188,7 +212,7 @@ fn quiet_watches(run: &Rc<Run>, apiserver: u64) -> JoinSet<()> {
 
 async fn watch_quietly(run: Rc<Run>, apiserver: u64, directory: String) {
     let link = Link::new(&run.members, apiserver);
-    let request = create(format!("{directory}/").into(), format!("{directory}0").into(), 0);
+    let request = create(&run, format!("{directory}/").into(), format!("{directory}0").into(), 0);
     let watch = async |connection: &mut Connection| {
         let (_requests, mut replies) = connection.converse(WATCH, &request).await?;
         while next_reply(&run, &mut replies).await?.0.events.is_empty() {}
@@ -200,12 +224,12 @@ async fn watch_quietly(run: Rc<Run>, apiserver: u64, directory: String) {
     }
 }
 
-fn create(key: Vec<u8>, range_end: Vec<u8>, start_revision: i64) -> pb::WatchRequest {
+fn create(run: &Run, key: Vec<u8>, range_end: Vec<u8>, start_revision: i64) -> pb::WatchRequest {
     let create = pb::WatchCreateRequest {
         key,
         range_end,
         start_revision,
-        prev_kv: true,
+        prev_kv: asks_for_prev_kv(run),
         progress_notify: true,
         ..Default::default()
     };

@@ -76,7 +76,7 @@ pub(super) async fn object(run: &Run, resource: Resource, turn: u64, planned: In
 pub(super) async fn event(run: &Run, turn: u64, planned: Instant) -> Result<(), Failure> {
     run.tally.borrow_mut().begin_write(planned);
     let link = &run.apiserver(turn).event_link;
-    let identity = first_version(run.plan.events + turn, run.plan.pods, run.now_s());
+    let identity = first_version(run.first_event + turn, run.plan.pods, run.now_s());
     let write = Write {
         key: run.event.key.fill(&identity),
         revision: 0,

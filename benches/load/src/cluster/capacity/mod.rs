@@ -1,0 +1,116 @@
+//! `--capacity`: finds the most nodes whose load a store holds.
+//!
+//! The store is filled once, and keeps its objects. Each step raises or lowers only the rates.
+
+mod search;
+mod step;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::Failure;
+use crate::bench::figures::{Figures, set_figure};
+use crate::cluster::plan::Plan;
+use crate::cluster::run::Run;
+use crate::cluster::store::Store;
+use crate::cluster::{Arguments, fill, upkeep};
+use search::Search;
+use step::StepOutcome;
+
+/// A load fails only if it fails so often: one stall of a shared machine must not decide.
+const TRIES: usize = 2;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct CapacityOptions {
+    /// Replaces the 30 minutes: finds the most nodes whose rates each server holds, beginning with those of the scales.
+    #[arg(
+        long,
+        requires = "servers",
+        conflicts_with_all = ["endpoint", "overload", "scale_time", "steady", "timeline"],
+    )]
+    pub(super) capacity: bool,
+    /// The length of each step of that search.
+    #[arg(long, default_value_t = 75, requires = "capacity", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    step_seconds: u64,
+    /// The pods that are created and deleted before the first step. 5,000 nodes delete 540,000 in three hours.
+    #[arg(long, default_value_t = 540_000, requires = "capacity")]
+    deleted_pods: u64,
+    /// Runs only the first step, to compare the costs of one load or to profile it.
+    #[arg(long, requires = "capacity")]
+    one_step: bool,
+}
+
+/// Returns the figures of the highest load that was held. Errors: there is none; a wrong answer or a lost event.
+pub(super) async fn find(first: Plan, store: &Store<'_>, arguments: &Arguments) -> Result<Figures, Failure> {
+    let options = &arguments.capacity;
+    println!("\n{}", store.name);
+    let mut run = Rc::new(Run::new(first.with_spare_leases(), arguments.apiservers, Rc::clone(&store.members)));
+    fill::all(&run).await?;
+    fill::deleted_pods(&run, options.deleted_pods).await?;
+
+    if options.one_step {
+        return Ok(run_step(&mut run, store, options, first.simulated_nodes()).await?.figures);
+    }
+
+    let mut search = Search::starting_at(first.simulated_nodes());
+    let mut best = None;
+    while let Some(nodes) = search.next_nodes() {
+        let held = try_load(&mut run, store, options, nodes).await?;
+        search.record(nodes, held.is_some());
+        best = held.map(|figures| (nodes, figures)).or(best);
+    }
+
+    let failed = search.failed.expect("the search ends only after a failure");
+    let (nodes, mut figures) = best.ok_or_else(|| format!("{} does not even hold {failed} nodes", store.name))?;
+    println!("  capacity: {nodes} nodes, and not {failed}");
+    set_figure(&mut figures, "held_nodes", nodes as f64);
+    set_figure(&mut figures, "failed_nodes", failed as f64);
+    Ok(figures)
+}
+
+/// The figures of a load, if the store holds it.
+async fn try_load(
+    run: &mut Rc<Run>,
+    store: &Store<'_>,
+    options: &CapacityOptions,
+    nodes: u64,
+) -> Result<Option<Figures>, Failure> {
+    for _ in 0..TRIES {
+        let outcome = run_step(run, store, options, nodes).await?;
+        if outcome.miss.is_none() {
+            return Ok(Some(outcome.figures));
+        }
+    }
+    Ok(None)
+}
+
+/// Replaces `run` by that of the step.
+async fn run_step(
+    run: &mut Rc<Run>,
+    store: &Store<'_>,
+    options: &CapacityOptions,
+    nodes: u64,
+) -> Result<StepOutcome, Failure> {
+    // No step pays for the writes before it.
+    upkeep::compact_physically(run, run.revision.get()).await?;
+    store.volume.ok_or("--capacity needs --servers")?.sync()?;
+
+    *run = Rc::new(run.successor(run.plan.at_rates_of(nodes)));
+    let outcome = step::measure(run, store, Duration::from_secs(options.step_seconds)).await?;
+
+    let figure = |name: &str| outcome.figures.get(name).copied().unwrap_or_default();
+    println!(
+        "  {nodes} nodes, {:.0} writes a second: {}",
+        run.plan.write_rate(),
+        outcome.miss.as_ref().map_or_else(|| "held".to_owned(), |miss| format!("not held, because {miss}")),
+    );
+    println!(
+        "    p99 {:.0} ms, of events {:.0} ms; {:.0} µs a write; {:.2} cores for the store, {:.2} for the load generator",
+        figure("p99_ms"),
+        figure("event_p99_ms"),
+        figure("cpu_us"),
+        figure("server_cores"),
+        figure("generator_cores"),
+    );
+    Ok(outcome)
+}
