@@ -133,7 +133,6 @@ async fn a_fault_at_the_end_of_the_file_keeps_load_from_its_first_write() {
         ("", with("b", "").replacen('{', r#"{"prefix": "a/","#, 1), "the key b does not begin with the prefix 'a/'"),
         ("--prefix b/", good.clone(), "it names no prefix"),
         ("--prefix b", good.replacen('{', r#"{"prefix": "a/","#, 1), "ends with a slash, and --prefix does not"),
-        ("", r#"{"kvs":[{"key":"YS9i"}]}"#.to_owned(), "would write 1 key without one"),
         ("--old-prefix a/ --prefix=", with("a/", ""), "the key a/ would become empty"),
     ] {
         load(&server, flags, &file).run().check_refusal(cause);
@@ -158,8 +157,10 @@ async fn load_reads_the_output_of_etcdctl_from_standard_input() {
     }
 
     let keys_only = r#"{"header":{"revision":2},"kvs":[{"key":"YS9i","version":1}],"count":1}"#;
-    let ended = load(&server, "--overwrite", keys_only).run();
-    assert!(ended.stderr.contains("would write 1 key without one"), "{}", ended.stderr);
+    for flags in ["--overwrite", "--old-prefix a/ --prefix new/"] {
+        let ended = load(&server, flags, keys_only).run();
+        assert!(ended.stderr.contains("would write 1 key without one"), "{}", ended.stderr);
+    }
     check(&server, "get a --from-key", "a/b\nblue\nc/b\nblue\ncopy/a/b\nblue\n");
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::*;
+use crate::apply::time::BOOT_GRACE_MS;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::tests::compression::object;
 
@@ -192,7 +193,10 @@ impl KeptLife<'_> {
                 self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
                 self.keyspace = open(&self.machine);
                 self.model.restarted_ms = now;
-                self.model.downtime_ms = self.model.changes.values().next_back().map_or(0, |(_, at_ms)| now - at_ms);
+                // A jump may lie within the last minutes before the restart too.
+                let mut times_ms = self.model.changes.values().rev().map(|(_, at_ms)| *at_ms).peekable();
+                let last_ms = times_ms.peek().copied().unwrap_or(now);
+                self.model.downtime_ms = now - times_ms.find(|at_ms| at_ms + BOOT_GRACE_MS <= last_ms).unwrap_or(0);
                 // Nothing ages before a start has its policy.
                 self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
                 self.keyspace.give_turn();
@@ -230,7 +234,7 @@ impl KeptLife<'_> {
 
     /// Returns the oldest retained revision that the policy asks for, were the clock `late_ms` late.
     fn aged(&self, late_ms: u64) -> i64 {
-        let then = self.machine.clock.wall_ms() - self.policy.retention.as_millis() as u64 - late_ms;
+        let then = self.machine.clock.wall_ms().saturating_sub(self.policy.retention.as_millis() as u64 + late_ms);
         let aged = self.model.changes.iter().rfind(|(_, (_, time_ms))| *time_ms <= then);
         aged.map_or(1, |((revision, _), _)| *revision).min(self.keyspace.status().compacted.0)
     }
