@@ -86,7 +86,7 @@ struct SalvageWork<'a> {
 
 impl SalvageWork<'_> {
     fn fill(&self, directory: &mut Directory) -> Result<SalvageReport, Error> {
-        let Salvaged { base, mut lost, whole, hollow } = self.base(directory)?;
+        let Salvaged { base, mut lost, whole, hollow, swept } = self.base(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
         let flushed = base.reader()?.applied();
         let first_of_log = lost.len();
@@ -99,6 +99,7 @@ impl SalvageWork<'_> {
             _ => (Arc::new(base), 0),
         };
         lost.extend(base.take_out(&hollow)?);
+        base.compact_swept(swept)?;
         rename_alarms(&base, members)?;
         if self.source.identity.replicated {
             member::end_terms(&base)?;
@@ -161,7 +162,7 @@ impl SalvageWork<'_> {
             let base = Base::create(fs, &directory.base(), cache_bytes)?;
             let what = format!("no table can be read, the log has everything from the beginning on: {error}");
             let lost = vec![Lost { table: "base", keys: None, revisions: None, what }];
-            return Ok(Salvaged { base, lost, whole: true, hollow: Hollow::default() });
+            return Ok(Salvaged { base, lost, whole: true, hollow: Hollow::default(), swept: Revision::FIRST });
         }
         let Error::Corrupt { place, reason } = error else { return Err(error) };
         let advice = "no table can be read, and the log does not go back to the beginning: restore a snapshot";

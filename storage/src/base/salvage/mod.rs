@@ -40,7 +40,7 @@ use super::schema::layout::{self, Indexed, Quoted, VersionAt};
 use super::schema::meta::Meta;
 use super::schema::tables::{Sum, TableId};
 use super::write::history_rows::{self, Page};
-use super::{Base, IndexValue, Version};
+use super::{Base, IndexValue, KeptHistory, Version};
 use crate::api::error::Error;
 use crate::api::types::{Digest, Position, Revision, RevisionPair};
 use crate::fs::FileSystem;
@@ -68,6 +68,8 @@ pub(crate) struct Salvaged {
     pub(crate) whole: bool,
     /// Versions to remove after the replay.
     pub(crate) hollow: Hollow,
+    /// The sweep may have deleted versions up to here. The compaction itself may be only in the WAL.
+    pub(crate) swept: Revision,
 }
 
 /// The location and memory limits of the new base.
@@ -110,9 +112,11 @@ pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Resul
     let whole = join.whole && meta.is_ok();
     let mut builder = Builder::create(target.fs, target.file, target.cache_bytes)?;
     builder.take_features(features);
-    if whole && lost.is_empty() && join.hollow.by_key().is_empty() {
-        builder.kept = source.kept()?;
-    }
+    // Without `meta`, everything counts as compacted anyway.
+    let kept = if meta.is_ok() { source.kept()? } else { None };
+    let swept = meta.as_ref().map_or(Revision::FIRST, |meta| meta.cursor.main.max(meta.moved_upto));
+    let swept = kept.iter().map(KeptHistory::known_compacted).fold(swept, Revision::max);
+    builder.kept = kept.filter(|_| whole && lost.is_empty() && join.hollow.by_key().is_empty());
     let mut copy = Copy { join: &join, builder: &mut builder, attached: target.sorter("leases"), small: &small };
     copy.index(source)?;
     copy.history(source)?;
@@ -121,7 +125,27 @@ pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Resul
     let (applied, cursor) = applied(&join, meta.as_ref().ok(), whole, target.now_ms.max(small.last_mark_ms));
     let base = builder.finish(applied, cursor)?;
     base.reader()?.find_stranded(&join.hollow)?;
-    Ok(Salvaged { base, lost, whole: whole && small.whole, hollow: join.hollow })
+    Ok(Salvaged { base, lost, whole: whole && small.whole, hollow: join.hollow, swept })
+}
+
+impl Base {
+    /// Records the compaction behind a sweep up to `swept`, if the WAL has lost it. Otherwise a read of an old revision
+    /// would lack the swept versions. Errors: `Io`, `Corrupt`.
+    pub(crate) fn compact_swept(&self, swept: Revision) -> Result<(), Error> {
+        let applied = self.reader()?.applied();
+        if swept <= applied.compacted.max(Revision::FIRST) {
+            return Ok(());
+        }
+
+        if swept > applied.revision {
+            self.set_kept(None)?;
+        }
+        let applied = Applied { compacted: swept.min(applied.revision), ..applied };
+        self.commit(|txn, before| {
+            let meta = Meta { applied, ..*before };
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
+    }
 }
 
 /// The applied state and sweep cursor of the new base. If a version is missing, all older revisions count as compacted.

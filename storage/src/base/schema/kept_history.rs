@@ -83,6 +83,12 @@ impl KeptHistory {
         self.gaps.insert(index, new);
     }
 
+    /// A compaction has reached this revision, or the row could not name it.
+    pub(crate) fn known_compacted(&self) -> Revision {
+        let busy = self.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins);
+        busy.fold(self.oldest_retained.max(self.gaps_swept), Revision::max)
+    }
+
     pub(crate) fn gaps(&self) -> &[HistoryGap] {
         &self.gaps
     }

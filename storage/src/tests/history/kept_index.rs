@@ -293,3 +293,28 @@ fn a_salvage_without_a_loss_has_all_kept_history() {
     let saved = Keyspace::open(&out(), small(), machine.environment()).unwrap();
     assert_eq!(kept_versions(&saved).unwrap(), versions);
 }
+
+#[test]
+fn a_salvage_without_the_wal_refuses_the_revisions_that_a_lost_compaction_has_swept() {
+    for policy in [None, Some(HistoryPolicy::new(Duration::from_secs(3600)))] {
+        let machine = Machine::new(1);
+        let keyspace = open(&machine);
+        keyspace.keep_history(policy).unwrap();
+        for value in 0..10 {
+            keyspace.put(put("a", value.to_string())).wait().unwrap();
+        }
+        settle(&keyspace);
+        keyspace.compact(9).wait().unwrap();
+        while keyspace.give_turn().is_some() {}
+        assert!(keyspace.inner.shared.view().sources.base.applied().compacted < Revision(9), "it is not flushed");
+
+        let machine = machine.after_power_cut(CrashStyle::KeepAll);
+        let wal = dir().join("segments");
+        for name in disk_of(&machine).list(&wal).unwrap() {
+            disk_of(&machine).remove(&wal.join(name)).unwrap();
+        }
+        let report = salvaged(&machine).unwrap();
+        assert_eq!((report.revision, report.compacted), (Revision(11), Revision(9)));
+        assert_eq!(verify(&out(), &disk_of(&machine), 1 << 20).unwrap().damage, []);
+    }
+}
