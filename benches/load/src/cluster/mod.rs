@@ -51,6 +51,7 @@ use verdict::CheckedConditions;
 use watches::Watchers;
 
 #[derive(Debug, clap::Args)]
+#[command(args_override_self = true)]
 pub(crate) struct Arguments {
     /// The cluster.
     #[arg(long)]

@@ -58,6 +58,8 @@ pub(super) struct Tally {
     /// Failed attempts that the faults of members explain.
     pub(super) excused: u64,
     pub(super) errors: u64,
+    /// Those errors that are repeated, reordered or malformed events.
+    pub(super) wrong_events: u64,
     pub(super) first_error: Option<String>,
     /// The longest time in which a write waited and none was acknowledged, outside and within the election.
     pub(super) silence: Duration,
@@ -89,6 +91,7 @@ impl Tally {
             unseen_deletions: 0,
             excused: 0,
             errors: 0,
+            wrong_events: 0,
             first_error: None,
             silence: Duration::ZERO,
             election_silence: Duration::ZERO,
@@ -168,6 +171,11 @@ impl Tally {
         } else {
             self.record_error(describe);
         }
+    }
+
+    pub(super) fn record_wrong_event(&mut self, describe: impl FnOnce() -> String) {
+        self.wrong_events += 1;
+        self.record_error(describe);
     }
 
     /// Counts an error that no fault explains.

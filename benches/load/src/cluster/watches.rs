@@ -167,12 +167,12 @@ async fn take_events(
         for Event { kv, prev_kv } in reply.events {
             let Numbers { mod_revision, version } = kv.unwrap_or_default();
             if prev_kv.is_some() != (asks_for_prev_kv(run) && version != 1) {
-                tally.record_error(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
+                tally.record_wrong_event(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
             }
             match ledger.receive(mod_revision, arrived) {
                 Ok(Some(latency)) => tally.record_event(arrived - latency, latency),
                 Ok(None) => {}
-                Err(failure) => tally.record_error(|| failure.to_string()),
+                Err(failure) => tally.record_wrong_event(|| failure.to_string()),
             }
         }
         waiters.wake();

@@ -46,7 +46,10 @@ pub(super) async fn find(first: Plan, store: &Store<'_>, arguments: &Arguments) 
     println!("\n{}", store.name);
     let mut run = Rc::new(Run::new(first.with_spare_leases(), arguments.apiservers, Rc::clone(&store.members)));
     fill::all(&run).await?;
+    fill::renew_leases(&run).await?;
     fill::deleted_pods(&run, options.deleted_pods).await?;
+    upkeep::sweep_fill(&run, store).await?;
+    fill::renew_leases(&run).await?;
 
     if options.one_step {
         return Ok(run_step(&mut run, store, options, first.simulated_nodes()).await?.figures);
@@ -91,8 +94,6 @@ async fn run_step(
     options: &CapacityOptions,
     nodes: u64,
 ) -> Result<StepOutcome, Failure> {
-    // No step pays for the writes before it.
-    upkeep::compact_physically(run, run.revision.get()).await?;
     store.volume.ok_or("--capacity needs --servers")?.sync()?;
 
     *run = Rc::new(run.successor(run.plan.at_rates_of(nodes)));
@@ -105,12 +106,14 @@ async fn run_step(
         outcome.miss.as_ref().map_or_else(|| "held".to_owned(), |miss| format!("not held, because {miss}")),
     );
     println!(
-        "    p99 {:.0} ms, of events {:.0} ms; {:.0} µs a write; {:.2} cores for the store, {:.2} for the load generator",
+        "    p99 {:.0} ms, of events {:.0} ms; {:.0} µs a write; {:.2} cores for the store, {:.2} for the load generator, \
+         which began {:.0} ms late at its p99",
         figure("p99_ms"),
         figure("event_p99_ms"),
         figure("cpu_us"),
         figure("server_cores"),
         figure("generator_cores"),
+        figure("late_p99_ms"),
     );
     Ok(outcome)
 }

@@ -9,17 +9,16 @@ use crate::cluster::phase::Phase;
 use crate::cluster::run::Run;
 use crate::cluster::schedule::{self, Arrivals};
 use crate::cluster::store::Store;
-use crate::cluster::tally::WriteLatencies;
 use crate::cluster::usage::UsageLog;
 use crate::cluster::verdict::lost_and_invented_events;
 use crate::cluster::watches::{self, Watchers};
 use crate::cluster::{audit, upkeep};
 use crate::process;
-use crate::report::quantile_ms;
+use crate::report::{Latencies, quantile_ms};
 
 /// Kubernetes' objective for the latency of a write.
 const P99_MS_MAX: f64 = 1000.0;
-/// A step has so many periods. All but the first begin with a compaction.
+/// A step has so many periods. From the third on, each begins with a compaction of the last period but one.
 const PERIODS: u32 = 5;
 /// A step ends early once the writes of so many seconds wait for their answers.
 const BACKLOG_S_MAX: f64 = 3.0;
@@ -64,31 +63,45 @@ pub(super) async fn measure(run: &Rc<Run>, store: &Store<'_>, length: Duration) 
     let server_cores = cores(usage.cpu_micros());
     let generator_cores = cores(process::own_micros() - generator_before);
 
+    // The cost of a write includes its compaction, and the next step must not pay for it.
     watches::await_events(run).await;
+    upkeep::compact_physically(run, upkeep::delivered_up_to(run, run.revision.get())).await?;
+    usage.sample(run).await?;
+
     audit::all(run).await?;
     let (lost, invented) = lost_and_invented_events(run);
-    if lost + invented > 0 {
-        return Err(format!("{lost} lost events, {invented} without a write").into());
+    let tally = run.tally.borrow();
+    if lost + invented > 0 || tally.wrong_events > 0 {
+        return Err(format!("{lost} lost events, {invented} without a write, {} wrong", tally.wrong_events).into());
     }
 
-    let tally = run.tally.borrow();
     let all = tally.sum(|_| true);
     let mut figures = Figures::new();
     record_latencies(&mut figures, "", &all.writes);
     record_latencies(&mut figures, "event_", &all.events);
     set_figure(&mut figures, "cpu_us", usage.cpu_micros() as f64 / all.writes.len().max(1) as f64);
+    set_figure(&mut figures, "late_p99_ms", quantile_ms(&tally.lateness, 0.99));
     set_figure(&mut figures, "server_cores", server_cores);
     set_figure(&mut figures, "generator_cores", generator_cores);
     set_figure(&mut figures, "heap_mib", usage.heap_kib_max() as f64 / 1024.0);
 
     // A backlog that grows slowly shows first in the last period.
-    let latency = || latency_miss(&all).or_else(|| latency_miss(tally.windows.latencies(last_period)));
+    let last = tally.windows.latencies(last_period);
+    let latency = || {
+        latency_miss([
+            ("writes", &all.writes),
+            ("events", &all.events),
+            ("reads", &tally.reads),
+            ("the last period's writes", &last.writes),
+            ("the last period's events", &last.events),
+        ])
+    };
     let failed_attempt = tally.first_error.clone().map(Miss::FailedAttempt);
     Ok(StepOutcome { miss: backlog.or(slow_compaction).or_else(latency).or(failed_attempt), figures })
 }
 
-fn latency_miss(latencies: &WriteLatencies) -> Option<Miss> {
-    [("writes", &latencies.writes), ("events", &latencies.events)].into_iter().find_map(|(what, latencies)| {
+fn latency_miss(all: [(&'static str, &Latencies); 5]) -> Option<Miss> {
+    all.into_iter().find_map(|(what, latencies)| {
         let p99 = quantile_ms(latencies, 0.99);
         (p99 >= P99_MS_MAX).then_some(Miss::Latency(what, p99))
     })
