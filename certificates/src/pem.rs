@@ -41,9 +41,7 @@ impl<'a> PemBlocks<'a> {
             }
         }
 
-        // A file in DER or UTF-16 was joined to this one. Zeros at the end are only padding.
-        let has_binary_part = text.iter().rev().skip_while(|byte| **byte == 0).any(|byte| *byte == 0);
-        found.is_corrupt |= has_binary_part && !found.blocks.is_empty();
+        found.is_corrupt |= !found.blocks.is_empty() && lines.iter().any(|line| is_binary(line));
         found
     }
 
@@ -75,6 +73,11 @@ impl<'a> PemBlocks<'a> {
         let (_, bytes) = self.blocks.iter().find(|(label, _)| label.ends_with(b"PRIVATE KEY"))?;
         Some(PrivateKeyDer::try_from(bytes.clone()).unwrap_or_else(|_| PrivateKeyDer::Pkcs8(bytes.clone().into())))
     }
+}
+
+/// True for a part of a file in DER or UTF-16. Zeros at the end of a line are only padding.
+fn is_binary(line: &[u8]) -> bool {
+    line.iter().rev().skip_while(|byte| **byte == 0 || byte.is_ascii_whitespace()).any(|byte| *byte == 0)
 }
 
 /// `cat` joins the end of one block and the beginning of the next if the first file lacks its last newline.

@@ -148,7 +148,12 @@ pub(crate) fn run(args: &LoadArgs) -> Result<(), CommandError> {
     outcome.map_err(|error| match error {
         LoadError::Command(error) => error,
         error if written > 0 || error.leaves_doubt() => {
-            format!("{error}; wrote {} before that: run the command again for the rest", counted(written, "key")).into()
+            let at_least = if error.leaves_doubt() { "at least " } else { "" };
+            format!(
+                "{error}; wrote {at_least}{} before that: run the command again for the rest",
+                counted(written, "key")
+            )
+            .into()
         }
         error => format!("nothing was loaded from {}: {error}", args.file.display()).into(),
     })

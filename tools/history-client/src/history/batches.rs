@@ -320,7 +320,14 @@ impl<'a> ChangeBatch<'a> {
                 self.managers.contains(manager.as_str()) && !are_controllers(&[manager])
             }
         };
-        self.managers.is_empty() || entry.managers.is_empty() || entry.managers.iter().any(is_shared)
+        // No tool manages a StatefulSet's claims, and a person may delete them all.
+        let are_all_generated = self.namespace == entry.namespace.as_deref()
+            && are_controllers(&entry.managers)
+            && self.managers.iter().all(|own| are_controllers(&[own]));
+        self.managers.is_empty()
+            || entry.managers.is_empty()
+            || are_all_generated
+            || entry.managers.iter().any(is_shared)
     }
 
     /// True if the batch's tool may have made a change.

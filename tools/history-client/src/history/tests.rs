@@ -58,6 +58,7 @@ fn entries(changes: &str) -> Vec<BatchEntry> {
             "?" => ("k8s:enc:a", "k8s:enc:b"),
             ">" => ("'a':1", "'metadata':{'labels':{'status':'pending-upgrade'}}"),
             _ if name.ends_with("mine") => ("'metadata':{'managedFields':[{'manager':'kubectl'}]}", "-"),
+            _ if name.ends_with("generated") => ("'metadata':{'managedFields':[{'manager':'k3s'}]}", "-"),
             _ if name.ends_with("theirs") => ("'metadata':{'managedFields':[{'manager':'other'}]}", "-"),
             _ if name.ends_with("charted") => {
                 ("'metadata':{'annotations':{'meta.helm.sh/release-namespace':'n'}}", "-")
@@ -135,6 +136,7 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
         "1::-:mine 1::-:/a.io/handles/theirs | 1..1",
         "1::-:/a.io/handles/theirs 1::-:mine | 2..2",
         "1::-:theirs 1::-:mine | 1..1 2..2",
+        "1::-:generated 1::-:also-generated | 1..2",
         "1::-:a 1::-:/clusterroles/a 1::-:/rolebindings/m/a 1::-:/clusterrolebindings/a 1::-:b | 1..2,4..5-A",
         "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:b | 1..3",
         "1:apply:~:/clusterroles/a 1:edit:~:/configmaps/m/a 1:apply:~:b | 1..1,3..3-A",

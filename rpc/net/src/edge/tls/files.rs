@@ -12,7 +12,8 @@ use tracing::warn;
 
 use super::ec_key::with_public_point;
 
-pub(super) const CORRUPT: &str = "it is damaged: a PEM block is cut off, indented, or not in base64";
+pub(super) const CORRUPT: &str =
+    "it is damaged: a PEM block is cut off, indented, or not in base64, or a part is binary";
 
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]

@@ -124,6 +124,7 @@ fn a_block_that_is_joined_to_other_text_counts_as_damage() {
     for text in [format!("{list}# the end{list}"), format!("{}# {list}", list.trim_end()), indented, with_utf16] {
         assert!(named(file_with(&text).path()).revocation_lists().unwrap_err().contains("it is damaged"), "{text}");
     }
+    assert_eq!(named(file_with(&format!("{list}\0\n{list}\0")).path()).revocation_lists().unwrap().len(), 2);
 }
 
 #[test]
