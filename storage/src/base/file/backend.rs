@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::base::file::guard::PageGuard;
 use crate::base::file::pacer::{Pacer, WriteBackStep};
+use crate::base::file::page;
 use crate::fs::File;
 use crate::locks::lock;
 
@@ -184,9 +185,14 @@ impl redb::StorageBackend for Backend {
         self.check()?;
         self.0.bytes_read.fetch_add(out.len() as u64, Relaxed);
         match &self.0.guard {
-            Some(guard) => guard.read(&*self.0.file, offset, out),
-            None => self.0.file.read_at(offset, out),
+            Some(guard) => guard.read(&*self.0.file, offset, out)?,
+            None => self.0.file.read_at(offset, out)?,
         }
+
+        if offset == 0 {
+            page::clear_unsynced_flag(out);
+        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

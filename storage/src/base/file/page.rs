@@ -27,6 +27,8 @@ pub(super) const COMMITS: Range<usize> = 64..HEADER_BYTES;
 /// Flags of the header: the second commit is the last one; the file was not closed.
 const SECOND_COMMIT: u8 = 1;
 const IS_OPEN: u8 = 2;
+/// A writer that shares the file with other processes has not synced the last commit.
+const IS_UNSYNCED: u8 = 8;
 
 const LEAF: u8 = 1;
 const BRANCH: u8 = 2;
@@ -73,6 +75,14 @@ fn link(bytes: &[u8], number_at: usize, checksum_at: usize) -> Option<PageLink> 
     let region = (number >> 20) % (1 << 20);
     let offset = (1 + region * PAGES_PER_REGION + index) * PAGE_BYTES;
     Some(PageLink { offset, len: PAGE_BYTES << order, checksum: u32_at(bytes, checksum_at)? })
+}
+
+/// Clears a flag that no writer of ours sets. The flags have no checksum, and with this one a read-only open would take
+/// the commit before the last.
+pub(super) fn clear_unsynced_flag(header: &mut [u8]) {
+    if let Some(flags) = header.get_mut(9) {
+        *flags &= !IS_UNSYNCED;
+    }
 }
 
 /// The length that the file had at its last commit. redb makes a growth durable before the header names it.

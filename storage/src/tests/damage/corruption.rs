@@ -203,6 +203,20 @@ fn a_lease_with_a_corrupt_row_stays_while_others_expire() {
 }
 
 #[test]
+fn a_header_that_calls_the_last_commit_unsynced_changes_nothing() {
+    let machine = filled();
+    let keyspace = machine.open().unwrap();
+    keyspace.put(put("last", "1")).wait().unwrap();
+    keyspace.close().unwrap();
+    drop(keyspace);
+
+    machine.disk.flip_bit(base_file(), 8 * 9 + 3).unwrap();
+    let report = salvaging::salvaged(&machine).unwrap();
+    assert_eq!((report.keys, report.frames, report.lost), (KEYS as u64 + 1, 0, Vec::new()));
+    assert!(machine.open().unwrap().get("last").unwrap().is_some());
+}
+
+#[test]
 fn a_damaged_key_makes_the_store_read_only_until_the_file_is_restored() {
     let machine = filled();
     flip(&machine, b"key 0300\0\x01");
