@@ -120,6 +120,7 @@ async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
     fleet.put(outcast, "a", "1").await;
     let check_cut_off = async |value, reason| {
         fleet.servers[leader].await_line(reason).await;
+        fleet.servers[outcast].await_line("a member cannot call this one").await;
         fleet.put(leader, "a", value).await;
         let mut client = fleet.client(outcast).await;
         eventually(async || client.status().await.ok().filter(|status| status.leader() == 0).ok_or("led")).await;

@@ -39,6 +39,13 @@ impl DialError {
         matches!(self, DialError::Other(cause) if cause.contains("Connection refused"))
     }
 
+    /// True if the operator has shut out the certificate that the member serves with.
+    pub(super) fn is_certificate_barred(&self) -> bool {
+        let is_barred =
+            |cause: &str| ["it is revoked", "is not among those allowed"].iter().any(|text| cause.contains(text));
+        matches!(self, DialError::Other(cause) if is_barred(cause))
+    }
+
     /// False if an earlier failure has said the same, or more: a refused certificate shows with its reason or without,
     /// by chance.
     pub(super) fn adds_to(&self, earlier: &DialError) -> bool {

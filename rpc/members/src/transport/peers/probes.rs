@@ -34,6 +34,7 @@ pub(super) struct Probed {
     health: Option<MemberHealth>,
     pub(super) incarnation: Option<u64>,
     is_down: bool,
+    pub(super) is_barred: bool,
 }
 
 impl Peers {
@@ -168,7 +169,8 @@ impl Peers {
             }
             Ok(Ok(probed)) => (None, probed),
             Ok(Err(why)) => {
-                (Some(why.to_string()), Probed { is_down: why.is_connection_refused(), ..Probed::default() })
+                let is_down = why.is_connection_refused();
+                (Some(why.to_string()), Probed { is_down, is_barred: why.is_certificate_barred(), ..Probed::default() })
             }
             Err(_) => (Some("it does not answer".to_owned()), Probed::default()),
         };

@@ -18,10 +18,11 @@ use crate::transport::dial;
 use crate::transport::eager_task::EagerHandle;
 
 impl Peers {
-    /// The path to a member that collects both lanes, as long as calls to it fail.
+    /// The path to a member that collects both lanes, as long as calls to it fail. A revoked or disallowed
+    /// certificate is not bypassed, although the member may call with another.
     pub(super) fn return_path(&self, to: MemberId) -> Option<Lanes> {
         let known = self.known();
-        let known = known.get(&to).filter(|known| known.probe_failure.is_some())?;
+        let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
         let open = |lane| {
             let queue = known.collected.get(&lane).filter(|queue| !queue.is_closed())?.clone();
             Some(LaneEntrance { queue, connection: EagerHandle::default() })
