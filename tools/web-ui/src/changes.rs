@@ -52,7 +52,7 @@ impl<'a> ChangeSearch<'a> {
         ChangeSearch { client, permit, rows, per_key, entries: Vec::new(), reserved: Vec::new() }
     }
 
-    /// Adds the `wanted` changes of a request, newest first. Returns true if a limit has ended the search.
+    /// Adds the newest `wanted` changes of a request, in the order of their writes. Returns true if a limit has ended the search.
     pub(super) async fn read(
         &mut self,
         part: &KeySelection,
@@ -73,10 +73,13 @@ impl<'a> ChangeSearch<'a> {
 
         let mut writes = 0;
         let mut bytes = 0;
+        let mut is_cut = false;
+        let earlier_entries = self.entries.len();
         let mut versions = self.client.versions(request).await?;
         while let Some(change) = versions.next().await? {
             if self.entries.len() == entries_max || writes == writes_max || bytes > self.rows * BYTES_PER_ROW {
-                return Ok(true);
+                is_cut = true;
+                break;
             }
             writes += 1;
             bytes += prost::Message::encoded_len(&change);
@@ -92,7 +95,9 @@ impl<'a> ChangeSearch<'a> {
                 self.entries.push(BatchEntry::of(&story, part));
             }
         }
-        Ok(false)
+
+        self.entries.split_at_mut(earlier_entries).1.reverse();
+        Ok(is_cut)
     }
 
     fn story(&self, mut change: pb::Change) -> Result<(ChangeStory, MemoryAccount), ClientError> {
