@@ -21,7 +21,7 @@ func badBatches(t *test) {
 	undoOf := func(p *part, namespace, text string) string {
 		p.awaitQuiet(s.c)
 		told := p.sternpost(s.c, "history -n "+namespace)
-		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/", "/noise  "} {
+		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/", "/noise  changed by status-writer"} {
 			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
 		}
 		p.holds(strings.Count(told, "by status-writer") == 1, "the add-on is not folded into one line:\n%s", told)

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 
-use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
+use super::bookkeeping::{MANAGERS, UNDO_MANAGER, is_manual};
 use super::facts::{ObjectFacts, items, text};
 use super::helm_records::{is_unfinished, release_of};
 use crate::client::detached;
@@ -107,6 +107,13 @@ impl BatchEntry {
         (self.moment.revision, &self.key)
     }
 
+    /// True for the deletion of an object that one of these tools managed, and no person.
+    fn is_of_add_on(&self, add_ons: &HashSet<&str>) -> bool {
+        let mut managers = self.managers.iter();
+        managers.clone().any(|manager| add_ons.contains(manager.as_str()))
+            && !managers.any(|manager| is_manual(manager))
+    }
+
     /// An object counts as deleted from the mark of its deletion on.
     pub fn verb(&self) -> &'static str {
         match self.kind {
@@ -126,8 +133,8 @@ pub struct ChangeBatch<'a> {
     pub last: pb::Moment,
     /// The last write of each key.
     writes: HashMap<&'a Bytes, WriteKind>,
-    /// The tools that managed its deleted objects.
-    managers: HashSet<&'a str>,
+    /// It begins with the deletion of an add-on's object.
+    is_of_add_on: bool,
     /// The record of a Helm release that is under way.
     pending: Option<&'a Bytes>,
     pub(super) namespace: Option<&'a str>,
@@ -136,14 +143,19 @@ pub struct ChangeBatch<'a> {
     teardowns: Vec<&'a Bytes>,
 }
 
-/// Takes changes in order, and returns the batches in the order of their last changes.
-pub(super) fn group<'a>(entries: impl Iterator<Item = &'a BatchEntry>) -> Vec<ChangeBatch<'a>> {
+/// Takes changes in order, and returns the batches in the order of their last changes. `add_ons` are the tools
+/// that write all the time.
+pub(super) fn group<'a>(
+    entries: impl Iterator<Item = &'a BatchEntry>,
+    add_ons: &HashSet<&str>,
+) -> Vec<ChangeBatch<'a>> {
     let mut batches = Vec::new();
     let mut lives = ContainerLives::default();
     for entry in entries {
         let life_began = lives.begin_of(entry);
         lives.add(entry);
-        let mut batch = match index_of(&batches, entry, life_began) {
+        let is_of_add_on = entry.is_of_add_on(add_ons);
+        let mut batch = match index_of(&batches, entry, life_began, is_of_add_on) {
             Some(nth) => {
                 let mut batch = batches.remove(nth);
                 batch.follow_helm(entry);
@@ -154,7 +166,7 @@ pub(super) fn group<'a>(entries: impl Iterator<Item = &'a BatchEntry>) -> Vec<Ch
                 let tool = if entry.tool.is_empty() { "helm" } else { "" };
                 ChangeBatch { tool, pending: Some(&entry.key), ..ChangeBatch::default() }
             }
-            None => ChangeBatch::default(),
+            None => ChangeBatch { is_of_add_on, ..ChangeBatch::default() },
         };
         batch.add(entry);
         batches.push(batch);
@@ -183,7 +195,7 @@ impl<'a> ContainerLives<'a> {
     }
 }
 
-fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry, life_began: i64) -> Option<usize> {
+fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry, life_began: i64, is_of_add_on: bool) -> Option<usize> {
     if batches.last()?.last.revision == entry.moment.revision {
         return Some(batches.len() - 1);
     }
@@ -209,7 +221,7 @@ fn index_of(batches: &[ChangeBatch<'_>], entry: &BatchEntry, life_began: i64) ->
     }
 
     // The cluster-wide objects of a run in several namespaces stay together.
-    let mut candidates = in_reach.filter(|(_, batch)| batch.may_have_made(entry));
+    let mut candidates = in_reach.filter(|(_, batch)| batch.may_have_made(entry, is_of_add_on));
     let with_others = if entry.namespace.is_none() {
         candidates.clone().find(|(_, batch)| batch.has_cluster_wide && batch.is_within(SHORT_PAUSE_MS, entry))
     } else {
@@ -240,7 +252,6 @@ impl<'a> ChangeBatch<'a> {
         self.namespace = self.namespace.or(entry.namespace.as_deref());
         self.has_cluster_wide |= entry.namespace.is_none();
         self.writes.insert(&entry.key, entry.kind);
-        self.managers.extend(entry.managers.iter().map(String::as_str));
         self.entries.push(entry);
         self.last = entry.moment;
     }
@@ -254,11 +265,10 @@ impl<'a> ChangeBatch<'a> {
     /// True if one run of kubectl or Helm may have made both batches.
     pub(super) fn may_share_run(&self, other: &ChangeBatch<'_>) -> bool {
         let reaches = |one: &ChangeBatch<'_>, next: &ChangeBatch<'_>| {
-            next.entries
-                .first()
-                .is_some_and(|first| one.is_within(SHORT_PAUSE_MS, first) && one.may_share_manager(first))
+            next.entries.first().is_some_and(|first| one.is_within(SHORT_PAUSE_MS, first))
         };
-        self.tool == other.tool && self.may_be_manual() && reaches(self, other) && reaches(other, self)
+        let has_same_author = self.tool == other.tool && self.is_of_add_on == other.is_of_add_on;
+        has_same_author && self.may_be_manual() && reaches(self, other) && reaches(other, self)
     }
 
     fn is_within(&self, pause_ms: u64, entry: &BatchEntry) -> bool {
@@ -311,32 +321,13 @@ impl<'a> ChangeBatch<'a> {
         }
     }
 
-    /// False if other tools managed a deleted object than those of the batch. People mix kubectl and Helm.
-    fn may_share_manager(&self, entry: &BatchEntry) -> bool {
-        let is_shared = |manager: &String| {
-            if is_manual(manager) {
-                self.managers.iter().any(|own| is_manual(own))
-            } else {
-                self.managers.contains(manager.as_str()) && !are_controllers(&[manager])
-            }
-        };
-        // No tool manages a StatefulSet's claims, and a person may delete them all.
-        let are_all_generated = self.namespace == entry.namespace.as_deref()
-            && are_controllers(&entry.managers)
-            && self.managers.iter().all(|own| are_controllers(&[own]));
-        self.managers.is_empty()
-            || entry.managers.is_empty()
-            || are_all_generated
-            || entry.managers.iter().any(is_shared)
-    }
-
     /// True if the batch's tool may have made a change.
-    fn may_have_made(&self, entry: &BatchEntry) -> bool {
+    fn may_have_made(&self, entry: &BatchEntry, is_of_add_on: bool) -> bool {
         let follows_at_once = self.is_within(SHORT_PAUSE_MS, entry);
         let has_only = |kinds: &[WriteKind]| self.writes.values().all(|kind| kinds.contains(kind));
         match (self.tool, entry.tool.as_str()) {
             // An add-on deletes objects of its own beside a person's deletion.
-            ("", "") if !self.may_share_manager(entry) => false,
+            ("", "") if self.is_of_add_on != is_of_add_on => false,
             ("", "") if entry.is_teardown => has_only(&[WriteKind::Deletion, WriteKind::OpaqueEdit]),
             // An encrypted Secret may open the next tool's run.
             ("", "") => follows_at_once || entry.kind != WriteKind::OpaqueEdit || !has_only(&[WriteKind::Deletion]),

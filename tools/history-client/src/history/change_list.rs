@@ -35,9 +35,11 @@ impl<'a> ChangeList<'a> {
         all.sort_by_key(|entry| entry.moment.revision);
 
         // The chatter of named tools goes first: it would take the changes that name no tool into its batches.
-        let mut chatter = take_chatter(&mut group(all.iter().copied().filter(|entry| !entry.tool.is_empty())));
+        let named = all.iter().copied().filter(|entry| !entry.tool.is_empty());
+        let mut chatter = take_chatter(&mut group(named, &HashSet::new()));
+        let add_ons = chatter.iter().map(|entry| entry.tool.as_str()).collect();
         let taken: HashSet<_> = chatter.iter().map(|entry| entry.order()).collect();
-        let mut batches = group(all.iter().copied().filter(|entry| !taken.contains(&entry.order())));
+        let mut batches = group(all.iter().copied().filter(|entry| !taken.contains(&entry.order())), &add_ons);
         chatter.extend(take_chatter(&mut batches));
 
         chatter.retain(|entry| selection.has(&entry.key));

@@ -58,7 +58,6 @@ fn entries(changes: &str) -> Vec<BatchEntry> {
             "?" => ("k8s:enc:a", "k8s:enc:b"),
             ">" => ("'a':1", "'metadata':{'labels':{'status':'pending-upgrade'}}"),
             _ if name.ends_with("mine") => ("'metadata':{'managedFields':[{'manager':'kubectl'}]}", "-"),
-            _ if name.ends_with("generated") => ("'metadata':{'managedFields':[{'manager':'k3s'}]}", "-"),
             _ if name.ends_with("theirs") => ("'metadata':{'managedFields':[{'manager':'other'}]}", "-"),
             _ if name.ends_with("charted") => {
                 ("'metadata':{'annotations':{'meta.helm.sh/release-namespace':'n'}}", "-")
@@ -111,7 +110,6 @@ fn a_batch_is_one_run_of_a_tool() {
         "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
         "1::+:a 2::-:/namespaces/n | 1..1 2..2",
         "1::-:a 2::-:/namespaces/n | 1..2",
-        "1::-:/a.io/handles/theirs 1::-:/namespaces/mine | 1..1 2..2",
         "1::-:/namespaces/n 2:create:+:/namespaces/n 3::-:/namespaces/n | 1..1 2..2 3..3",
         "1:apply:~:a 2::-:/namespaces/n 3:create:+:/namespaces/n 4:apply:+:b | 1..1 2..2 3..3 4..4",
         "1::?:a 1:apply:~:b | 1..2",
@@ -133,10 +131,6 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
         "1::-:/clusterroles/a 1::-:a | 1..2-A",
         "1::-:a 6::-:/clusterroles/a | 1..1",
         "1::-:mine 1::-:/clusterroles/mine | 1..2-A",
-        "1::-:mine 1::-:/a.io/handles/theirs | 1..1",
-        "1::-:/a.io/handles/theirs 1::-:mine | 2..2",
-        "1::-:theirs 1::-:mine | 1..1 2..2",
-        "1::-:generated 1::-:also-generated | 1..2",
         "1::-:a 1::-:/clusterroles/a 1::-:/rolebindings/m/a 1::-:/clusterrolebindings/a 1::-:b | 1..2,4..5-A",
         "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:b | 1..3",
         "1:apply:~:/clusterroles/a 1:edit:~:/configmaps/m/a 1:apply:~:b | 1..1,3..3-A",
@@ -145,6 +139,21 @@ fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
     ] {
         let [changes, expected] = columns(row);
         assert_eq!(listed(changes, &namespace), expected, "{row}");
+    }
+}
+
+#[test]
+fn the_deletions_of_an_add_on_stay_out_of_a_persons_batch() {
+    let chatter = "1:other:~:x 2:other:~:x 3:other:~:x 4:other:~:x 5:other:~:x";
+    for deletions in [
+        "9::-:mine 9::-:theirs",
+        "9::-:mine 9::-:/a.io/handles/theirs",
+        "9::-:/a.io/handles/theirs 9::-:mine",
+        "9::-:/a.io/handles/theirs 9::-:/namespaces/mine",
+    ] {
+        assert_eq!(listed(&format!("{chatter} {deletions}"), &everything()), "6..6 7..7 folded", "{deletions}");
+        // A person may delete the objects of several tools with one command.
+        assert_eq!(listed(deletions, &everything()), "1..2", "{deletions}");
     }
 }
 
