@@ -84,6 +84,15 @@ impl MemberGate {
         request.uri().path() == "/etcdserverpb.Maintenance/Defragment" && self.1.stall() == Some(Stall::NoProgress)
     }
 
+    /// A stalled member cannot learn the token of another member. After `invalid auth token`, etcd's Go client would
+    /// give its watches up.
+    fn is_unknown_watcher(&self, request: &Request<Body>) -> bool {
+        let is_unknown = |token: &str| self.1.tokens.caller(token).is_none();
+        request.uri().path() == WATCH
+            && self.1.keyspace.access().is_enabled()
+            && Credentials::sent_with(request).token().is_some_and(is_unknown)
+    }
+
     /// A stall ends watches and moves the leader. A client that resumed during that election would give its watches up.
     fn awaits_election(&self, request: &Request<Body>) -> bool {
         request.uri().path() == WATCH
@@ -150,7 +159,9 @@ impl Admission for MemberGate {
         match self.1.check_not_stalled() {
             // A stalled member admits a keep-alive as it is, because it could not catch up with users and roles.
             Err(_) if request.uri().path() == KEEP_ALIVE => None,
-            Err(stalled) if needs_log(request.uri().path()) || self.would_hang(request) => {
+            Err(stalled)
+                if needs_log(request.uri().path()) || self.would_hang(request) || self.is_unknown_watcher(request) =>
+            {
                 let refusal = status::before_start(request, stalled);
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
                 None

@@ -172,9 +172,13 @@ impl Node {
 
     /// Resolves with the error that ends a stream, so that its client tries another member; `None` if that cannot
     /// happen.
-    pub fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
+    pub fn end_of_stream(
+        &self,
+        needs_leader: bool,
+        has_token: bool,
+    ) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
-        Some(async move { member.end_of_watches(needs_leader).await })
+        Some(async move { member.end_of_watches(needs_leader, has_token).await })
     }
 
     /// The same for a keep-alive stream. A stall does not end it: its client may have no other endpoint. Without a

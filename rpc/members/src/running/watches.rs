@@ -3,12 +3,18 @@
 //! A stall ends the streams that are open when it begins, so that their clients can resume at another member. A stream
 //! that is opened during the stall stays: its client may have no other endpoint, and must be watching again before the
 //! member applies a compaction that it has missed.
+//!
+//! A client with a token logs in before it resumes, which it cannot do here. So its stream outlasts a short stall.
 
 use cluster::guards::health::Stall;
 use rpc_wire::status;
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::membership::Membership;
+
+/// For so many election timeouts, a stall does not end the stream of a client with a token.
+const TOKEN_PATIENCE_ELECTIONS: u32 = 30;
 
 impl Membership {
     /// Refuses a new stream if this member will never deliver another event, or lacks the leader that the client needs.
@@ -20,10 +26,11 @@ impl Membership {
     }
 
     /// Resolves with the error that ends a stream.
-    pub(super) async fn end_of_watches(&self, needs_leader: bool) -> Status {
+    pub(super) async fn end_of_watches(&self, needs_leader: bool, has_token: bool) -> Status {
         tokio::select! {
             refusal = self.loss_of_leader(), if needs_leader => refusal,
-            stall = self.next_stall() => self.stall_refusal(stall),
+            stall = self.next_stall(), if !has_token => self.stall_refusal(stall),
+            stall = self.next_long_stall(), if has_token => self.stall_refusal(stall),
         }
     }
 
@@ -43,6 +50,18 @@ impl Membership {
             self.leaderless_for(3 * self.peers.settings.election).await;
             if let Err(refusal) = self.check_leader_for_watch() {
                 return refusal;
+            }
+        }
+    }
+
+    async fn next_long_stall(&self) -> Stall {
+        let patience = TOKEN_PATIENCE_ELECTIONS * self.peers.settings.election;
+        loop {
+            let stall = self.next_stall().await;
+            let mut stalls = self.stall.subscribe();
+            let is_lost = self.keyspace.server().directory_loss().is_some();
+            if is_lost || timeout(patience, stalls.wait_for(Option::is_none)).await.is_err() {
+                return stall;
             }
         }
     }

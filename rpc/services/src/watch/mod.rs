@@ -62,12 +62,14 @@ impl Watch for WatchService {
             .counted_in(Arc::clone(&state.traffic.watches), client_of(&request));
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
+        let has_token = credentials.token().is_some();
         let origin = origin_of("/etcdserverpb.Watch/Watch", request.extensions());
         let stream =
             Arc::new(ClientWatches { stream: context.keyspace.server().watch_stream(), context, credentials, origin });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
-        Ok(message_stream::reply_in_parts(self.context.while_led(request, Node::end_of_stream, running).into_inner()))
+        let end = |node: &Node, needs_leader| node.end_of_stream(needs_leader, has_token);
+        Ok(message_stream::reply_in_parts(self.context.while_led(request, end, running).into_inner()))
     }
 }
 
