@@ -21,8 +21,12 @@ func badBatches(t *test) {
 	undoOf := func(p *part, namespace, text string) string {
 		p.awaitQuiet(s.c)
 		told := p.sternpost(s.c, "history -n "+namespace)
-		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/", "/noise  changed by status-writer"} {
+		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/"} {
 			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
+		}
+		// The add-on's ConfigMap goes and returns with its namespace. No other change of it is a person's.
+		for _, row := range regexp.MustCompile(`/noise  (.*)`).FindAllStringSubmatch(told, -1) {
+			p.holds(row[1] == "deleted" || row[1] == "created by sternpost-undo", "%s is listed:\n%s", row[0], told)
 		}
 		p.holds(strings.Count(told, "by status-writer") == 1, "the add-on is not folded into one line:\n%s", told)
 		batches := regexp.MustCompile(regexp.QuoteMeta(text)+`(?s:.*?)\n  sternpost undo (.*)`).FindAllStringSubmatch(told, -1)

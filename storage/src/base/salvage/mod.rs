@@ -116,7 +116,9 @@ pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Resul
     let kept = if meta.is_ok() { source.kept()? } else { None };
     let swept = meta.as_ref().map_or(Revision::FIRST, |meta| meta.cursor.main.max(meta.moved_upto));
     let swept = kept.iter().map(KeptHistory::known_compacted).fold(swept, Revision::max);
-    builder.kept = kept.filter(|_| whole && lost.is_empty() && join.hollow.by_key().is_empty());
+    if whole && lost.is_empty() && join.hollow.by_key().is_empty() {
+        builder.kept = kept;
+    }
     let mut copy = Copy { join: &join, builder: &mut builder, attached: target.sorter("leases"), small: &small };
     copy.index(source)?;
     copy.history(source)?;
