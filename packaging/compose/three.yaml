@@ -11,7 +11,7 @@ x-variables: &variables
 
 x-member: &member
   # The name that `docker load` gives the image of packaging/build. The project publishes nothing under it.
-  image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.7.0
+  image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.8.0
   pull_policy: never
   restart: unless-stopped
   # With the last upload of a backup, a stop can take longer than Docker's default of 10 s.
