@@ -302,6 +302,40 @@ fn the_stored_size_of_the_data_is_that_of_a_new_count() {
     assert_eq!(keyspace.status().used_bytes, stored);
 }
 
+/// The server of 0.8.0 wrote `file7_kept_index`, and keeps its history for 100 years:
+/// 2 and 3: `gone` is `first`, then `second`; 4: it is deleted; 5 to 24: the versions 1 to 20 of `busy`; compacted at 24.
+/// The table `kept_index` has the row of `gone`, and the older row of `busy`.
+#[test]
+fn a_directory_with_a_table_of_kept_rows_opens_whole_also_after_a_downgrade() {
+    let scratch = TempDir::new().unwrap();
+    let [stored, merged] = ["stored", "merged"].map(|name| scratch.path().join(name));
+    for dir in [&stored, &merged] {
+        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
+    }
+    assert_eq!(storage::tools::merge_kept_index(&merged, &environment().fs).unwrap(), 2);
+
+    for dir in [&stored, &merged] {
+        let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();
+        assert_eq!((report.revision, report.damage), (Revision(24), vec![]));
+
+        let keyspace = open(dir);
+        assert_eq!(at(&keyspace, 24).unwrap(), [("busy".to_owned(), "version 20".to_owned())]);
+        assert!(matches!(at(&keyspace, 23), Err(Error::Compacted { .. })));
+
+        let view = keyspace.history();
+        let kept = |key: &'static str, revision: i64| {
+            let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
+            found.into_iter().next().unwrap()
+        };
+        assert_eq!(view.fetch(&kept("gone", 2)).unwrap().value, "first");
+        assert_eq!(view.fetch(&kept("gone", 3)).unwrap().value, "second");
+        assert!(kept("gone", 4).is_deletion());
+        for version in 1..=20 {
+            assert_eq!(view.fetch(&kept("busy", version + 4)).unwrap().value, format!("version {version}"));
+        }
+    }
+}
+
 /// `directory3` is the first with `segments/` and the record of the WAL's end: 2 and 3: `colour` is `red`, then `blue`;
 /// after a restart, 4: `last`. Then the process was killed.
 #[test]
@@ -344,6 +378,12 @@ impl Clock for PresetClock {
     }
 }
 
+fn open_with_clock(dir: &Path, start_ms: u64) -> Keyspace {
+    let clock = Arc::new(PresetClock { start_ms, running: SystemClock::new() });
+    let options = Options { segment_bytes: 1 << 14, ballast_bytes: 0, ..Options::standard() };
+    Keyspace::open(dir, options, Environment { clock, ..environment() }).unwrap()
+}
+
 /// The server of 0.7.0 wrote `clock_set_back`, with one key. By the true time, in seconds after `FIRST_PUT_MS`:
 ///
 /// - 0: revision 2; 3: revision 3, with a clock that is 8 hours ahead; 6: the set-back; 9: revision 4;
@@ -357,11 +397,7 @@ fn a_directory_whose_clock_was_set_back_opens_with_its_undated_revisions() {
     assert_eq!((report.revision, report.damage), (Revision(4), vec![]));
 
     let time_ms = |second: u64| FIRST_PUT_MS + second * 1000;
-    let open_at = |second: u64| {
-        let clock = Arc::new(PresetClock { start_ms: time_ms(second), running: SystemClock::new() });
-        let options = Options { segment_bytes: 1 << 14, ballast_bytes: 0, ..Options::standard() };
-        Keyspace::open(&dir, options, Environment { clock, ..environment() }).unwrap()
-    };
+    let open_at = |second: u64| open_with_clock(&dir, time_ms(second));
     let versions: [(i64, &str, Option<u64>); 5] = [
         (2, "right", Some(0)),
         (3, "hours ahead", None),
@@ -395,4 +431,36 @@ fn a_directory_whose_clock_was_set_back_opens_with_its_undated_revisions() {
     let put = Put { key, value: PutValue::Set("it".into()), lease: PutLease::Detach, prev_kv: false };
     keyspace.put(put).wait().unwrap();
     assert_eq!(keyspace.history().undated_at(time_ms(20)).unwrap(), Some(Revision(2)..=Revision(6)));
+}
+
+/// The server of 0.8.0 wrote `clock_late`, with one key and a start before each revision. The clock was an hour late for
+/// the revisions 3 and 5. The database file ends with the open doubt of revision 3. The log alone has the end of that
+/// doubt, revision 4, a second doubt and revision 5.
+#[test]
+fn a_directory_whose_clock_was_late_opens_with_its_doubts() {
+    /// The second in which the directory got its revision 2.
+    const WRITTEN_MS: u64 = 1_799_068_203_000;
+
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/clock_late"), &dir);
+    let report = storage::verify(&dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(3), vec![]));
+
+    // A write under a right clock ends the second doubt.
+    let keyspace = open_with_clock(&dir, WRITTEN_MS + 600_000);
+    let key = Key::new("after").unwrap();
+    let put = Put { key, value: PutValue::Set("it".into()), lease: PutLease::Detach, prev_kv: false };
+    keyspace.put(put).wait().unwrap();
+
+    let versions: [(i64, &str, Option<u64>); 4] =
+        [(2, "right", Some(0)), (3, "late", None), (4, "right again", Some(6)), (5, "late in the log", None)];
+    let view = keyspace.history();
+    for (revision, value, second) in versions {
+        assert_eq!(at(&keyspace, revision).unwrap(), [("clock".to_owned(), value.to_owned())]);
+        let written_ms = view.time_of(Revision(revision)).unwrap();
+        assert_eq!(written_ms.map(|written_ms| (written_ms - WRITTEN_MS) / 1000), second, "{value}");
+    }
+    drop(view);
+    keyspace.verify().unwrap();
 }
