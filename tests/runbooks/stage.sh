@@ -213,11 +213,11 @@ restart_apiserver() {
 
 # Two releases
 
-# Puts the programs `old` and `new` on the PATH.
+# link_releases RELEASE: puts the programs `old`, which is that release, and `new` on the PATH.
 link_releases() {
-    mkdir programs
-    ln -s "$(command -v released-sternpost)" programs/old
-    ln -s "$(command -v sternpost)" programs/new
+    mkdir --parents programs
+    ln -sf "$(command -v "sternpost-$1")" programs/old
+    ln -sf "$(command -v sternpost)" programs/new
     PATH=$PWD/programs:$PATH
 }
 

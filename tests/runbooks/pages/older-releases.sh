@@ -1,7 +1,7 @@
 # docs/operate/older-releases.md. Release 0.4.0 stands in for 0.2.0, so a check looks at the format of the file.
 # shellcheck shell=bash
 
-link_releases
+link_releases 0.4.0
 make_certificates
 connect https://10.0.0.3:2379
 start_cluster old

@@ -1,31 +1,59 @@
-# docs/operate/upgrade.md. Release 0.4.0 is `old`.
+# docs/operate/upgrade.md. The cluster begins with 0.4.0, and goes back first to 0.7.0 and then to 0.4.0.
 # shellcheck shell=bash
 
-link_releases
+try_on_a_copy() {
+    block trial REVISION="$(awk 'END { print $2 }' acknowledged)" >hashes 2>trial.log
+    same "$(awk -F ', ' '/:1?2379, / { count[$2]++ } END { for (hash in count) print count[hash] }' hashes)" 2
+    test -f before.db
+    test ! -e copy
+    rm before.db
+}
+
+upgrade_each_member() {
+    local name
+    for name in a b c; do
+        connect "https://${ADDRESS[$name]}:2379"
+        stop $name
+        block upgrade FLAGS="$(flags $name)" 2>>$name.log
+        echo $! >$name.pid
+        runs new $name
+        writer_goes_on
+    done
+    check_writes
+}
+
+link_releases 0.4.0
 make_certificates
 connect https://10.0.0.1:2379
 start_cluster old
 start_writer
+try_on_a_copy
+upgrade_each_member
 
-block trial REVISION="$(awk 'END { print $2 }' acknowledged)" >hashes 2>trial.log
-same "$(awk -F ', ' '/:1?2379, / { count[$2]++ } END { for (hash in count) print count[hash] }' hashes)" 2
-test -f before.db
-test ! -e copy
-
+# To 0.7.0. A compacted deletion gives the member a row in the table that 0.7.0 does not know.
+link_releases 0.7.0
 for name in a b c; do
     connect "https://${ADDRESS[$name]}:2379"
+    etcdctl put gone soon
+    etcdctl compact --physical "$(etcdctl del gone -w fields | awk '/"Revision"/ { print $3 }')"
     stop $name
-    block upgrade FLAGS="$(flags $name)" 2>>$name.log
-    echo $! >$name.pid
-    runs new $name
+    refused old verify $name.data
+    block merge DIR=$name.data
+    start old $name
+    healthy $name
+    runs old $name
     writer_goes_on
 done
 check_writes
 
+# From 0.7.0
+try_on_a_copy
+upgrade_each_member
+
 # To 0.5.0 or 0.4.0
+link_releases 0.4.0
 for name in a b c; do
     stop $name
-    if [ $name = a ]; then block merge DIR=$name.data; fi
     block rename DIR=$name.data
     start old $name
     healthy $name
