@@ -14,7 +14,9 @@
 //! - Each member proposes its own frames, and its committer applies the frames of all members in Raft's order.
 //! - `apply` skips a frame that arrives twice or out of order. It evaluates a frame's conditions again if another frame
 //!   came in between.
-//! - On a slow disk, a member has up to eight frames in flight (`engine/commit/planner/window.rs` in `storage`).
+//! - If a commit takes 3 ms or more, a member has up to eight frames in flight (`engine/commit/planner/window.rs` in
+//!   `storage`). Range deletions, compactions, expiries and large frames wait for the earlier frames. While a member is
+//!   down, every write waits for them.
 //! - A thread of its own fsyncs new frames while Raft goes on (`node/syncs.rs`, `store/queue.rs`). For a term, a vote,
 //!   a replaced entry or a table of members, Raft waits for the fsync.
 //! - A member's value files are segments of Raft's log. [`storage::MemberDirectory`] pins them before Raft can trim

@@ -6,6 +6,16 @@
 //! ```
 //!
 //! The objects are empty, so a server needs no right to read them.
+//!
+//! Claims count in the order of their numbers.
+//!
+//! | KIND | written by | meaning |
+//! |---|---|---|
+//! | `ask` | a store that starts | It will write, unless a running owner refuses within 3 s. |
+//! | `refuse` | the running owner | The store that asked stays out until a hand-over. |
+//! | `begin` | a store that was not refused | Its timeline is current. |
+//! | `contest` | a former owner, or a rolled-back store | Its timeline is current too. |
+//! | `handover` | `backup hand-over` | The named timeline alone is current. |
 
 use storage::Revision;
 

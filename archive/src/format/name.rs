@@ -1,4 +1,8 @@
 //! The names of objects. Numbers have a fixed width, so names sort by revision.
+//!
+//! - TIME is in milliseconds since 1970, and KEYS is a hash of the recipients.
+//! - TAG is a hash of the last revision's changes, keyed with a secret from the data directory. It shows whether one object
+//!   continues the changes of another.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! Streams a full snapshot into the bucket, without a temporary file.
+//!
+//! If the first part fails, the snapshot fails, and the server begins again after a pause. A later part is retried for
+//! three minutes, to save the earlier ones. The server logs either failure at once.
 
 use std::io::{self, Write};
 use std::time::Duration;

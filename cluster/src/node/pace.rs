@@ -4,6 +4,9 @@
 //! times each entry twice: until its own fsync, and until a quorum without it has confirmed. On equal disks the first
 //! takes at most twice as long, because an entry may find a write running. One fast follower is not enough: its
 //! election would need the vote of a slow disk, which may come too late again and again.
+//!
+//! The leader hands over after one wait of 1.5 election timeouts for its disk, or after several seconds of waits above one
+//! heartbeat.
 
 use std::collections::VecDeque;
 

@@ -3,6 +3,8 @@
 //! Any member may send the snapshot, and any voter may lead when the fetcher returns, so all members must keep the log.
 //! The sender announces its pins in its answers to heartbeats, and the leader announces all pins in its heartbeats. A
 //! pin that nobody repeats expires.
+//!
+//! By default, a pin gives the fetcher 2 minutes to start on the snapshot, and 30 minutes to catch up.
 
 use std::collections::BTreeMap;
 

@@ -11,6 +11,12 @@
 //! A transfer would fail, because no successor can catch up. So the leader becomes a follower, and the others elect a new
 //! one. Its log is the longest, so it *abstains* meanwhile: it neither asks for votes nor refuses them. The abstention has
 //! an end, because the others may be no quorum.
+//!
+//! With the default election timeout, the first case takes 5 s, and the second 6.5 s. Large entries get 1 s more per
+//! 256 KiB and follower.
+//!
+//! The leader cannot tell whether a silent member is down, or only cut off from it. So it may resign in vain, and win
+//! again. Followers of release 0.7.0 or earlier do not report their disks, so they count towards neither quorum.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Finds the key or prefix that has the most bytes of kept history.
+//!
+//! If no key or prefix has 6 % of the bytes, their parent folder loses its oldest versions.
 
 /// A key or a folder can get a gap of its own if it has this share of the versions in question.
 const BUSY_SHARE: u64 = 16;

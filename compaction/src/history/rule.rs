@@ -2,6 +2,12 @@
 //!
 //! Kept history is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go
 //! first, and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
+//!
+//! The reserve is `min(32 MiB, data limit ÷ 64, kept history's limit ÷ 8)`. A revision is dropped whole, so one large
+//! deletion can reach into the reserve.
+//!
+//! Deleted pods could push out all replaced versions, so these may keep 12.5 % of kept history's limit. Only a waiting put
+//! takes space from that share.
 
 use std::time::Duration;
 

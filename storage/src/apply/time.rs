@@ -16,6 +16,9 @@
 //! `engine/wall_clock.rs` chooses between the two commands.
 //!
 //! Times are no part of a fingerprint, so members of release 0.6.0 may ignore a set-back, and those of 0.7.0 a doubt.
+//!
+//! A time between the last change before a doubt and the doubt's end is refused. A jump ahead that leaves the clock behind
+//! begins the five minutes anew. The table's last row applies only until the clock has reached its old time again.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,6 @@
 //! Sizes the log that a leader keeps for a member that is away, by the space on the volume.
+//!
+//! The log takes up to 3 GiB, but at most half of the spare space: `free − 2 GiB − 2.25 × data`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,6 +6,17 @@
 //! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
 //! has no name, so it only causes a warning. An etcd sends neither token nor name. It must call the id that this server
 //! would have as an initial member, which follows from its token and peer URLs.
+//!
+//! A new directory first waits for such calls (`peer_port.rs`), for up to 10 s with long election timeouts.
+//!
+//! | a cluster calls | the node |
+//! |---|---|
+//! | during the wait | refuses to start, unless both sides set a token or name, and these differ |
+//! | later, with this node's token and name | exits and writes `never-vote`, if its store is new and never had another member |
+//! | in any other case | warns and keeps serving |
+//!
+//! A store is *new* while it is empty. A store that was empty when this process started also counts as new for an hour. An
+//! old copy of a single node's directory exits too, when the cluster that grew from it calls.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

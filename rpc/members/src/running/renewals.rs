@@ -1,4 +1,7 @@
 //! Renews a lease through the leader. For a living lease, that waits for no disk and no `apply` on any member.
+//!
+//! `cluster::guards::renewal` chooses whom to ask. The member that renewed last counts as slow after two heartbeats. The
+//! client's stream stays open meanwhile, and the answer has the revision of the client's own member.
 
 use std::pin::pin;
 

@@ -1,4 +1,6 @@
 //! The time of day as most members have it, so that one wrong clock does not move the timestamps of kept history.
+//!
+//! A cluster sets its time back only after most of its clocks have been behind that time for 4 seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

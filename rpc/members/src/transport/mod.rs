@@ -6,6 +6,10 @@
 //! - A connection on which nothing arrives for six election timeouts, and 6 s at least, is opened anew. A snapshot
 //!   transfer then starts over. A transfer from a member of 0.3.0 or earlier waits 60 s.
 //! - Calls use the loaded certificates, so an invalid new file breaks none.
+//! - Members keep their connections open, so an election needs no TLS handshake.
+//! - While DNS fails, calls go to a peer's last known address.
+//! - If its peers cannot dial a member, it replicates over connections that it opens itself. This does not work while
+//!   another process answers at its peer URLs, or while its serving certificate is revoked or not allowed.
 
 pub(super) mod cluster_clock;
 pub mod dial;

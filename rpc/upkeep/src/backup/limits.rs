@@ -1,4 +1,9 @@
 //! Keeps the backup from taking disk space or memory that the store needs.
+//!
+//! The server uploads early if the waiting changes exceed 12.5 % of the store's free space.
+//!
+//! The memory budget covers four incrementals of 16 MiB and two upload parts of 8 MiB. A full snapshot reads up to 16 MiB
+//! ahead, outside the budget.
 
 use rpc_net::memory::MemoryAccount;
 use storage::{ChangeHold, Error, Revision};

@@ -21,6 +21,9 @@
 //!
 //! The file has the feature `kept-index` while the table has rows. The row `moved` belongs to no feature: it stays true
 //! if an earlier release writes to a file without such rows.
+//!
+//! A move needs 32 MiB of free space, and up to a page for each row that is not next to others. If the volume lacks that,
+//! the rows stay in `index` until they expire or the file is defragmented.
 
 use redb::{ReadableTable, ReadableTableMetadata, Table};
 

@@ -3,6 +3,16 @@
 //! A segment becomes a value file after its last frame, so the value file is right, and the segment is an older copy of
 //! it. That is checked frame by frame, because the copy of the value file may have been interrupted. Without its value
 //! file, such a segment ends before values that base points to.
+//!
+//! A copy in two passes without `rsync --delete` makes such a mixture:
+//!
+//! - It has every file of the later moment, and leftovers of the earlier one. A single node warns, and removes the
+//!   leftovers. A member treats a gap in its WAL as corruption.
+//! - It has `N.seg` beside `N.val`. The start keeps `N.val` if that has every frame of `N.seg`, and is refused otherwise.
+//! - It has an older `N.seg`, but not its later version. The start is refused if large values are missing, and warns
+//!   otherwise.
+//! - An older copy was laid over a newer directory. The start is refused, unless the WAL continues the database file
+//!   without a gap.
 
 use std::path::{Path, PathBuf};
 

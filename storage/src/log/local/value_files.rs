@@ -8,6 +8,9 @@
 //!
 //! A running keyspace holds value files open, as far as it has descriptors. So it can write one again that somebody has
 //! deleted.
+//!
+//! The server keeps up to `min(4096, (N − 1024) ÷ 16)` value files open, where N is the hard limit of open files. That is
+//! none with a limit of 1,024, and 4,032 with 65,536. The library keeps up to 64 open.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

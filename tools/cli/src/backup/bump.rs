@@ -10,6 +10,16 @@
 //! No offset fits every store: it must exceed the lead, and leave the revision its 14 digits. So a greater lead is rounded
 //! up. A lead shrinks with time, so two states of one store can round differently, and neither knows of the other. A restore
 //! warns if a later one may fall below it.
+//!
+//! For example, a snapshot is saved on 1 January 2027 at 00:00, when the clock is at 662,256,000,000. It is restored an
+//! hour later, when the clock has gained 75,600,000.
+//!
+//! - A snapshot of revision 500 is behind the clock, and gets the clock's 662,331,600,000.
+//! - A snapshot of revision 663,000,000,000 is slightly ahead. It gets 663,000,000,000 + 1,000,000,000 + 75,600,000 =
+//!   664,075,600,000.
+//!
+//! A cluster's restore adds 1 billion, and the clock needs 13 hours to count that far. So the `--bump-revision` that it
+//! prints for a repeated restore is 1 billion higher than a single node's.
 
 use archive::{ArchiveError, Point};
 use storage::Revision;

@@ -4,6 +4,14 @@
 //! may wait for minutes, so their batches outlast a pause. A batch stays within one namespace, and takes the cluster-wide
 //! objects that its tool writes at the same time. Batches only suggest revisions: the user sees the plan, and no rule of
 //! an undo depends on them.
+//!
+//! - An object of a Helm release counts for the release's namespace.
+//! - A cluster-wide object joins its tool's batch within 2 seconds. `history -n` looks for such objects within 2,000
+//!   revisions of each batch.
+//! - An encrypted edit names no tool. It joins the batch of a tool that writes within 2 seconds, before or after it.
+//! - A deletion names no tool. It joins a tool's batch within 2 seconds, if that tool managed the object. Deletions share a
+//!   batch whichever tools managed their objects, except that those of a folded add-on stay apart.
+//! - A pause of 15 minutes ends every batch, and a namespace that is made again ends those of its earlier life.
 
 use std::collections::{HashMap, HashSet};
 

@@ -3,6 +3,9 @@
 //! A bad edit is rarely an object's last write. After `kubectl set image`, a controller numbers the rollout in an
 //! annotation and writes the status several times, and an autoscaler may change the replicas. None of these is the
 //! change that a user wants undone.
+//!
+//! A field that is newer than our tables counts like any other. If it is `false` or 0, it is shown only when no other field
+//! changed: a newer apiserver adds such fields to every object that it writes.
 
 use jiff::Timestamp;
 use objects::{FieldChange, ReadableValue, ValueChanges};

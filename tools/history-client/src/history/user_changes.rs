@@ -2,6 +2,9 @@
 //!
 //! `history`, the web UI and the undo of revisions all ask here, so an undo reverses exactly the listed changes. The
 //! answer depends only on the store at the change's revision.
+//!
+//! A write to `scale` may name no manager, or an unknown program. It counts as an autoscaler's if a HorizontalPodAutoscaler
+//! had the object as its target, and allowed that number. A named program may also scale such a target to 0.
 
 use objects::ReadableValue;
 use rpc_wire::status;

@@ -7,6 +7,10 @@
 //!
 //! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
 //! update, and start every pod from the new template.
+//!
+//! The rollouts wait for 2 seconds, and only if a custom resource may own the workload. For example, an operator's resource
+//! and its encrypted Deployment were deleted. The ReplicaSets wait if that resource returns in the same undo, or has
+//! returned before.
 
 use std::collections::HashMap;
 

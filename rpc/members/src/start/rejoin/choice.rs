@@ -1,4 +1,7 @@
 //! What a server without a member entry does, given the answers of the others.
+//!
+//! The member whose name sorts first bootstraps, unless a running cluster calls it first. A server that lists other members
+//! never joins an unlisted caller.
 
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;

@@ -10,6 +10,9 @@
 //! - The leader swaps a lost member for a learner in one change of the table, which needs a quorum of the old voters.
 //! - A member entry goes only to a server with the cluster's token and the member's name.
 //! - Old files are moved aside only when the table has an entry for their successor.
+//!
+//! The leader replaces one voter at a time; the next waits up to 2 minutes. Repeated replacements back off, up to
+//! 5 minutes.
 
 mod choice;
 mod resize;
