@@ -1,17 +1,19 @@
 """Runs the entries of .ci/entries. docs/develop/testing.md explains them.
 
-  .ci/run                the gate: it decides whether a change lands
-  .ci/run extended       the suites that judge data
-  .ci/run full           the gate, `extended` and all other suites, without what has passed on this tree
-  .ci/run quick          text checks, lints and the quick unit tests
-  .ci/run soak           the searches for lost and wrong data, at their largest size
-  .ci/run NAME...        the entries with these names
-  .ci/run hunt NAME N    a test or an entry, N times, beside two busy loops
+  .ci/run                  the gate: it decides whether a change lands
+  .ci/run extended         the suites that judge data
+  .ci/run full             the gate, `extended` and all else that would stop a release
+  .ci/run changed COMMIT   the further entries whose paths have changed since COMMIT, committed or not
+  .ci/run quick            text checks, lints and the quick unit tests
+  .ci/run soak             the searches for lost and wrong data, at their largest size
+  .ci/run NAME...          the entries with these names
+  .ci/run hunt NAME N      a test or an entry, N times, beside two busy loops
 
-  --list                 prints the entries, and runs nothing
-  --fail-fast            runs one entry at a time, and stops after the first that fails
+  --list                   prints the entries, and runs nothing
+  --fail-fast              runs one entry at a time, and stops after the first that fails
 
-The seed comes from the commit; extended, full, soak and hunt take it from the clock.
+full and changed leave out what has passed on this tree.
+The seed comes from the commit; extended, full, changed, soak and hunt take it from the clock.
 STERNPOST_TEST_SEED replaces it everywhere but in the gate.
 Other variables, such as STERNPOST_BINARY, reach only named entries and hunts.
 """
@@ -25,12 +27,12 @@ import sys
 import time
 from pathlib import Path
 
-from .checkout import PassedEntries, git
+from .checkout import PassedEntries, changed_files, git, read_table
 from .hunt import find_quarry, hunt
 from .processes import Launcher
 from .report import say
 from .schedule import run_entries
-from .table import LISTS, TABLE, Entry, Run, UsageError, named, parse_table
+from .table import LISTS, Entry, Run, UsageError, named
 from .verdicts import Judge
 
 # The gate is killed after 90 minutes. It ends before that, so that it can say what was slow.
@@ -44,9 +46,22 @@ LOGS = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "ci"
 def choose(table: list[Entry], words: list[str]) -> list[Entry]:
     if words[0] not in LISTS:
         return named(table, words)
+    if words[0] == "changed":
+        return choose_changed(table, words[1:])
     if len(words) > 1:
         raise UsageError(f"{words[0]} takes no further word")
     return [entry for entry in table if entry.runs & LISTS[words[0]]]
+
+
+def choose_changed(table: list[Entry], words: list[str]) -> list[Entry]:
+    if len(words) != 1:
+        raise UsageError("changed takes one commit, such as HEAD or that of the last release")
+    files = changed_files(words[0])
+    concerned = [entry for entry in table if entry.is_concerned_by(files)]
+    print(f"== {len(files)} changed files concern {len(concerned)} entries", file=sys.stderr)
+    if not concerned:
+        return []
+    return [entry for entry in table if Run.FIRST in entry.runs or entry in concerned]
 
 
 def given_seed() -> int | None:
@@ -66,7 +81,7 @@ def seed_for(name: str) -> int:
     given = None if name == "gate" else given_seed()
     if given is not None:
         return given
-    if name in ("extended", "full", "soak"):
+    if name in ("extended", "full", "changed", "soak"):
         return clock_seed()
     return int(git("rev-parse", "HEAD")[: SEED_BITS // 4], 16)
 
@@ -100,7 +115,7 @@ def main(arguments: list[str]) -> bool:
     for word in words:
         if word.startswith("-"):
             raise UsageError(f"there is no option {word}; see .ci/run --help")
-    table = parse_table(Path(TABLE).read_text())
+    table = read_table()
     if words[:1] == ["hunt"]:
         if words != arguments:
             raise UsageError("hunt takes no option")
@@ -109,7 +124,7 @@ def main(arguments: list[str]) -> bool:
     words = words or ["gate"]
     entries = choose(table, words)
     passed = PassedEntries(LOGS, judges_this_tree=words[0] in LISTS)
-    if words == ["full"]:
+    if words[0] in ("full", "changed"):
         left = [entry for entry in entries if Run.FIRST in entry.runs or not passed.has(entry)]
         print(f"== {len(entries) - len(left)} entries have passed on this tree: {passed.file}", file=sys.stderr)
         entries = left

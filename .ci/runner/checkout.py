@@ -1,4 +1,4 @@
-"""Remembers which entries have passed on the files of this checkout."""
+"""Asks git for the files of this checkout, and remembers which entries have passed on them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from .table import Entry, UsageError
+from .table import TABLE, Entry, UsageError, parse_table
 
 
 def git(*arguments: str, **variables: str) -> str:
@@ -15,6 +15,24 @@ def git(*arguments: str, **variables: str) -> str:
     if done.returncode != 0:
         raise UsageError(f"git {' '.join(arguments)}: {done.stderr.strip()}")
     return done.stdout.strip()
+
+
+def git_files(command: str, *arguments: str) -> list[str]:
+    return [file for file in git(command, "-z", *arguments).split("\0") if file]
+
+
+def read_table() -> list[Entry]:
+    return parse_table(Path(TABLE).read_text(), git_files("ls-files"))
+
+
+def changed_files(commit: str) -> list[str]:
+    """The files that differ from the commit, committed or not. A moved file counts under both names."""
+    try:
+        tree = git("rev-parse", "--verify", f"{commit}^{{tree}}")
+    except UsageError as error:
+        raise UsageError(f"git knows no commit {commit}") from error
+    untracked = git_files("ls-files", "--others", "--exclude-standard")
+    return git_files("diff", "--name-only", "--no-renames", tree, "--") + untracked
 
 
 def current_tree() -> str:

@@ -1,4 +1,4 @@
-"""Names each test that no list runs.
+"""Names each test that neither `full` nor `changed` can run.
 
 A Rust test needs an entry of the size long, because a test that skips itself fails only there.
 An ignored test named `known_fault_*` shows a fault, and needs none.
@@ -12,8 +12,9 @@ import sys
 from itertools import pairwise
 from pathlib import Path
 
+from .checkout import read_table
 from .programs import Program, build_programs
-from .table import LISTS, TABLE, Entry, parse_table
+from .table import LISTS, Entry
 
 
 def cargo_tests(entry: Entry) -> list[list[str]]:
@@ -64,21 +65,21 @@ def unlisted_suites(entries: list[Entry]) -> list[str]:
 
 
 def unlisted_kubernetes_checks(entries: list[Entry]) -> list[str]:
-    listed: set[int] = set()
+    listed: set[str] = set()
     for entry in entries:
-        command = re.sub(r"\$\(\((\d+) \+ PIECE\)\)", rf"\1+{entry.piece}", entry.command)
-        text = command + "".join(Path(word).read_text() for word in command.split() if word == "tests/etcd/kine/run")
-        for part in ",".join(re.findall(r"--checks ([\d,+-]+)", text)).split(","):
-            bounds = [sum(map(int, bound.split("+"))) for bound in part.split("-") if bound]
-            listed.update(range(bounds[0], bounds[-1] + 1) if bounds else ())
-    table = "".join(file.read_text() for file in Path().glob("tests/kubernetes/checks.go"))
-    return [
-        f"kubernetes-check-{number}" for number in re.findall(r"\{number: (\d+)", table) if int(number) not in listed
+        scripts = [Path(word).read_text() for word in entry.command.split() if word == "tests/etcd/kine/run"]
+        for names in re.findall(r"--checks ([\w,-]+)", "\n".join([entry.command, *scripts])):
+            listed.update(names.split(","))
+    checks = [
+        name
+        for file in Path().glob("tests/kubernetes/checks.go")
+        for name in re.findall(r'\{name: "(.*?)"', file.read_text())
     ]
+    return [f"kubernetes-check-{name}" for name in checks if name not in listed]
 
 
 if __name__ == "__main__":
-    listed = [entry for entry in parse_table(Path(TABLE).read_text()) if entry.runs & LISTS["full"]]
+    listed = [entry for entry in read_table() if entry.runs & (LISTS["full"] | LISTS["changed"])]
     names = unlisted_rust_tests(listed) + unlisted_suites(listed) + unlisted_kubernetes_checks(listed)
     for name in names:
         print(f"{name} is in no entry that must run it")

@@ -1,4 +1,4 @@
-// Check 24: three members lose their directories under load, and are restored from their backup.
+// The check `backup`: three members lose their directories under load, and are restored from their backup.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 36: amid the noise of add-ons, the command below a batch of `history` undoes all of it, and leaves the work of others alone.
+// The check `undo-helm`: amid the noise of add-ons, the command below a batch of `history` undoes all of it, and leaves the work of others alone.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 7, continued: bookmarks, and watches that begin with what there is.
+// The check `watches`, continued: bookmarks, and watches that begin with what there is.
 package main
 
 import (

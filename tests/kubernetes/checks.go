@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -19,50 +20,50 @@ const (
 
 // check is one subject.
 type check struct {
-	number int
-	name   string
-	run    func(t *test)
-	limit  time.Duration // of time; 0 is checkLimit
-	long   bool          // runs only when asked for by number
+	name  string // for --checks; also a part of its namespace
+	title string
+	run   func(t *test)
+	limit time.Duration // of time; 0 is checkLimit
+	long  bool          // runs only when asked for by name
 }
 
 var checks = []check{
-	{number: 1, name: "revisions", run: revisions},
-	{number: 2, name: "conflicts", run: conflicts},
-	{number: 3, name: "creation and deletion", run: creation},
-	{number: 4, name: "patches", run: patches},
-	{number: 5, name: "lists", run: lists},
-	{number: 6, name: "pages", run: pages},
-	{number: 7, name: "watches", run: watches},
-	{number: 8, name: "generation, status and scale", run: generations},
-	{number: 9, name: "sizes", run: sizes},
-	{number: 10, name: "events that expire", run: expiry},
-	{number: 11, name: "the cache's own comparison with the store", run: comparison, limit: 15 * time.Minute, long: true},
-	{number: 12, name: "two apiservers", run: pair},
-	{number: 13, name: "a store that is killed", run: kills, limit: 15 * time.Minute, long: true},
-	{number: 14, name: "links to the store", run: links},
-	{number: 15, name: "much that comes and goes", run: storms, limit: 30 * time.Minute, long: true},
-	{number: 16, name: "filling the cache", run: fills, limit: 30 * time.Minute, long: true},
-	{number: 17, name: "streamed lists", run: streams},
-	{number: 18, name: "three members, the leader killed", run: leaderKills, limit: 5 * time.Minute},
-	{number: 19, name: "stored objects as JSON", run: decoding},
-	{number: 20, name: "history and undo", run: undoing, limit: 10 * time.Minute, long: true},
-	{number: 21, name: "to etcd and back", run: moves},
-	{number: 22, name: "from kine", run: fromKine, limit: 10 * time.Minute, long: true},
-	{number: 23, name: "top and recent deletions", run: top},
-	{number: 24, name: "restored from a backup", run: backups, long: true},
-	{number: 25, name: "leases and events in stores of their own", run: overrides},
-	{number: 26, name: "a full quota, and undo after it", run: flood, limit: 10 * time.Minute, long: true},
-	{number: 27, name: "the page on the data model", run: dataModel, long: true},
-	{number: 28, name: "undo under controllers", run: underControllers(""), limit: 10 * time.Minute, long: true},
-	{number: 29, name: "undo under controllers, Secrets encrypted", run: underControllers("secrets"), limit: 10 * time.Minute, long: true},
-	{number: 30, name: "undo under controllers, all encrypted", run: underControllers("*.*"), limit: 10 * time.Minute, long: true},
-	{number: 31, name: "accidents of the disk", run: diskAccidents, long: true},
-	{number: 32, name: "the undo of a bad edit", run: badEdits, limit: 10 * time.Minute, long: true},
-	{number: 33, name: "the undo of custom resources that own Deployments", run: ownedDeployments, limit: 10 * time.Minute, long: true},
-	{number: 34, name: "the undo of encrypted workloads with owners", run: encryptedWorkloads, limit: 10 * time.Minute, long: true},
-	{number: 35, name: "the undo of random edits, judged by the apiserver", run: randomReversals, limit: 14 * time.Minute, long: true},
-	{number: 36, name: "the undo of a bad apply and a bad Helm upgrade", run: badBatches, limit: 10 * time.Minute, long: true},
+	{name: "revisions", title: "revisions", run: revisions},
+	{name: "conflicts", title: "conflicts", run: conflicts},
+	{name: "creation", title: "creation and deletion", run: creation},
+	{name: "patches", title: "patches", run: patches},
+	{name: "lists", title: "lists", run: lists},
+	{name: "pages", title: "pages", run: pages},
+	{name: "watches", title: "watches", run: watches},
+	{name: "generations", title: "generation, status and scale", run: generations},
+	{name: "sizes", title: "sizes", run: sizes},
+	{name: "expiry", title: "events that expire", run: expiry},
+	{name: "cache-comparison", title: "the cache's own comparison with the store", run: comparison, limit: 15 * time.Minute, long: true},
+	{name: "two-apiservers", title: "two apiservers", run: pair},
+	{name: "kills", title: "a store that is killed", run: kills, limit: 15 * time.Minute, long: true},
+	{name: "links", title: "links to the store", run: links},
+	{name: "storms", title: "much that comes and goes", run: storms, limit: 30 * time.Minute, long: true},
+	{name: "cache-fill", title: "filling the cache", run: fills, limit: 30 * time.Minute, long: true},
+	{name: "streams", title: "streamed lists", run: streams},
+	{name: "leader-kills", title: "three members, the leader killed", run: leaderKills, limit: 5 * time.Minute},
+	{name: "decoding", title: "stored objects as JSON", run: decoding},
+	{name: "undo", title: "history and undo", run: undoing, limit: 10 * time.Minute, long: true},
+	{name: "moves", title: "to etcd and back", run: moves},
+	{name: "kine", title: "from kine", run: fromKine, limit: 10 * time.Minute, long: true},
+	{name: "top", title: "top and recent deletions", run: top},
+	{name: "backup", title: "restored from a backup", run: backups, long: true},
+	{name: "overrides", title: "leases and events in stores of their own", run: overrides},
+	{name: "flood", title: "a full quota, and undo after it", run: flood, limit: 10 * time.Minute, long: true},
+	{name: "data-model", title: "the page on the data model", run: dataModel, long: true},
+	{name: "undo-controllers", title: "undo under controllers", run: underControllers(""), limit: 10 * time.Minute, long: true},
+	{name: "undo-secrets", title: "undo under controllers, Secrets encrypted", run: underControllers("secrets"), limit: 10 * time.Minute, long: true},
+	{name: "undo-all-encrypted", title: "undo under controllers, all encrypted", run: underControllers("*.*"), limit: 10 * time.Minute, long: true},
+	{name: "disks", title: "accidents of the disk", run: diskAccidents, long: true},
+	{name: "undo-edits", title: "the undo of a bad edit", run: badEdits, limit: 10 * time.Minute, long: true},
+	{name: "undo-owners", title: "the undo of custom resources that own Deployments", run: ownedDeployments, limit: 10 * time.Minute, long: true},
+	{name: "undo-encrypted-owners", title: "the undo of encrypted workloads with owners", run: encryptedWorkloads, limit: 10 * time.Minute, long: true},
+	{name: "undo-random", title: "the undo of random edits, judged by the apiserver", run: randomReversals, limit: 14 * time.Minute, long: true},
+	{name: "undo-helm", title: "the undo of a bad apply and a bad Helm upgrade", run: badBatches, limit: 10 * time.Minute, long: true},
 }
 
 // test is what a check gets.
@@ -71,7 +72,7 @@ type test struct {
 	world          *world
 	random         *rand.Rand
 	namespace      string // a name that no other check uses
-	number         int
+	name           string // of the check
 	scale          float64
 	passed, failed int64
 }
@@ -105,7 +106,7 @@ func (t *test) part(name string, run func(p *part)) {
 	} else {
 		t.failed++
 	}
-	fmt.Printf("%-6s %2d %5.1f s  %s: %s\n", verdict, t.number, time.Since(began).Seconds(), name, p.saw)
+	fmt.Printf("%-6s %s %5.1f s  %s: %s\n", verdict, t.name, time.Since(began).Seconds(), name, p.saw)
 }
 
 // sees notes what the line is to show.
@@ -163,8 +164,8 @@ func runCheck(ctx context.Context, w *world, c check, seed uint64, scale float64
 	defer cancel()
 	began := time.Now()
 	t := &test{
-		ctx: ctx, world: w, random: rand.New(rand.NewPCG(seed, uint64(c.number))),
-		namespace: fmt.Sprintf("check-%d", c.number), number: c.number, scale: scale,
+		ctx: ctx, world: w, random: rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(c.name))))),
+		namespace: "check-" + c.name, name: c.name, scale: scale,
 	}
 	func() {
 		defer func() {
@@ -174,7 +175,7 @@ func runCheck(ctx context.Context, w *world, c check, seed uint64, scale float64
 		}()
 		c.run(t)
 	}()
-	fmt.Printf("       %2d %5.1f s  %s: %d ok, %d failed\n", c.number, time.Since(began).Seconds(), c.name, t.passed, t.failed)
+	fmt.Printf("       %s %5.1f s  %s: %d ok, %d failed\n", c.name, time.Since(began).Seconds(), c.title, t.passed, t.failed)
 	if t.failed > 0 {
 		w.showLogs()
 	}

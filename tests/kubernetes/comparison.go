@@ -1,4 +1,4 @@
-// Check 11: the apiserver compares each of its caches with the store, under load and while history is compacted.
+// The check `cache-comparison`: the apiserver compares each of its caches with the store, under load and while history is compacted.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 2: who writes on the base of what he has not seen last is refused, and nothing is lost.
+// The check `conflicts`: who writes on the base of what he has not seen last is refused, and nothing is lost.
 package main
 
 import (

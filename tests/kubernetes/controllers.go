@@ -1,4 +1,5 @@
-// Checks 28 to 30: under all controllers and with each setting of encryption, an undo holds or names what does not.
+// The checks `undo-controllers`, `undo-secrets` and `undo-all-encrypted`:
+// under all controllers and with each setting of encryption, an undo holds or names what does not.
 package main
 
 import (
@@ -88,7 +89,7 @@ func encryptionFlags(t *test, resources string) []string {
 		return nil
 	}
 
-	file := filepath.Join(t.world.dir, fmt.Sprintf("encryption-%d.json", t.number))
+	file := filepath.Join(t.world.dir, "encryption-"+t.name+".json")
 	must(0, os.WriteFile(file, fmt.Appendf(nil, `{"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
 		"resources": [{"resources": [%q], "providers": [{"aescbc": {"keys": [{"name": "one", "secret": %q}]}}]}]}`,
 		resources, base64.StdEncoding.EncodeToString(make([]byte, 32))), 0o600))

@@ -1,4 +1,4 @@
-// Check 3: creating what is there, and deleting what has changed.
+// The check `creation`: creating what is there, and deleting what has changed.
 package main
 
 import (

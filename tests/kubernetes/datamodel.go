@@ -1,4 +1,4 @@
-// Check 27: the commands of docs/start/data-model.md print what the page shows.
+// The check `data-model`: the commands of docs/start/data-model.md print what the page shows.
 package main
 
 import (

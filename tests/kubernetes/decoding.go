@@ -1,4 +1,4 @@
-// Check 19: `sternpost show` prints every stored object as the apiserver does.
+// The check `decoding`: `sternpost show` prints every stored object as the apiserver does.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 31: a cleaner of logs, a disk that hangs and a kill hit a store with default flags, under load.
+// The check `disks`: a cleaner of logs, a disk that hangs and a kill hit a store with default flags, under load.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 34: encrypted workloads that custom resources own stay after an undo, or the undo's advice brings them back.
+// The check `undo-encrypted-owners`: encrypted workloads that custom resources own stay after an undo, or the undo's advice brings them back.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 10: events expire, many of them by one lease, and watchers see them go.
+// The check `expiry`: events expire, many of them by one lease, and watchers see them go.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 16: an apiserver starts on a store that is full, and lists all of it; beside an etcd, in the same run.
+// The check `cache-fill`: an apiserver starts on a store that is full, and lists all of it; beside an etcd, in the same run.
 package main
 
 import (

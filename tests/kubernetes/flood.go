@@ -1,4 +1,4 @@
-// Check 26: a controller writes ten times the quota into one object, and a deleted namespace still comes back.
+// The check `flood`: a controller writes ten times the quota into one object, and a deleted namespace still comes back.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 8: what counts as a new generation, and what status and scale may write.
+// The check `generations`: what counts as a new generation, and what status and scale may write.
 package main
 
 import (

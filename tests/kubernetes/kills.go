@@ -1,4 +1,5 @@
-// Checks 13 and 18: the store, or the leader of three members, is killed under load, again and again, and started on its data.
+// The checks `kills` and `leader-kills`:
+// the store, or the leader of three members, is killed under load, again and again, and started on its data.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 22: the store of an apiserver under load moves from a real kine to Sternpost.
+// The check `kine`: the store of an apiserver under load moves from a real kine to Sternpost.
 package main
 
 import (

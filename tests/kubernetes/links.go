@@ -1,4 +1,4 @@
-// Check 14: the apiserver reaches its store with certificates on both sides, or through a unix socket.
+// The check `links`: the apiserver reaches its store with certificates on both sides, or through a unix socket.
 package main
 
 import (

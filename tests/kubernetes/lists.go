@@ -1,4 +1,4 @@
-// Check 5: what a list shows, by the resourceVersion that it is asked at.
+// The check `lists`: what a list shows, by the resourceVersion that it is asked at.
 package main
 
 import (

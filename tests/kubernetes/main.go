@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -22,7 +21,8 @@ const wallLimit = 90 * time.Minute
 
 func main() {
 	backend := flag.String("backend", "sternpost", "what the apiserver stores in: `sternpost|etcd`")
-	list := flag.String("checks", "", "`numbers` and ranges, such as 1-3,7; without it all that are not long")
+	list := flag.String("checks", "", "`names` of checks, such as lists,undo-helm; without it all that are not long")
+	onlyList := flag.Bool("list", false, "print the chosen checks, and run nothing")
 	keep := flag.Bool("keep", false, "leave logs and data, and print where")
 	seed := flag.Uint64("seed", servers.DefaultSeed(), "draws what is random")
 	scale := flag.Float64("scale", 1, "`part` of the sizes of the long checks")
@@ -32,9 +32,16 @@ func main() {
 	if err == nil && kind != servers.Sternpost && kind != servers.Etcd {
 		err = fmt.Errorf("--backend %s: there are sternpost and etcd", *backend)
 	}
+	if err == nil && flag.NArg() > 0 {
+		err = fmt.Errorf("%s is no flag; choose checks with --checks NAME,NAME", flag.Arg(0))
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)
+	}
+	if *onlyList {
+		fmt.Println(describe(chosen))
+		return
 	}
 	began := time.Now()
 	fmt.Printf("kube-apiserver %s on %s, seed %d\n", os.Getenv("KUBERNETES_VERSION"), kind, *seed)
@@ -73,34 +80,30 @@ func run(kind servers.Kind, chosen []check, keep bool, seed uint64, scale float6
 	return passed, failed, nil
 }
 
-// choose reads a list of numbers and ranges.
+// choose reads names with commas between them. The checks run in that order, each once.
 func choose(list string) ([]check, error) {
 	if list == "" {
 		return slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return c.long }), nil
 	}
 	var chosen []check
-	for item := range strings.SplitSeq(list, ",") {
-		low, high, isRange := strings.Cut(item, "-")
-		if !isRange {
-			high = low
+	for name := range strings.SplitSeq(list, ",") {
+		isNamed := func(c check) bool { return c.name == name }
+		index := slices.IndexFunc(checks, isNamed)
+		if index < 0 {
+			return nil, fmt.Errorf("--checks: no check is named %q; there are:\n%s", name, describe(checks))
 		}
-		from, err := strconv.Atoi(low)
-		if err != nil {
-			return nil, fmt.Errorf("--checks %s: %s is no number", list, low)
-		}
-		to, err := strconv.Atoi(high)
-		if err != nil {
-			return nil, fmt.Errorf("--checks %s: %s is no number", list, high)
-		}
-		before := len(chosen)
-		for _, c := range checks {
-			if from <= c.number && c.number <= to {
-				chosen = append(chosen, c)
-			}
-		}
-		if len(chosen) == before {
-			return nil, fmt.Errorf("--checks %s: there is no check in %s", list, item)
+		if !slices.ContainsFunc(chosen, isNamed) {
+			chosen = append(chosen, checks[index])
 		}
 	}
 	return chosen, nil
+}
+
+// describe gives each check a line with its name and its title.
+func describe(listed []check) string {
+	var lines []string
+	for _, c := range listed {
+		lines = append(lines, fmt.Sprintf("  %-22s %s", c.name, c.title))
+	}
+	return strings.Join(lines, "\n")
 }

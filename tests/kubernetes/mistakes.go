@@ -1,4 +1,4 @@
-// Checks 32 and 33: the undo that a hurried user runs holds under all controllers, round after round.
+// The checks `undo-edits` and `undo-owners`: the undo that a hurried user runs holds under all controllers, round after round.
 package main
 
 import (

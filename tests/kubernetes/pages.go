@@ -1,4 +1,4 @@
-// Check 6: a list in pages is one state, and says how much is left of it.
+// The check `pages`: a list in pages is one state, and says how much is left of it.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 12: two apiservers on one store agree, and compact it once an interval between them.
+// The check `two-apiservers`: two apiservers on one store agree, and compact it once an interval between them.
 package main
 
 import (

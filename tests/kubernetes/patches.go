@@ -1,4 +1,4 @@
-// Check 4: the kinds of patches, and who owns what.
+// The check `patches`: the kinds of patches, and who owns what.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 35: the undo of a random edit writes what the apiserver makes of the undo's patch, and withholds what it refuses.
+// The check `undo-random`: the undo of a random edit writes what the apiserver makes of the undo's patch, and withholds what it refuses.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 1: the resourceVersion of objects and lists is the revision of the store.
+// The check `revisions`: the resourceVersion of objects and lists is the revision of the store.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 9: how large an object may be.
+// The check `sizes`: how large an object may be.
 package main
 
 import (

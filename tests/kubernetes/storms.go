@@ -1,4 +1,4 @@
-// Check 15: many resources and many objects come and go, and the store is as small afterwards as before.
+// The check `storms`: many resources and many objects come and go, and the store is as small afterwards as before.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Check 17: from 1.37 on an apiserver has lists streamed, and does without where it may not.
+// The check `streams`: from 1.37 on an apiserver has lists streamed, and does without where it may not.
 package main
 
 import (
@@ -50,7 +50,7 @@ func streams(t *test) {
 		p.sees("%d calls for a list of %d objects", streamed, len(want))
 	})
 	if !knows {
-		servers.Skipped("check 17, streams on and switched off", "Kubernetes 1.34 does not call RangeStream")
+		servers.Skipped("streams, on and switched off", "Kubernetes 1.34 does not call RangeStream")
 		return
 	}
 	t.part("switched off, lists come in pages", func(p *part) {

@@ -1,4 +1,4 @@
-// Check 20: a deleted namespace and a deleted definition come back, under a controller-manager.
+// The check `undo`: a deleted namespace and a deleted definition come back, under a controller-manager.
 package main
 
 import (

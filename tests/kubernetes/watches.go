@@ -1,4 +1,4 @@
-// Check 7: a watch shows each change once and in order, whatever it is resumed from.
+// The check `watches`: a watch shows each change once and in order, whatever it is resumed from.
 package main
 
 import (

@@ -1,5 +1,6 @@
 """Runs `.ci/run` on small made-up projects."""
 
+import contextlib
 import csv
 import os
 import shutil
@@ -13,7 +14,8 @@ from pathlib import Path
 CI = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(CI))
 
-from runner.table import TABLE  # noqa: E402
+from runner.table import TABLE, parse_table  # noqa: E402
+from runner.unlisted import unlisted_kubernetes_checks  # noqa: E402
 
 # Fails the first time that it runs, and counts its runs.
 FAILS_ONCE = "echo >>runs; echo said in run $(wc -l <runs); [ $(wc -l <runs) -gt 1 ]"
@@ -72,7 +74,7 @@ class Project(unittest.TestCase):
         return done.stdout + done.stderr
 
     def listed(self, *words):
-        return [line.split()[0] for line in self.run_ci("--list", *words).splitlines() if line[0] != "="]
+        return [line.split()[0] for line in self.run_ci("--list", *words).splitlines() if line and line[0] != "="]
 
 
 class Verdicts(Project):
@@ -180,10 +182,8 @@ class RustTests(Project):
         self.assertEqual(unlisted(most, slips, "rest full 9 - 1 tests/suite/run ignored holds"), [])
 
         self.write("tests/etcd/judge/main.go", "")
-        self.write("tests/kubernetes/checks.go", "{number: 1}, {number: 2}, {number: 3}, {number: 4}")
-        rows = [most, slips, "rest full 9 - 1 tests/suite/run ignored holds", "a gate 9 - 1 echo --checks 1-2"]
-        rows += ["b*1 full 9 - 1 echo --checks $((3 + PIECE))"]
-        self.assertEqual(unlisted(*rows), ["tests/etcd/run", "kubernetes-check-3"])
+        rows = [most, slips, "rest changed 9 - 1 tests/suite/run ignored holds", "[paths]", "rest tests/suite/"]
+        self.assertEqual(unlisted(*rows), ["tests/etcd/run"])
 
     def test_a_program_that_aborts_is_a_failure(self):
         self.suite("aborts timing_slips")
@@ -266,6 +266,96 @@ class Choices(Project):
         self.assertIn("no entry is named two", self.run_ci("one", "two", code=2))
         self.table("one gate 9 - 1 true", "two behind 9 - 1 true")
         self.assertIn(".ci/entries:2: a row belongs to a list", self.run_ci(code=2))
+
+    def test_a_check_of_kubernetes_outside_the_entries_is_named(self) -> None:
+        self.write("tests/kubernetes/checks.go", '{name: "lists"}, {name: "undo"}, {name: "undo-helm"}, {name: "kine"}')
+        self.write("tests/etcd/kine/run", "run --checks kine")
+        rows = "a gate 9 - 1 run --checks lists,undo-helm --scale 0.1\nb full 9 - 1 tests/etcd/kine/run"
+        with contextlib.chdir(self.root):
+            self.assertEqual(unlisted_kubernetes_checks(parse_table(rows, [])), ["kubernetes-check-undo"])
+
+
+class Changes(Project):
+    ENTRIES = (
+        "build first 9 - 1 true",
+        "lint gate 9 - 1 true",
+        "install changed 9 - 1 true",
+        "store changed 9 - 1 echo $STERNPOST_TEST_SIZE ${STERNPOST_BINARY-ours}; [ ! -e target/broken ]",
+        "page*2 changed 9 - 1 true",
+        "judge full 9 - 1 true",
+        "[paths]",
+    )
+    PATHS = ("@log store/log/", "store @log", "store store/main.rs", "page *.js", "judge judge/", "install for page")
+
+    def setUp(self) -> None:
+        super().setUp()
+        for file in ("store/log/a.rs", "store/log/b.rs", "store/logic.rs", "store/main.rs", "ui/a.js", "judge/run"):
+            self.write(file, file)
+        self.table(*self.ENTRIES, *self.PATHS)
+
+    def test_full_leaves_out_the_entries_that_only_a_change_selects(self) -> None:
+        self.assertEqual(self.listed("full"), ["build", "lint", "judge"])
+
+    def test_nothing_is_built_if_no_entry_is_concerned(self) -> None:
+        self.write("store/logic.rs", "edited")
+        self.write("target/ignored.js", "")
+        self.assertEqual(self.listed("changed", "HEAD"), [])
+        self.assertIn("\n0 passed, 0 failed", self.run_ci("changed", "HEAD"))
+
+    def test_each_kind_of_change_selects_an_entry(self) -> None:
+        changes = {
+            "edited": lambda: self.write("store/main.rs", "edited"),
+            "untracked": lambda: self.write("store/log/deep/größe 2.rs", ""),
+            "deleted": (self.root / "store/log/a.rs").unlink,
+            "moved away": lambda: self.git("mv", "store/log/a.rs", "elsewhere.rs"),
+        }
+        for kind, change in changes.items():
+            with self.subTest(kind):
+                change()
+                self.assertEqual(self.listed("changed", "HEAD"), ["build", "store"])
+                self.commit()
+                self.assertEqual(self.listed("changed", "HEAD"), [])
+                self.assertEqual(self.listed("changed", "HEAD~"), ["build", "store"])
+                self.git("reset", "--quiet", "--hard", "HEAD~")
+
+    def test_an_install_runs_before_the_entry_that_it_is_for(self) -> None:
+        self.write("ui/a.js", "edited")
+        self.assertEqual(self.listed("changed", "HEAD"), ["build", "install", "page.1", "page.2"])
+
+    def test_a_run_judges_this_tree_at_the_long_size_and_resumes(self) -> None:
+        self.write("store/main.rs", "edited")
+        self.write("judge/run", "edited")
+        self.write("target/broken", "")
+        self.assertEqual(self.listed("changed", "HEAD"), ["build", "store", "judge"])
+        self.run_ci("changed", "HEAD", code=1, STERNPOST_BINARY="other")
+        self.assertEqual(self.read("target/ci/store.log"), "long ours\n")
+        self.assertEqual(self.listed("changed", "HEAD"), ["build", "store"])
+        self.assertEqual(self.listed("full"), ["build", "lint"])
+
+    def test_it_takes_one_commit(self) -> None:
+        self.assertIn("changed takes one commit", self.run_ci("changed", code=2))
+        self.assertIn("changed takes one commit", self.run_ci("changed", "HEAD", "store", code=2))
+        self.assertIn("git knows no commit store", self.run_ci("changed", "store", code=2))
+
+    def test_the_gate_refuses_an_entry_without_paths(self) -> None:
+        self.table(*self.ENTRIES, *self.PATHS[:-1])
+        self.assertIn("install is marked `changed`, but has no row below [paths]", self.run_ci(code=2))
+
+    def test_the_gate_refuses_a_wrong_row_of_paths(self) -> None:
+        mistakes = {
+            "store gone/": "gone/ matches no tracked file",
+            "store store/log": "store/log matches no tracked file; the path of a folder ends with a slash",
+            "store target/": "target/ matches no tracked file",
+            "store @typo": "no row above gives the paths of @typo",
+            "install for lint": "no row above gives the paths of lint",
+            "typo store/": "no entry is named typo",
+            "store": "a row has at least one path",
+        }
+        self.write("target/untracked", "")
+        for row, message in mistakes.items():
+            with self.subTest(row):
+                self.table(*self.ENTRIES, *self.PATHS, row)
+                self.assertIn(f".ci/entries:14: {message}", self.run_ci(code=2))
 
 
 if __name__ == "__main__":
