@@ -77,6 +77,11 @@ impl WallClock {
         seen.read(&*self.clock);
     }
 
+    /// What the wall clock shows.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.wall_ms()
+    }
+
     /// What the wall clock showed `age` ago, or an earlier time. Downtime counts as time that has passed.
     pub(crate) fn time_ago_ms(&self, age: Duration) -> u64 {
         let mut seen = lock(&self.seen);

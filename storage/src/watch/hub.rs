@@ -41,7 +41,7 @@ use crate::watch::{STEP_BYTES, small_step};
 /// All watches of a keyspace.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    /// Held from taking a step's view until the step ends, so that steps never overlap. So two steps never overlap.
+    /// Held from taking a step's view until the step ends, so that steps never overlap.
     pub(crate) viewing: Mutex<()>,
     /// True if the committer may wake clients. Only a server sets it: the waker of a library's caller may wait for a
     /// write, which would deadlock on the committer's thread.

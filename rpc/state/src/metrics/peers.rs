@@ -90,7 +90,10 @@ impl PeerMetrics {
                 "sternpost_member_diverged_folders",
                 "Kept folders that may have writes which the cluster lacks.",
             ),
-            stalled: own_gauge("sternpost_member_stalled", "1 while this member cannot log or apply."),
+            stalled: own_gauge(
+                "sternpost_member_stalled",
+                "1 while this member cannot log or apply, or its writes do not commit.",
+            ),
             behind: own_gauge("sternpost_member_behind_frames", "Frames committed elsewhere and not applied here."),
             clock_offset: own_gauge("sternpost_member_clock_offset_seconds", "This clock minus that of the members."),
             committed_elsewhere: AtomicU64::new(0),

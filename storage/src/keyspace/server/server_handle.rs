@@ -85,7 +85,11 @@ impl ServerHandle<'_> {
     /// True while a clock that was behind at a start has time to be corrected.
     #[doc(hidden)]
     pub fn doubts_clock(self) -> bool {
-        self.0.inner.shared.published().time.has_open_doubt()
+        let shared = &self.0.inner.shared;
+        let time = shared.published().time;
+
+        // A stored doubt outlasts a restart with a sound clock, until the next frame.
+        time.has_open_doubt() && time.is_ahead_of(shared.wall_clock.now_ms())
     }
 
     /// What the wall clock showed `age` ago, in milliseconds since 1970. A jump ahead does not count as time that has

@@ -87,6 +87,19 @@ fn a_late_clock_that_returns_in_two_jumps_without_a_write_undates_nothing() {
 }
 
 #[test]
+fn a_sound_clock_is_not_doubted_after_a_run_with_a_late_one() {
+    let mut machine = Machine::new(1);
+    let first = machine.open().unwrap();
+    write(&machine, &first, &mut kit::Rng::new(kit::seed()), 3);
+
+    let late = boot(&mut machine, -HOUR);
+    put_one(&late);
+    assert!(late.server().doubts_clock());
+
+    assert!(!boot(&mut machine, HOUR).server().doubts_clock());
+}
+
+#[test]
 fn a_clock_that_stays_behind_is_believed_and_undates_only_the_future() {
     for restarts in [false, true] {
         let mut machine = Machine::new(1);
