@@ -1,8 +1,8 @@
-# shellcheck shell=bash disable=SC2154 # benches/run sets $target and $load.
+# shellcheck shell=bash disable=SC2154 # benches/run sets $target, $load and $capacity_options.
 # `benches/run publish`: measures rows in steps that survive an interruption, and then replaces their published results.
 
-published_rows=(members-1000 nodes-1000 slow-fsync slow-fsync-5k idle-streams idle-apiserver idle-members
-    put-1 get-1 tls cas-10k watch-1000 watch-delay big large restore-pods members member-put-1)
+published_rows=(capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync members idle-members
+    large restore-pods written-2m)
 # Just over two of Sternpost's flushes at the rate of 1,000 nodes.
 steady_seconds=145
 
@@ -17,37 +17,18 @@ check_commit() {
     git diff --quiet HEAD -- . ':!benches/results.*' ':!benches/latency.svg' ':!*.md' || fail "commit your changes first"
 }
 
-# Two profile-guided builds of one commit differ, so a resumed run must find the first.
-build_packaged() {
-    local built
-    packaged=$target/publish/sternpost-$commit
-    [ ! -x "$packaged" ] || return 0
-
-    packaging/tools
-    rm -f "$target/sternpost.profdata"
-    built=$(packaging/program)
-    [ -f "$target/sternpost.profdata" ] || fail "the program of the packages was built without a profile"
-    cp "$built" "$packaged.part"
-    mv "$packaged.part" "$packaged"
-}
-
 # build_programs ROW...
 build_programs() {
-    local packaged=${STERNPOST_BINARY-} others=etcd
-    if [[ " $* " =~ \ (put-1|tls)\  ]]; then others=etcd,kine; fi
+    local others=etcd
+    if [[ " $* " =~ \ (put-1|tls-cas)\  ]]; then others=etcd,kine; fi
     # shellcheck disable=SC2034 # build_server reads it.
     local profile=release
 
-    if [ "$BENCH_BUILD" = plain ]; then
-        STERNPOST_BINARY=${PLAIN_BINARY:-${STERNPOST_BINARY-}}
-        build_for "$@" --servers "$others"
-        return
+    if [ "$BENCH_BUILD" = packaged ] && [ -z "${STERNPOST_BINARY-}" ]; then
+        packaging/tools
+        STERNPOST_BINARY=$(packaging/program)
     fi
-
-    [ -n "$packaged" ] || build_packaged
-    STERNPOST_BINARY=${PLAIN_BINARY-}
     build_for "$@" --servers "$others"
-    export PLAIN_BINARY=$STERNPOST_BINARY STERNPOST_BINARY=$packaged
 }
 
 # Prints a hash of the commit and of all programs.
@@ -55,7 +36,7 @@ fingerprint() {
     local variable
     {
         echo "$commit $BENCH_BUILD"
-        for variable in load {STERNPOST,PLAIN,ETCD,ETCDUTL,KINE,KUBE_APISERVER}_BINARY; do
+        for variable in load {STERNPOST,ETCD,ETCDUTL,BENCHMARK,KINE}_BINARY; do
             [ -z "${!variable-}" ] || sha256sum <"$(command -v "${!variable}")"
         done
     } | sha256sum | cut -c 1-16
@@ -86,29 +67,38 @@ step() {
     mv "$part" "$results"
 }
 
-# measure_workload ROW ETCD OPTIONS...: three rounds, each of which begins with the next server.
-measure_workload() {
-    local row=$1 servers=(sternpost "$2") round server
-    shift 2
-    [ "$BENCH_BUILD" = plain ] || servers+=(plain)
+# measure_capacity ROW OPTIONS...
+measure_capacity() {
+    local server
+    for server in sternpost etcd-apart; do
+        step "$1-$server" cluster "${capacity_options[@]}" --servers "$server" --row "$@"
+    done
+}
 
+# Three rounds, each of which begins with the other server.
+measure_steady_phase() {
+    local servers=(sternpost etcd-apart) round server name
     for round in 1 2 3; do
         for server in "${servers[@]}"; do
-            step "$row-$round-$server" cluster --loop-gib 14 --profile 5k --scale-size 0.2 --steady "$steady_seconds" \
-                --row "$row" --servers "$server" --timeline "$steps/$row-$round-$server.csv" "$@"
+            name=members-1000-$round-$server
+            step "$name" cluster --loop-gib 14 --profile 5k --scale-size 0.2 --kubernetes 1.38 --members --tls \
+                --steady "$steady_seconds" --acts list,snapshot,compaction,restart \
+                --row members-1000 --servers "$server" --timeline "$steps/$name.csv"
         done
-        servers=("${servers[@]:1}" "${servers[0]}")
+        servers=("${servers[1]}" "${servers[0]}")
     done
 }
 
 measure_row() {
     case $1 in
-        members-1000) measure_workload "$1" etcd-apart --members --tls --acts list,snapshot,compaction,restart ;;
-        nodes-1000) measure_workload "$1" etcd ;;
-        slow-fsync*) step "$1" bench "$1" --seconds 30 ;;
-        watch-delay) step "$1" bench "$1" --seconds 20 ;;
-        idle-*) step "$1" bench "$1" ;;
-        *) step "$1" bench "$1" --seconds 2 ;;
+        capacity) measure_capacity "$1" --members ;;
+        # A single server holds more, so its search begins with 20,000 nodes.
+        capacity-single) measure_capacity "$1" --scale-rate 40 ;;
+        members-1000) measure_steady_phase ;;
+        # Long enough for several flushes.
+        tls-cas) step "$1" bench "$1" --seconds 10 --servers sternpost,etcd-apart,kine ;;
+        slow-fsync) step "$1" bench "$1" --seconds 15 ;;
+        *) step "$1" bench "$1" --seconds 5 ;;
     esac
 }
 
@@ -127,15 +117,15 @@ replace_plot() {
     mv "$steps/latency.svg" benches/latency.svg
 }
 
-# publish [--plain] [ROW...]
+# publish [--packaged] [ROW...]
 publish() {
     local place=$target/publish/place rows=() finished=() argument row commit steps
-    export BENCH_BUILD=profile-guided BENCH_RUN
+    export BENCH_BUILD=plain BENCH_RUN
     for argument; do
-        if [ "$argument" = --plain ]; then
-            BENCH_BUILD=plain
+        if [ "$argument" = --packaged ]; then
+            BENCH_BUILD=packaged
         elif [[ " ${published_rows[*]} " != *" $argument "* ]]; then
-            fail "$argument is neither --plain nor one of: ${published_rows[*]}"
+            fail "$argument is neither --packaged nor one of: ${published_rows[*]}"
         elif [[ " ${rows[*]} " != *" $argument "* ]]; then
             rows+=("$argument")
         fi

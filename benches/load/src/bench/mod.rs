@@ -5,6 +5,7 @@ mod cell;
 pub(crate) mod certificates;
 pub(crate) mod data_volume;
 pub(crate) mod figures;
+pub(crate) mod flushes;
 mod heap;
 mod late_syncs;
 mod machine;
@@ -57,7 +58,7 @@ pub(crate) struct Arguments {
     /// Decides which keys are drawn.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only these servers, separated by commas. `before` and `plain` run in any row, and only if they are named.
+    /// Only these servers, separated by commas. `before` runs in any row, and only if it is named.
     #[arg(long, value_delimiter = ',')]
     servers: Vec<Kind>,
     #[command(flatten)]

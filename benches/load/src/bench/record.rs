@@ -16,7 +16,7 @@ pub(crate) struct Record {
     /// When the command began; all that it measured has the same.
     pub(crate) run: String,
     pub(crate) commit: String,
-    /// How the server `sternpost` was built, from `BENCH_BUILD`: `benches/run publish` says `plain` or `profile-guided`.
+    /// How the server `sternpost` was built, from `BENCH_BUILD`: `benches/run publish` says `plain` or `packaged`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) build: Option<String>,
     pub(crate) machine: String,

@@ -23,10 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// etcd keeps this many WAL files, and deletes older ones every 30 seconds.
-const ETCD_WAL_FILES: usize = 5;
-const ETCD_PURGE: Duration = Duration::from_secs(31);
-
 /// kine's defaults, except that a start does not defragment the database.
 const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20\
                       &cache=shared&_kine_disable_startup_vacuum";
@@ -36,8 +32,6 @@ const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&
 pub(crate) enum Kind {
     /// Sternpost.
     Sternpost,
-    /// Sternpost as `cargo build --release` makes it, beside a profile-guided build.
-    Plain,
     /// A second Sternpost, such as the one before a change.
     Before,
     /// etcd, with its defaults.
@@ -56,9 +50,6 @@ pub(crate) struct Binaries {
     /// The server.
     #[arg(long, env = "STERNPOST_BINARY")]
     sternpost: Option<PathBuf>,
-    /// The server `plain`.
-    #[arg(long, env = "PLAIN_BINARY")]
-    plain: Option<PathBuf>,
     /// The server `before`.
     #[arg(long, env = "BEFORE_BINARY")]
     before: Option<PathBuf>,
@@ -88,6 +79,8 @@ pub(crate) struct Server {
     pub(crate) kind: Kind,
     /// Host and port for clients.
     pub(crate) address: String,
+    /// Where a Sternpost serves its metrics without TLS.
+    pub(crate) metrics_address: Option<String>,
     /// Demands mutual TLS from the next start on.
     pub(crate) tls: Option<Certificates>,
     /// Flags for the next start that override the usual ones.
@@ -108,7 +101,6 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Sternpost => "sternpost",
-            Kind::Plain => "plain",
             Kind::Before => "before",
             Kind::Etcd => "etcd",
             Kind::EtcdApart => "etcd-apart",
@@ -119,7 +111,7 @@ impl Kind {
 
     /// True for any build of Sternpost.
     pub(crate) fn is_sternpost(self) -> bool {
-        matches!(self, Kind::Sternpost | Kind::Plain | Kind::Before)
+        matches!(self, Kind::Sternpost | Kind::Before)
     }
 }
 
@@ -145,7 +137,6 @@ impl Binaries {
     pub(crate) fn of(&self, kind: Kind) -> Result<PathBuf, Failure> {
         match kind {
             Kind::Sternpost => Ok(self.sternpost.clone().ok_or("STERNPOST_BINARY names no server")?),
-            Kind::Plain => Ok(self.plain.clone().ok_or("PLAIN_BINARY names no server")?),
             Kind::Before => Ok(self.before.clone().ok_or("BEFORE_BINARY names no server")?),
             Kind::Kine => Ok(self.kine.clone().ok_or("KINE_BINARY names no kine")?),
             Kind::Etcd | Kind::EtcdApart => Ok(self.etcd.clone().ok_or("ETCD_BINARY names no etcd")?),
@@ -205,14 +196,19 @@ impl Server {
         let path = |path: &Path| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
         let mut command = binaries.under.clone();
         command.push(path(&binaries.of(kind)?)?);
+        let mut metrics_address = None;
         if kind.is_sternpost() {
+            let address = metrics_address.insert(free_address()?);
+            command.push(format!("--listen-metrics-urls=http://{address}"));
             command.extend(flags.iter().map(|&flag| flag.to_owned()));
         }
+
         let address = free_address()?;
         Ok(Server {
             kind,
             output: std::env::temp_dir().join(format!("load-{}-{}-{address}.log", std::process::id(), kind.name())),
             address,
+            metrics_address,
             tls: None,
             last_flags: Vec::new(),
             sync_delay: None,
@@ -250,7 +246,7 @@ impl Server {
         let pages = self.url(&free_address()?);
         let sqlite = format!("sqlite://{data}?{SQLITE}");
         let mut flags: Vec<&str> = match self.kind {
-            Kind::Sternpost | Kind::Plain | Kind::Before => {
+            Kind::Sternpost | Kind::Before => {
                 vec!["--data-dir", data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"]
             }
             #[rustfmt::skip]
@@ -297,18 +293,6 @@ impl Server {
             sleep(POLL_INTERVAL).await;
         }
         Ok(began.elapsed())
-    }
-
-    /// Waits until an etcd has deleted the WAL files that it no longer needs, so that they do not count as its size.
-    pub(crate) async fn await_wal_purge(&self) {
-        let wal_files = || {
-            let files = std::fs::read_dir(Path::new(&self.data).join("member/wal")).into_iter().flatten().flatten();
-            files.filter(|file| file.path().extension().is_some_and(|extension| extension == "wal")).count()
-        };
-        let began = Instant::now();
-        while wal_files() > ETCD_WAL_FILES && began.elapsed() < ETCD_PURGE {
-            sleep(POLL_INTERVAL).await;
-        }
     }
 
     /// The process to measure.

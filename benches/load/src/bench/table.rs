@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Failure;
 use crate::bench::record::{self, Record};
-use crate::bench::table_lines::{Line, SECTIONS, Section};
+use crate::bench::table_lines::{Line, Role, SECTIONS, Section};
 
 const BEGIN: &str = "<!-- measured -->";
 const END: &str = "<!-- end of measured -->";
@@ -36,6 +36,7 @@ struct Summary {
     median: f64,
     least: f64,
     most: f64,
+    rounds: usize,
 }
 
 /// The rounds of one row in one run, summed up by server and figure.
@@ -117,25 +118,21 @@ fn whole_table(records: &[Record]) -> String {
     for section in SECTIONS {
         let measured = Measured::newest(records, section.row);
         let mut title = format!("`{}`: {}", section.row, section.title);
-        for Line { figure, heading, .. } in section.lines.iter().filter(|line| measured.shows(line.figure)) {
+        for Line { figure, heading, role } in section.lines.iter().filter(|line| measured.shows(line.figure)) {
             let best = measured.best_etcd(figure);
-            let [mut ours, mut etcd, kine] =
+            let [ours, etcd, kine] =
                 ["sternpost", best, "kine"].map(|server| measured.cell(server, figure, Summary::with_spread));
-            if measured.median("plain", figure).is_some() {
-                ours += &format!(" ({})", measured.cell("plain", figure, Summary::rounded));
-            }
-            if best != "etcd" && measured.median("etcd", figure).is_some() {
-                etcd += &format!(" ({})", measured.cell("etcd", figure, Summary::rounded));
-            }
+            let ratio = if *role == Role::Context { String::new() } else { measured.ratio(best, figure) };
             let title = std::mem::take(&mut title);
-            text += &format!("| {title} | {heading} | {ours} | {etcd} | {kine} | {} |\n", measured.ratio(best, figure));
+            text += &format!("| {title} | {heading} | {ours} | {etcd} | {kine} | {ratio} |\n");
         }
     }
 
     text += "\n";
     for (origin, sections) in by_origin(records, SECTIONS.iter()) {
         let rows = Vec::from_iter(sections.iter().map(|section| format!("`{}`", section.row)));
-        text += &format!("- {}, on {}: {}.\n", origin.program, origin.machine, rows.join(", "));
+        let rows = if rows.len() == SECTIONS.len() { "all rows".to_owned() } else { rows.join(", ") };
+        text += &format!("- {}, on {}: {rows}.\n", origin.program, origin.machine);
     }
     text
 }
@@ -161,7 +158,7 @@ fn front_table(records: &[Record]) -> String {
         let measured = Measured::newest(records, section.row);
         let mut title = section.title;
         for Line { figure, heading, .. } in
-            section.lines.iter().filter(|line| line.is_headline && measured.shows(line.figure))
+            section.lines.iter().filter(|line| line.role == Role::Headline && measured.shows(line.figure))
         {
             let [ours, etcd] =
                 ["sternpost", measured.best_etcd(figure)].map(|server| measured.cell(server, figure, Summary::rounded));
@@ -171,7 +168,7 @@ fn front_table(records: &[Record]) -> String {
         }
     }
 
-    let shown = SECTIONS.iter().filter(|section| section.lines.iter().any(|line| line.is_headline));
+    let shown = SECTIONS.iter().filter(|section| section.lines.iter().any(|line| line.role == Role::Headline));
     let origins = by_origin(records, shown);
     if origins.len() > 1 {
         text += "\n";
@@ -268,9 +265,9 @@ impl<'a> Measured<'a> {
     }
 }
 
-/// More is better for a rate, and less for any other figure.
+/// More is better for a rate and for a capacity, and less for any other figure.
 fn is_better(figure: &str, value: f64, other: f64) -> bool {
-    if figure.ends_with("rate") { value > other } else { value < other }
+    if figure.ends_with("rate") || figure.ends_with("_nodes") { value > other } else { value < other }
 }
 
 impl Summary {
@@ -279,7 +276,7 @@ impl Summary {
         let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
         let last = values.len().saturating_sub(1);
         let median = (at(last / 2) + at(last.div_ceil(2))) / 2.0;
-        Summary { median, least: at(0), most: at(last) }
+        Summary { median, least: at(0), most: at(last), rounds: values.len() }
     }
 
     fn digits(self) -> usize {
@@ -291,6 +288,9 @@ impl Summary {
     }
 
     fn with_spread(self) -> String {
+        if self.rounds == 1 {
+            return self.rounded();
+        }
         format!("{} [{}–{}]", self.rounded(), grouped(self.least, self.digits()), grouped(self.most, self.digits()))
     }
 }
@@ -327,11 +327,11 @@ mod tests {
     }
 
     fn round(server: &str, rate: Option<f64>) -> Record {
-        let line = r#"{"run":"1","commit":"c","machine":"m","row":"big-stream","server":"","round":1,"scale":1,"seed":1,
+        let line = r#"{"run":"1","commit":"c","machine":"m","row":"tls-cas","server":"","round":1,"scale":1,"seed":1,
             "bytes_by":"","load_average":0,"figures":{}}"#;
         Record {
             server: server.to_owned(),
-            figures: rate.map(|rate| ("items_rate".to_owned(), rate)).into_iter().collect(),
+            figures: rate.map(|rate| ("rate".to_owned(), rate)).into_iter().collect(),
             missing: rate.is_none().then(|| "ended".to_owned()),
             ..serde_json::from_str(line).unwrap()
         }
@@ -356,7 +356,9 @@ mod tests {
             assert!(rounds.iter().all(|record| record.build.is_some() && !record.commit.ends_with('+')));
 
             let of = |server: &str| rounds.iter().filter(|record| record.server == server).count();
-            assert!(rounds.iter().all(|record| of(&record.server) >= 3), "{}", section.row);
+            // A search for the capacity has several steps, and repeats those that fail.
+            let needed = if section.row.starts_with("capacity") { 1 } else { 3 };
+            assert!(rounds.iter().all(|record| of(&record.server) >= needed), "{}", section.row);
 
             let measured = Measured::newest(&records, section.row);
             for Line { figure, .. } in section.lines {
@@ -366,35 +368,46 @@ mod tests {
     }
 
     #[test]
+    fn each_published_rate_of_writes_includes_flushes() {
+        let records = record::read(&published().results).unwrap();
+        let has_rate = |section: &&Section| section.lines.iter().any(|line| line.figure == "rate");
+
+        for section in SECTIONS.iter().filter(has_rate).filter(|section| !section.row.ends_with("-get")) {
+            let flushes = Measured::newest(&records, section.row).figures.get(&("sternpost", "flushes")).copied();
+            assert!(flushes.is_some_and(|flushes| flushes.least >= 2.0), "{}: {flushes:?}", section.row);
+        }
+    }
+
+    #[test]
     fn a_figure_is_the_median_and_a_failed_round_leaves_none() {
         let mut records = Vec::from([30.0, 90.0, 20.0].map(|rate| round("sternpost", Some(rate))));
         records.push(round("etcd", Some(60.0)));
-        assert!(whole_table(&records).contains("| objects/s | 30 [20–90] | 60 [60–60] |  | 0.50 |"));
+        assert!(whole_table(&records).contains("| requests/s | 30 [20–90] | 60 |  | 0.50 |"));
 
         records.push(round("etcd", None));
-        assert!(whole_table(&records).contains("| objects/s | 30 [20–90] | failed |  |  |"));
+        assert!(whole_table(&records).contains("| requests/s | 30 [20–90] | failed |  |  |"));
     }
 
     #[test]
     fn both_tables_name_the_build_of_each_row() {
-        let records = [("tls-put", "plain"), ("large", "profile-guided")].map(|(row, build)| Record {
+        let records = [("members-1000", "plain"), ("capacity", "packaged")].map(|(row, build)| Record {
             row: row.to_owned(),
             build: Some(build.to_owned()),
             ..round("sternpost", Some(1.0))
         });
 
-        assert!(whole_table(&records).contains("- Commit c, plain build, on m: `tls-put`.\n"));
-        assert!(front_table(&records).contains("- Commit c, profile-guided build: one node with 1 GB of pods.\n"));
+        assert!(whole_table(&records).contains("- Commit c, plain build, on m: `members-1000`.\n"));
+        assert!(front_table(&records).contains("- Commit c, packaged build: Kubernetes on three members.\n"));
     }
 
     #[test]
     fn a_comparison_has_the_ratios_to_both_other_servers() {
         let records =
             [("sternpost", 30.0), ("before", 20.0), ("etcd", 60.0)].map(|(name, rate)| round(name, Some(rate)));
-        let expected = "| big-stream | items_rate | 30 [30–30] | 20 [20–20] | 60 [60–60] | 1.50 | 0.50 |";
+        let expected = "| tls-cas | rate | 30 | 20 | 60 | 1.50 | 0.50 |";
         assert!(comparison(&records).contains(expected));
 
-        assert!(comparison(&[round("before", None)]).contains("| big-stream | all |  | failed |"));
+        assert!(comparison(&[round("before", None)]).contains("| tls-cas | all |  | failed |"));
     }
 
     #[test]
@@ -403,7 +416,7 @@ mod tests {
         let mut behind = Vec::new();
         for section in SECTIONS {
             let measured = Measured::newest(&records, section.row);
-            for Line { figure, .. } in section.lines {
+            for Line { figure, .. } in section.lines.iter().filter(|line| line.role != Role::Context) {
                 let pair = measured.pair(measured.best_etcd(figure), figure);
                 let lost = pair.filter(|(ours, theirs)| is_better(figure, *theirs, *ours));
                 behind.extend(lost.map(|(ours, theirs)| format!("{} {figure} {:.1}", section.row, ours / theirs)));

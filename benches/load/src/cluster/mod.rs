@@ -30,6 +30,7 @@ mod writes;
 
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
@@ -43,7 +44,7 @@ use plan::{ApiserverOptions, Plan, Profile, Scales};
 use results::{OpenRound, ResultOptions};
 use run::Run;
 use schedule::Arrivals;
-use steady::{SteadyOptions, SteadyRun};
+use steady::{DiskStall, OnStall, SteadyOptions, SteadyRun};
 use store::Store;
 use timeline::TimelineFile;
 use usage::UsageLog;
@@ -66,7 +67,7 @@ pub(crate) struct Arguments {
     steady: SteadyOptions,
     #[command(flatten)]
     capacity: CapacityOptions,
-    /// Starts these servers in turn: sternpost, plain, before, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
+    /// Starts these servers in turn: sternpost, before, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["endpoint", "server_pid", "data_dir"])]
     servers: Vec<Kind>,
     /// The URL of a running store, or those of its members, separated by commas.
@@ -78,6 +79,9 @@ pub(crate) struct Arguments {
     /// Decides the ids in the objects, which of them are read, and the gaps of --steady.
     #[arg(long, default_value_t = 0)]
     seed: u64,
+    /// The time between the fill and the load. etcd deletes the WAL of the fill within 30 s.
+    #[arg(long, default_value_t = 35, value_parser = clap::value_parser!(u64).range(..=55))]
+    settle_seconds: u64,
     /// Starts three members. A follower is stopped at minute 22, and the leader is killed at minute 26.
     #[arg(long, requires = "servers")]
     members: bool,
@@ -126,9 +130,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
     keys::set_seed(arguments.seed);
     if let Some(other) = arguments.servers.iter().find(|kind| [Kind::Kine, Kind::Floor].contains(kind)) {
-        return Err(
-            format!("--servers takes sternpost, plain, before, etcd and etcd-apart, not {}", other.name()).into()
-        );
+        return Err(format!("--servers takes sternpost, before, etcd and etcd-apart, not {}", other.name()).into());
     }
     arguments.binaries.check_flags_for(&arguments.servers)?;
     let timeline = arguments.timeline.as_deref().map(TimelineFile::create).transpose()?;
@@ -137,7 +139,8 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
     println!("{plan}");
     if arguments.servers.is_empty() {
         let store = Store::running(arguments)?;
-        return verdict_of(Vec::from_iter(run_and_check(plan, store, arguments, timeline.as_ref(), None).await?));
+        let failed = run_and_check(plan, store, arguments, timeline.as_ref(), None, OnStall::Record).await?;
+        return verdict_of(Vec::from_iter(failed));
     }
 
     let mut volume = DataVolume::new(&arguments.place, arguments.loop_gib.is_some(), arguments.keep_disk)?;
@@ -148,18 +151,38 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
     let mut failed = Vec::new();
     for &kind in &arguments.servers {
         let round = arguments.results.begin(kind, &run_name)?;
-        volume.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
-        let outcome_of_run = match Store::start(kind, arguments, plan.quota_bytes, &volume).await {
-            Ok(store) if arguments.capacity.capacity => find_capacity(plan, store, arguments, round.as_ref()).await,
-            Ok(store) => run_and_check(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
-            Err(failure) => Err(failure),
-        };
+        let outcome_of_run = run_round(kind, plan, &mut volume, arguments, timeline.as_ref(), round.as_ref()).await;
         if let (Some(round), Err(failure)) = (&round, &outcome_of_run) {
             round.append_failure(&failure.to_string())?;
         }
         failed.extend(outcome_of_run?);
     }
     verdict_of(failed)
+}
+
+/// Runs one server on fresh data, and once more if the machine's disk has stalled.
+async fn run_round(
+    kind: Kind,
+    plan: Plan,
+    volume: &mut DataVolume,
+    arguments: &Arguments,
+    timeline: Option<&TimelineFile>,
+    round: Option<&OpenRound>,
+) -> Result<Option<String>, Failure> {
+    let mut on_stall = OnStall::Repeat;
+    loop {
+        volume.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
+        let store = Store::start(kind, arguments, plan.quota_bytes, volume).await?;
+        if arguments.capacity.capacity {
+            return find_capacity(plan, store, arguments, round).await;
+        }
+
+        match run_and_check(plan, store, arguments, timeline, round, on_stall).await {
+            Err(failure) if failure.is::<DiskStall>() => println!("  {failure}, so the round is repeated"),
+            outcome => return outcome,
+        }
+        on_stall = OnStall::Record;
+    }
 }
 
 fn verdict_of(failed: Vec<String>) -> Result<(), Failure> {
@@ -188,15 +211,16 @@ async fn run_and_check(
     arguments: &Arguments,
     timeline: Option<&TimelineFile>,
     round: Option<&OpenRound>,
+    on_stall: OnStall,
 ) -> Result<Option<String>, Failure> {
     println!("\n{}", store.name);
     let run = Rc::new(Run::new(plan, arguments.apiservers, Rc::clone(&store.members)));
     fill::all(&run).await?;
-    upkeep::sweep_fill(&run, &store).await?;
+    upkeep::sweep_fill(&run, Duration::from_secs(arguments.settle_seconds)).await?;
 
     let mut watchers = Watchers::begin(&run);
     watches::await_creation(&run).await?;
-    let mut steady = SteadyRun::prepare(&arguments.steady, &run, &store).await?;
+    let mut steady = SteadyRun::prepare(&arguments.steady, on_stall, &run, &store).await?;
     let arrivals = steady.as_ref().map_or(Arrivals::Even, SteadyRun::arrivals);
     let mut usage = UsageLog::new(&store);
     let written_before = store.written_bytes()?;
@@ -219,6 +243,12 @@ async fn run_and_check(
         outcome = audit::all(&run).await;
     }
     drop(watchers);
+
+    // A stall excuses no wrong answer and no lost event.
+    let is_sound = outcome.is_ok() && verdict::lost_and_invented_events(&run) == (0, 0);
+    if is_sound && let Some(stall) = steady.as_mut().and_then(SteadyRun::take_stall) {
+        return Err(stall.into());
+    }
 
     verdict::print_figures(&run, lasted, generator_micros);
     usage.print(&run, lasted);

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::Failure;
 use crate::bench::certificates::Certificates;
 use crate::bench::data_volume::DataVolume;
-use crate::bench::server::{Kind, Server, free_address};
+use crate::bench::server::{Kind, Server};
 use crate::cluster::Arguments;
 use crate::cluster::link::Member;
 use crate::cluster::run::{LAST_PAUSE, TIMEOUT};
@@ -25,9 +25,7 @@ pub(super) struct Store<'a> {
     /// The process of each member, as far as it is known.
     pub(super) pids: Rc<[Cell<Option<u32>>]>,
     pub(super) directories: Vec<PathBuf>,
-    /// Where each Sternpost of a steady run serves its metrics.
-    pub(super) metrics_addresses: Vec<String>,
-    servers: Vec<Server>,
+    pub(super) servers: Vec<Server>,
     pub(super) volume: Option<&'a DataVolume>,
 }
 
@@ -43,7 +41,6 @@ impl<'a> Store<'a> {
             members: arguments.endpoint.split(',').map(|endpoint| Member::new(endpoint.to_owned(), None)).collect(),
             pids: arguments.server_pid.iter().map(|pid| Cell::new(Some(*pid))).collect(),
             directories: directories.clone(),
-            metrics_addresses: Vec::new(),
             servers: Vec::new(),
             volume: None,
         })
@@ -57,16 +54,12 @@ impl<'a> Store<'a> {
         volume: &'a DataVolume,
     ) -> Result<Store<'a>, Failure> {
         let tls = arguments.tls.then(|| Certificates::make(&volume.path())).transpose()?;
-        let mut metrics_addresses = Vec::new();
-        let mut prepare = |name: &str| {
+        let prepare = |name: &str| {
             let mut server = Server::new(kind, &arguments.binaries, &volume.path().join(name), &[])?;
             server.tls.clone_from(&tls);
             server.last_flags =
                 [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
-            if (arguments.steady.is_chosen() || arguments.capacity.capacity) && kind.is_sternpost() {
-                let address = free_address()?;
-                server.last_flags.push(format!("--listen-metrics-urls=http://{address}"));
-                metrics_addresses.push(address);
+            if arguments.steady.is_chosen() || arguments.capacity.capacity {
                 server.disable_scrub();
             }
             Ok::<Server, Failure>(server)
@@ -93,7 +86,6 @@ impl<'a> Store<'a> {
             members: servers.iter().map(member).collect(),
             pids: servers.iter().map(|server| Cell::new(server.pid())).collect(),
             directories: vec![volume.path()],
-            metrics_addresses,
             servers,
             volume: Some(volume),
         })
@@ -129,13 +121,6 @@ impl<'a> Store<'a> {
         self.volume.map_or("/proc", DataVolume::counts_by)
     }
 
-    /// Waits until the servers have deleted the WAL of the fill.
-    pub(super) async fn await_wal_purge(&self) {
-        for server in &self.servers {
-            server.await_wal_purge().await;
-        }
-    }
-
     /// The index of the leader.
     pub(super) async fn leader(&self) -> Result<usize, Failure> {
         find_leader(&self.members).await
@@ -145,7 +130,7 @@ impl<'a> Store<'a> {
         self.server(member)?.stop().await
     }
 
-    /// Stops the servers in order. Only then does an instrumented build write its profile.
+    /// Stops the servers in order.
     pub(super) async fn stop_all(&mut self) -> Result<(), Failure> {
         for server in &mut self.servers {
             server.stop().await?;

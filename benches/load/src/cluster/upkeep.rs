@@ -1,12 +1,13 @@
 //! The timetable of a run: compactions, an apiserver's restart, a snapshot, and the faults of members.
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::Failure;
+use crate::cluster::fill;
 use crate::cluster::link::{Link, Presence};
 use crate::cluster::phase::{ELECTION, Phase};
 use crate::cluster::run::{LONG_TIMEOUT, Run, TIMEOUT};
@@ -88,13 +89,15 @@ pub(super) async fn snapshot(run: &Run) -> Result<u64, Failure> {
 }
 
 /// Compacts the fill and waits for its sweep, which would otherwise be charged to the writes of the run.
-pub(super) async fn sweep_fill(run: &Run, store: &Store<'_>) -> Result<(), Failure> {
+/// Ends after `settle` at the earliest, so that a faster server does not begin on a disk that is still busy.
+pub(super) async fn sweep_fill(run: &Run, settle: Duration) -> Result<(), Failure> {
     let began = Instant::now();
+    fill::renew_leases(run).await?;
     compact_physically(run, run.revision.get()).await?;
-
-    store.await_wal_purge().await;
     println!("  swept in {:.1?}", began.elapsed());
-    Ok(())
+
+    sleep(settle.saturating_sub(began.elapsed())).await;
+    fill::renew_leases(run).await
 }
 
 /// Compacts, and waits for the sweeps of all members.

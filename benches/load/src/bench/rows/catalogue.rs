@@ -1,7 +1,7 @@
 //! What the rows are called, and what they do.
 
 use crate::bench::rows::{
-    Group, Row, cold_start, idle, large, many_keys, members, put, read, restore, slow_fsync, watch,
+    Group, Row, cold_start, etcd_benchmark, idle, large, many_keys, members, put, read, restore, slow_fsync, watch,
 };
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
@@ -45,6 +45,22 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "tls-cas",
                 about: "the same with compare-and-swaps",
                 work: |cell| Box::pin(put::objects(cell, Work::Cas)),
+            },
+        ],
+    },
+    Group {
+        name: "benchmark",
+        servers: &[Kind::Sternpost, Kind::EtcdApart],
+        rows: &[
+            Row {
+                name: "benchmark-get",
+                about: "etcd's `benchmark range`: 300,000 linearizable gets of 1 KiB, mutual TLS, 1000 clients",
+                work: |cell| Box::pin(etcd_benchmark::gets(cell)),
+            },
+            Row {
+                name: "benchmark-put",
+                about: "etcd's `benchmark put`: the same with puts of 100,000 keys",
+                work: |cell| Box::pin(etcd_benchmark::puts(cell)),
             },
         ],
     },

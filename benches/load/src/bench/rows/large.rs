@@ -8,6 +8,7 @@ use tokio::time::interval;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, set_figure};
 use crate::bench::heap::with_heap_peak;
+use crate::bench::rows::members::cpu_micros;
 use crate::bench::rows::read::read_all;
 use crate::beside::compact_now;
 use crate::connection::Connection;
@@ -26,8 +27,8 @@ const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 /// The ends of the names of Sternpost's database file and value files, and of etcd's file.
 const DATABASE_FILES: [&str; 3] = ["base.redb", ".val", "db"];
 const KEYS_PER_GB: u64 = 1_000_000_000 / POD_BYTES as u64;
-/// One key in so many is written again before the compaction.
-const UPDATED_ONE_IN: u64 = 10;
+/// The versions that the compaction finds replaced. In its five minutes, 5,000 nodes replace 90,000 beside 150,000 pods.
+const UPDATED_PERCENT: u64 = 60;
 /// As an apiserver lists.
 const PAGE: i64 = 10_000;
 const OTHER_PUT_PERIOD: Duration = Duration::from_millis(20);
@@ -73,7 +74,7 @@ struct Steps {
     gigabytes: f64,
 }
 
-/// Each step has its seconds per GB, its heap and the other client's longest put. Errors: a list lacks keys.
+/// Each step has its seconds and CPU seconds per GB, its heap and the other client's longest put. Errors: a list lacks keys.
 pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     cell.pods = true;
     // Beyond the 32 GiB that etcd gets in other rows.
@@ -84,7 +85,7 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let mut steps = Steps { figures: Figures::new(), gigabytes: keys as f64 / KEYS_PER_GB as f64 };
     set_figure(&mut steps.figures, "values_gb", steps.gigabytes);
     let list = Work::Pages { limit: PAGE };
-    let updates = keys.div_ceil(UPDATED_ONE_IN);
+    let updates = (keys * UPDATED_PERCENT).div_ceil(100);
 
     steps.take(cell, "fill", cell.put_all(0, keys, keys, POD_BYTES)).await?;
     steps.take(cell, "list", read_all(cell, keys, list)).await?;
@@ -94,8 +95,6 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     set_figure(&mut steps.figures, "snapshot_gb", snapshot_bytes as f64 / 1e9);
     steps.take(cell, "defrag", defragment(&common)).await?;
     set_figure(&mut steps.figures, "file_bytes_per_pod", cell.volume.bytes_of(&DATABASE_FILES)? as f64 / keys as f64);
-    cell.server.await_wal_purge().await;
-    set_figure(&mut steps.figures, "disk_gb", cell.volume.bytes_of(&[""])? as f64 / 1e9);
 
     // The kill follows writes, so that the start has a log to replay.
     cell.put_all(keys + updates, updates.min(10_000), keys, POD_BYTES).await?;
@@ -115,15 +114,18 @@ impl Steps {
     ) -> Result<T, Failure> {
         let connection = Connection::open(&cell.server.endpoint(), None).await?;
         let mut other = OtherClient { connection, puts: JoinSet::new() };
+        let cpu_before = cpu_micros(&[&cell.server]);
         let began = Instant::now();
         let (done, heap_mib) = other.put_during(with_heap_peak(cell.server.pid(), work)).await;
         let seconds = began.elapsed().as_secs_f64();
+        let cpu_s = cpu_micros(&[&cell.server]).saturating_sub(cpu_before) as f64 / 1e6;
         let puts = other.puts.join_all().await;
         let done = done.map_err(|failure| format!("{name}: {failure}"))?;
         let longest_put_ms = puts.iter().map(|put| put.waited).max().unwrap_or_default().as_secs_f64() * 1000.0;
         println!("  {name}: {seconds:.1} s");
 
         self.add(name, "s_per_gb", seconds / self.gigabytes, |all, own| all + own);
+        self.add(name, "cpu_s_per_gb", cpu_s / self.gigabytes, |all, own| all + own);
         self.add(name, "heap_mib", heap_mib, f64::max);
         self.add(name, "longest_put_ms", longest_put_ms, f64::max);
         *self.figures.entry("failed_puts".to_owned()).or_default() +=

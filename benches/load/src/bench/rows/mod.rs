@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod cold_start;
+mod etcd_benchmark;
 mod idle;
 mod large;
 mod many_keys;

@@ -2,14 +2,15 @@
 
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::Figures;
+use crate::bench::flushes::FlushCounts;
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
 
 const KEYS: u64 = 100_000;
 const VALUE_BYTES: usize = 256;
-const MANY: usize = 1000;
-const CONNECTIONS: usize = 100;
+pub(super) const MANY: usize = 1000;
+pub(super) const CONNECTIONS: usize = 100;
 /// The keys of the rows with values of 1 KiB: 16 for each client.
 pub(super) const OBJECTS: u64 = 16_000;
 pub(super) const OBJECT_BYTES: usize = 1024;
@@ -23,7 +24,11 @@ pub(crate) async fn objects(cell: &mut Cell<'_>, work: Work) -> Result<Figures, 
     let size = Size { clients: MANY, connections: CONNECTIONS, keys: cell.scaled(OBJECTS), value_bytes: OBJECT_BYTES };
     cell.fill(size.keys, OBJECT_BYTES).await?;
     cell.demand_tls().await?;
-    Ok(cell.steady(size, work, 0).await?.0)
+
+    let flushes_before = FlushCounts::read([&cell.server]).await?;
+    let (mut figures, _) = cell.steady(size, work, 0).await?;
+    FlushCounts::read([&cell.server]).await?.record_since(&flushes_before, &mut figures);
+    Ok(figures)
 }
 
 /// One client.

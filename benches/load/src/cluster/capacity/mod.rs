@@ -30,7 +30,7 @@ pub(super) struct CapacityOptions {
     )]
     pub(super) capacity: bool,
     /// The length of each step of that search.
-    #[arg(long, default_value_t = 75, requires = "capacity", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 60, requires = "capacity", value_parser = clap::value_parser!(u64).range(1..=3600))]
     step_seconds: u64,
     /// The pods that are created and deleted before the first step. 5,000 nodes delete 540,000 in three hours.
     #[arg(long, default_value_t = 540_000, requires = "capacity")]
@@ -48,8 +48,7 @@ pub(super) async fn find(first: Plan, store: &Store<'_>, arguments: &Arguments) 
     fill::all(&run).await?;
     fill::renew_leases(&run).await?;
     fill::deleted_pods(&run, options.deleted_pods).await?;
-    upkeep::sweep_fill(&run, store).await?;
-    fill::renew_leases(&run).await?;
+    upkeep::sweep_fill(&run, Duration::from_secs(arguments.settle_seconds)).await?;
 
     if options.one_step {
         return Ok(run_step(&mut run, store, options, first.simulated_nodes()).await?.figures);

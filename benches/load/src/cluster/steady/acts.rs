@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use crate::Failure;
 use crate::bench::figures::{Figures, set_figure};
@@ -19,7 +19,7 @@ use crate::report::{Latencies, quantile_ms};
 /// CPU time counts for this long after an act, to include deferred work such as a backlog or a garbage collection.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Act {
     /// An apiserver restarts, and lists all pods, nodes and leases.
     List,
@@ -50,11 +50,13 @@ impl Act {
         }
     }
 
+    /// The writes of a restart are those of `restart_window`: it takes one server many times as long as the other.
     pub(super) async fn measure(
         self,
         run: &Rc<Run>,
         store: &mut Store<'_>,
         watchers: &mut Watchers,
+        restart_window: Duration,
     ) -> Result<ActCost, Failure> {
         let cpu_before = store.cpu_time();
         let began = Instant::now();
@@ -71,17 +73,21 @@ impl Act {
         };
         done.map_err(|failure| format!("the {}: {failure}", self.name()))?;
         let took = began.elapsed();
-        run.tally.borrow_mut().windows.close(window, began + took);
+        let window_end = began + if self == Act::Restart { restart_window.max(took) } else { took };
+        run.tally.borrow_mut().windows.close(window, window_end);
 
         sleep(AFTERMATH).await;
-        Ok(ActCost { act: self, window, took, cpu_time: store.cpu_time().saturating_sub(cpu_before) })
+        let cpu_time = store.cpu_time().saturating_sub(cpu_before);
+        sleep_until(window_end.into()).await;
+        Ok(ActCost { act: self, window, took, cpu_time })
     }
 
-    /// Adds the number and the p99 of the writes during the act.
+    /// Adds the number, the p99 and the slowest of the writes during the act.
     pub(super) fn record_writes(self, figures: &mut Figures, writes: &Latencies) {
         set_figure(figures, &format!("{}_writes", self.name()), writes.len() as f64);
         if !writes.is_empty() {
             set_figure(figures, &format!("{}_p99_ms", self.name()), quantile_ms(writes, 0.99));
+            set_figure(figures, &format!("{}_max_ms", self.name()), quantile_ms(writes, 1.0));
         }
     }
 }

@@ -5,7 +5,7 @@
 
 mod acts;
 mod calm;
-mod flushes;
+mod canary;
 mod peer_traffic;
 
 use std::rc::Rc;
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use crate::Failure;
 use crate::bench::figures::{Figures, record_latencies, set_figure};
+use crate::bench::flushes::FlushCounts;
 use crate::cluster::fill;
 use crate::cluster::run::Run;
 use crate::cluster::schedule::{Arrivals, RAMP_UP};
@@ -22,8 +23,11 @@ use crate::cluster::watches::Watchers;
 use crate::cluster::windows::WindowId;
 use crate::report::quantile_ms;
 use acts::Act;
-use flushes::FlushCounts;
+use canary::DiskCanary;
 use peer_traffic::PeerTraffic;
+
+/// Longer than etcd's restart of about 16 s.
+const RESTART_WINDOW: Duration = Duration::from_secs(20);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SteadyOptions {
@@ -45,7 +49,22 @@ pub(super) struct SteadyOptions {
     /// The clock starts when no bare fsync has taken longer than this for 3 s.
     #[arg(long, default_value_t = 25, requires = "steady")]
     calm_ms: u64,
+    /// The round is repeated once if a bare fsync beside the servers takes longer than this in the steady phase.
+    #[arg(long, default_value_t = 200, requires = "steady")]
+    stall_ms: u64,
 }
+
+/// What follows a stall of the machine's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnStall {
+    Repeat,
+    /// The figures count. A server that stalls the disk by its own writes does so in each round.
+    Record,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("a bare fsync on the machine's disk took {0:.0?}")]
+pub(super) struct DiskStall(Duration);
 
 impl SteadyOptions {
     pub(super) fn is_chosen(&self) -> bool {
@@ -57,6 +76,9 @@ impl SteadyOptions {
 pub(super) struct SteadyRun<'a> {
     options: &'a SteadyOptions,
     length: Duration,
+    on_stall: OnStall,
+    /// The reason to repeat this round.
+    stall: Option<DiskStall>,
     figures: Figures,
     /// Known once the steady phase is over.
     phase: Option<SteadyPhase>,
@@ -68,20 +90,20 @@ struct SteadyPhase {
     window: WindowId,
     usage: UsageLog,
     peer_segments: Option<u64>,
+    slowest_bare_fsync: Duration,
 }
 
 impl<'a> SteadyRun<'a> {
     /// Waits until the clock may start. `None` without `--steady`. Errors: the disk does not calm down.
     pub(super) async fn prepare(
         options: &'a SteadyOptions,
+        on_stall: OnStall,
         run: &Run,
         store: &Store<'_>,
     ) -> Result<Option<SteadyRun<'a>>, Failure> {
         let Some(length) = options.steady.map(Duration::from_secs) else { return Ok(None) };
         let volume = store.volume.ok_or("--steady needs --servers")?;
 
-        // Twice, so that no lease expires during a long wait.
-        fill::renew_leases(run).await?;
         volume.sync()?;
         let calm = calm::wait(&volume.path(), Duration::from_millis(options.calm_ms)).await?;
         fill::renew_leases(run).await?;
@@ -90,7 +112,7 @@ impl<'a> SteadyRun<'a> {
         set_figure(&mut figures, "seconds", length.as_secs_f64());
         set_figure(&mut figures, "calm_wait_s", calm.waited.as_secs_f64());
         set_figure(&mut figures, "fsync_ms", calm.median_fsync_ms);
-        Ok(Some(SteadyRun { options, length, figures, phase: None, act_windows: Vec::new() }))
+        Ok(Some(SteadyRun { options, length, on_stall, stall: None, figures, phase: None, act_windows: Vec::new() }))
     }
 
     pub(super) fn arrivals(&self) -> Arrivals {
@@ -106,10 +128,17 @@ impl<'a> SteadyRun<'a> {
     ) -> Result<(), Failure> {
         let phase = self.measure_phase(run, store).await?;
         let steady_cores = Duration::from_micros(phase.usage.cpu_micros()).div_duration_f64(self.length);
+        let slowest_fsync = phase.slowest_bare_fsync;
         self.phase = Some(phase);
 
+        if self.on_stall == OnStall::Repeat && slowest_fsync > Duration::from_millis(self.options.stall_ms) {
+            self.stall = Some(DiskStall(slowest_fsync));
+            run.end();
+            return Ok(());
+        }
+
         for &act in &self.options.acts {
-            let cost = act.measure(run, store, watchers).await?;
+            let cost = act.measure(run, store, watchers, RESTART_WINDOW.min(self.length)).await?;
             cost.record(&mut self.figures, steady_cores);
             self.act_windows.push((act, cost.window));
         }
@@ -118,37 +147,47 @@ impl<'a> SteadyRun<'a> {
         Ok(())
     }
 
+    pub(super) fn take_stall(&mut self) -> Option<DiskStall> {
+        self.stall.take()
+    }
+
     async fn measure_phase(&mut self, run: &Run, store: &Store<'_>) -> Result<SteadyPhase, Failure> {
         let end = RAMP_UP + self.length;
         let window = run.tally.borrow_mut().windows.open(run.began() + RAMP_UP);
         run.tally.borrow_mut().windows.close(window, run.began() + end);
         let leader = store.leader().await?;
+        let canary = DiskCanary::start(&store.volume.ok_or("--steady needs --servers")?.make_elsewhere()?)?;
 
         run.reaches(RAMP_UP).await;
         let mut usage = UsageLog::new(store);
         let written_before = store.written_bytes_without_sync();
         let traffic_before = PeerTraffic::read(store).await?;
-        let flushes_before = FlushCounts::read(store).await?;
+        let flushes_before = FlushCounts::read(&store.servers).await?;
 
         usage.record_during(run, run.reaches(end)).await?;
         usage.written_to_disk =
             store.written_bytes_without_sync().zip(written_before).map(|(now, before)| now - before);
         let traffic = PeerTraffic::read(store).await?;
-        let flushes = FlushCounts::read(store).await?;
+        let flushes = FlushCounts::read(&store.servers).await?;
+        let slowest_bare_fsync = canary.finish().await?;
 
         if store.leader().await? != leader {
             return Err("the leader has changed in the steady phase".into());
         }
-        if let Some(fewest) = flushes.check_since(&flushes_before, self.options.min_flushes)? {
-            set_figure(&mut self.figures, "flushes", fewest as f64);
+        let needed = self.options.min_flushes;
+        if let Some(fewest) = flushes.record_since(&flushes_before, &mut self.figures).filter(|count| *count < needed) {
+            return Err(format!(
+                "a server has made {fewest} of {needed} flushes; raise --steady, or lower --min-flushes"
+            )
+            .into());
         }
 
         let tally = run.tally.borrow();
-        set_figure(&mut self.figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
+        set_figure(&mut self.figures, "slowest_bare_fsync_ms", slowest_bare_fsync.as_secs_f64() * 1000.0);
         set_figure(&mut self.figures, "late_p50_ms", quantile_ms(&tally.lateness, 0.5));
         set_figure(&mut self.figures, "late_p99_ms", quantile_ms(&tally.lateness, 0.99));
         let peer_segments = traffic.zip(traffic_before).map(|(now, before)| now.segments_since(&before));
-        Ok(SteadyPhase { window, usage, peer_segments })
+        Ok(SteadyPhase { window, usage, peer_segments, slowest_bare_fsync })
     }
 
     /// Prints and returns the figures. All requests must have their answers by now.

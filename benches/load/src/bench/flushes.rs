@@ -1,22 +1,25 @@
 //! Counts Sternpost's flushes: a run without them would leave out the cost of the database file.
 
+use std::time::Duration;
+
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Failure;
-use crate::cluster::run::TIMEOUT;
-use crate::cluster::store::Store;
+use crate::bench::figures::{Figures, set_figure};
+use crate::bench::server::Server;
 
 const METRIC: &str = "sternpost_flush_duration_seconds_count";
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The finished flushes of each member. Empty for etcd, which commits its file every 100 ms.
-pub(super) struct FlushCounts(Vec<u64>);
+pub(crate) struct FlushCounts(Vec<u64>);
 
 impl FlushCounts {
-    pub(super) async fn read(store: &Store<'_>) -> Result<FlushCounts, Failure> {
+    pub(crate) async fn read(servers: impl IntoIterator<Item = &Server>) -> Result<FlushCounts, Failure> {
         let mut counts = Vec::new();
-        for address in &store.metrics_addresses {
+        for address in servers.into_iter().filter_map(|server| server.metrics_address.as_ref()) {
             let page = timeout(TIMEOUT, fetch_metrics(address)).await??;
             let count = page.lines().find_map(|line| line.strip_prefix(METRIC));
             counts.push(count.ok_or_else(|| format!("the metrics at {address} lack {METRIC}"))?.trim().parse()?);
@@ -24,15 +27,11 @@ impl FlushCounts {
         Ok(FlushCounts(counts))
     }
 
-    /// Returns the fewest flushes of a member since `earlier`. Errors: they are fewer than `needed`.
-    pub(super) fn check_since(&self, earlier: &FlushCounts, needed: u64) -> Result<Option<u64>, Failure> {
-        match self.0.iter().zip(&earlier.0).map(|(now, before)| now - before).min() {
-            Some(fewest) if fewest < needed => {
-                Err(format!("a server has made {fewest} of {needed} flushes; raise --steady, or lower --min-flushes")
-                    .into())
-            }
-            fewest => Ok(fewest),
-        }
+    /// Adds the figure `flushes`, the fewest of a member since `earlier`, and returns it.
+    pub(crate) fn record_since(&self, earlier: &FlushCounts, figures: &mut Figures) -> Option<u64> {
+        let fewest = self.0.iter().zip(&earlier.0).map(|(now, before)| now - before).min()?;
+        set_figure(figures, "flushes", fewest as f64);
+        Some(fewest)
     }
 }
 
@@ -50,9 +49,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_member_must_flush_within_the_phase() {
-        let before = FlushCounts(vec![5, 9, 5]);
-        assert_eq!(FlushCounts(vec![8, 11, 8]).check_since(&before, 2).ok(), Some(Some(2)));
-        assert!(FlushCounts(vec![8, 10, 8]).check_since(&before, 2).is_err());
+    fn the_member_with_the_fewest_flushes_counts() {
+        let mut figures = Figures::new();
+        assert_eq!(FlushCounts(vec![8, 10, 8]).record_since(&FlushCounts(vec![5, 9, 5]), &mut figures), Some(1));
+        assert_eq!(figures.get("flushes"), Some(&1.0));
     }
 }
