@@ -2,7 +2,7 @@
 # `benches/run publish`: measures rows in steps that survive an interruption, and then replaces their published results.
 
 published_rows=(capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync members idle-members
-    large restore-pods written-2m)
+    large restore-pods)
 # Just over two of Sternpost's flushes at the rate of 1,000 nodes.
 steady_seconds=145
 
@@ -75,13 +75,14 @@ measure_capacity() {
     done
 }
 
-# Three rounds, each of which begins with the other server.
+# Three rounds, each of which begins with the other server. The disk has the size that `large` needs: writing a larger one
+# just before that row would stall its first round.
 measure_steady_phase() {
     local servers=(sternpost etcd-apart) round server name
     for round in 1 2 3; do
         for server in "${servers[@]}"; do
             name=members-1000-$round-$server
-            step "$name" cluster --loop-gib 14 --profile 5k --scale-size 0.2 --kubernetes 1.38 --members --tls \
+            step "$name" cluster --loop-gib 17 --profile 5k --scale-size 0.2 --kubernetes 1.38 --members --tls \
                 --steady "$steady_seconds" --acts list,snapshot,compaction,restart \
                 --row members-1000 --servers "$server" --timeline "$steps/$name.csv"
         done
@@ -97,6 +98,7 @@ measure_row() {
         members-1000) measure_steady_phase ;;
         # Long enough for several flushes.
         tls-cas) step "$1" bench "$1" --seconds 10 --servers sternpost,etcd-apart,kine ;;
+        idle-members) step "$1" bench "$1" --seconds 10 ;;
         slow-fsync) step "$1" bench "$1" --seconds 15 ;;
         *) step "$1" bench "$1" --seconds 5 ;;
     esac

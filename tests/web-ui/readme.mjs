@@ -1,4 +1,4 @@
-// Makes the README's picture of an undo, and prints its examples. A server stores a real Kubernetes control plane without
+// Makes the manual's picture of an undo, and prints the README's example. A server stores a real Kubernetes control plane without
 // nodes. The argument is the picture's path.
 import assert from "node:assert/strict";
 import {execFile, execFileSync} from "node:child_process";

@@ -38,7 +38,7 @@ const fn context(figure: &'static str, heading: &'static str) -> Line {
 const CAPACITY: &[Line] = &[
     headline("held_nodes", "most nodes held"),
     context("failed_nodes", "fewest nodes not held"),
-    line("cpu_us", "CPU µs per write at the capacity"),
+    context("cpu_us", "CPU µs per write at the load held"),
     context("generator_cores", "cores of the load generator"),
 ];
 
@@ -57,16 +57,14 @@ pub(super) const SECTIONS: &[Section] = &[
             line("event_p99_ms", "p99 of events, ms"),
             line("cpu_us", "CPU µs per write"),
             headline("written_bytes", "bytes written per write"),
-            headline("heap_mib", "heap, MiB"),
+            headline("heap_mib", "heap of the largest member, MiB"),
             line("list_cpu_s", "full list, CPU s"),
             line("snapshot_cpu_s", "snapshot, CPU s"),
-            line("compaction_cpu_s", "compaction, CPU s"),
-            line("restart_s", "restart of a follower, s"),
-            line("restart_max_ms", "slowest write in 20 s around it, ms"),
+            line("restart_max_ms", "slowest write in the 20 s of a follower's restart, ms"),
         ],
     },
     Section { row: "benchmark-put", title: "etcd's `benchmark put`", lines: RATE },
-    Section { row: "benchmark-get", title: "etcd's `benchmark range`", lines: RATE },
+    Section { row: "benchmark-get", title: "etcd's `benchmark range`, of one key", lines: RATE },
     Section { row: "tls-cas", title: "compare-and-swap, 1,000 clients", lines: RATE },
     Section {
         row: "put-1",
@@ -94,7 +92,7 @@ pub(super) const SECTIONS: &[Section] = &[
     Section {
         row: "idle-members",
         title: "three members without clients",
-        lines: &[line("cpu_s_per_hour", "CPU s per hour")],
+        lines: &[line("cpu_s_per_hour", "CPU s per hour, extrapolated from 10 s")],
     },
     Section {
         row: "large",
@@ -113,14 +111,6 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[
             line("restore_and_start_s_per_gb", "s per GB, with the start"),
             line("import_and_start_s_per_gb", "the same with `import etcd`"),
-        ],
-    },
-    Section {
-        row: "written-2m",
-        title: "2 million small keys",
-        lines: &[
-            line("fill_written_gb", "GB written to create them"),
-            line("updates_written_gb", "GB written for 500,000 updates"),
         ],
     },
 ];

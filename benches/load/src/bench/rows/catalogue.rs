@@ -54,7 +54,7 @@ pub(super) const GROUPS: &[Group] = &[
         rows: &[
             Row {
                 name: "benchmark-get",
-                about: "etcd's `benchmark range`: 300,000 linearizable gets of 1 KiB, mutual TLS, 1000 clients",
+                about: "etcd's `benchmark range`: 300,000 linearizable gets of one key of 1 KiB, mutual TLS, 1000 clients",
                 work: |cell| Box::pin(etcd_benchmark::gets(cell)),
             },
             Row {
