@@ -11,7 +11,9 @@ from .table import TABLE, Entry, UsageError, parse_table
 
 
 def git(*arguments: str, **variables: str) -> str:
-    done = subprocess.run(["git", *arguments], capture_output=True, text=True, env=os.environ | variables, check=False)
+    done = subprocess.run(
+        ["git", *arguments], capture_output=True, errors="surrogateescape", env=os.environ | variables, check=False
+    )
     if done.returncode != 0:
         raise UsageError(f"git {' '.join(arguments)}: {done.stderr.strip()}")
     return done.stdout.strip()
