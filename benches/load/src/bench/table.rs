@@ -423,15 +423,7 @@ mod tests {
             }
         }
 
-        let named = [
-            "members-1000 longest_pause_ms 1.9",
-            "members-1000 compaction_cpu_s 1.3",
-            "members-1000 restart_p99_ms 1.8",
-            "large second_list_s_per_gb 1.0",
-            "large compaction_s_per_gb 1.4",
-            "restore-pods restore_and_start_s_per_gb 1.1",
-            "members peak_mib 1.4",
-        ];
+        let named = ["members peak_mib 2.2", "members killed_ms 1.2", "large compaction_cpu_s_per_gb 1.3"];
         assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md and benches/README.md, and this list");
     }
 }
