@@ -50,7 +50,7 @@ func streams(t *test) {
 		p.sees("%d calls for a list of %d objects", streamed, len(want))
 	})
 	if !knows {
-		servers.Skipped("streams, on and switched off", "Kubernetes 1.34 does not call RangeStream")
+		servers.Skipped("streams-switch", "Kubernetes 1.34 does not call RangeStream")
 		return
 	}
 	t.part("switched off, lists come in pages", func(p *part) {

@@ -174,12 +174,8 @@ impl<'a> SteadyRun<'a> {
         if store.leader().await? != leader {
             return Err("the leader has changed in the steady phase".into());
         }
-        let needed = self.options.min_flushes;
-        if let Some(fewest) = flushes.record_since(&flushes_before, &mut self.figures).filter(|count| *count < needed) {
-            return Err(format!(
-                "a server has made {fewest} of {needed} flushes; raise --steady, or lower --min-flushes"
-            )
-            .into());
+        if let Some(fewest) = flushes.record_since(&flushes_before, &mut self.figures) {
+            require_flushes(fewest, self.options.min_flushes)?;
         }
 
         let tally = run.tally.borrow();
@@ -242,5 +238,28 @@ impl SteadyPhase {
                 println!("    thread {name:<19} {:>10.2} runs, {:.0} µs", per_write(runs), per_write(micros));
             }
         }
+    }
+}
+
+/// Refuses a phase in which a server has flushed too seldom: its figures would lack the cost of the database file.
+fn require_flushes(fewest: u64, needed: u64) -> Result<(), Failure> {
+    if fewest < needed {
+        let advice = "raise --steady, or lower --min-flushes";
+        return Err(format!("a server has made {fewest} of {needed} flushes; {advice}").into());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_phase_with_too_few_flushes_is_refused() {
+        assert!(require_flushes(2, 2).is_ok());
+        assert!(require_flushes(0, 0).is_ok());
+
+        let refusal = require_flushes(1, 2).unwrap_err().to_string();
+        assert!(refusal.contains("1 of 2 flushes"), "{refusal}");
     }
 }
