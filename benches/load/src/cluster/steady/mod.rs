@@ -259,7 +259,7 @@ mod tests {
         assert!(require_flushes(2, 2).is_ok());
         assert!(require_flushes(0, 0).is_ok());
 
-        let refusal = require_flushes(1, 2).unwrap_err().to_string();
+        let refusal = require_flushes(1, 2).expect_err("one flush is too few").to_string();
         assert!(refusal.contains("1 of 2 flushes"), "{refusal}");
     }
 }
