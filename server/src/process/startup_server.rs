@@ -4,7 +4,8 @@
 //!
 //! Most gRPC clients stay with a member that refuses their calls. So the answer depends on the other members:
 //!
-//! - If they may be serving, gRPC clients get no connection, and use them. Probes and the gateway work over HTTP/1.1.
+//! - If they may be serving, gRPC clients get no answer to their greeting, and use them. Probes and the gateway work
+//!   over HTTP/1.1.
 //! - If they are known to have no quorum, a call is refused at once, with the reason. `MemberList` is answered.
 //! - If there are none, a call waits.
 //!
@@ -168,6 +169,7 @@ impl StartupServer {
 impl StartupHandler {
     fn routes(self: Arc<Self>, settings: &Settings) -> ServerRoutes {
         let handler = Arc::clone(&self);
+        let ban = Arc::clone(&self).http2_ban();
         let grpc = Grpc {
             routes: Router::new().fallback(move |request| Arc::clone(&handler).route(request)),
             gate: self.clone(),
@@ -183,7 +185,14 @@ impl StartupHandler {
             http_endpoints::probes(self.clone()),
             settings.web.clone(),
         )
-        .with_http2_ban(Http2Ban::during(move || self.turns_clients_away()))
+        .with_http2_ban(ban)
+    }
+
+    fn http2_ban(self: Arc<Self>) -> Http2Ban {
+        let progress = self.progress.clone();
+        // A migration waits for an operator, so a client that tries one address after the other should not wait with it.
+        let may_end_soon = move || !matches!(progress.report().stage, StartStage::AwaitingAdopters(_));
+        Http2Ban::during(move || self.turns_clients_away()).holding_while(may_end_soon)
     }
 
     /// True while clients may be served by another member, and not by this one.

@@ -15,6 +15,7 @@ use kit::wire::{RangeRequest, RangeResponse};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::fleet::{Fleet, check_refusal, eventually};
@@ -23,6 +24,8 @@ use super::starts::refusal_of_go_client;
 
 /// The preface of HTTP/2, and empty settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// Longer than a member needs to open its port, and shorter than it holds a connection.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// Three members without relays, so that the peer port of a killed member refuses connections.
 async fn bootstrap_without_relays() -> Fleet {
@@ -47,16 +50,22 @@ async fn with_first_cut_off(arguments: &[&str]) -> Fleet {
     fleet
 }
 
-/// Waits for the server's port. True if it begins HTTP/2, which gRPC clients take for a working connection.
-async fn sends_settings(server: &Server) -> bool {
+/// Waits for the server's port, and begins HTTP/2.
+async fn greet(server: &Server) -> TcpStream {
     let address = server.url().replace("http://", "");
     let mut stream = eventually(async || TcpStream::connect(&address).await).await;
     stream.write_all(GREETING).await.unwrap();
-    stream.read_u8().await.is_ok()
+    stream
+}
+
+/// True if the server sends no settings, which gRPC clients take for a working connection, and does not close the
+/// connection either, after which they would back off.
+async fn holds_grpc_clients(server: &Server) -> bool {
+    timeout(SILENCE, greet(server).await.read_u8()).await.is_err()
 }
 
 async fn await_settings(server: &Server) {
-    eventually(async || if sends_settings(server).await { Ok(()) } else { Err("no HTTP/2") }).await;
+    eventually(async || greet(server).await.read_u8().await).await;
 }
 
 /// Expects the commands to name the start as the cause, and not TLS.
@@ -69,10 +78,10 @@ fn check_commands(flags: &str, stage: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_starting_member_looks_closed_while_the_others_may_serve() {
+async fn a_starting_member_holds_grpc_clients_while_the_others_may_serve() {
     let mut fleet = with_first_cut_off(&[]).await;
     fleet.servers[0].spawn();
-    assert!(!sends_settings(&fleet.servers[0]).await);
+    assert!(holds_grpc_clients(&fleet.servers[0]).await);
     fleet.await_readiness(0, "waits for a majority").await;
 
     let url = fleet.servers[0].url();
@@ -83,14 +92,14 @@ async fn a_starting_member_looks_closed_while_the_others_may_serve() {
     let both = format!("put c 3 --endpoints {url},{}", fleet.servers[1].url());
     tokio::task::block_in_place(|| sternpost(&both).run().printed());
     // The commands have outlasted the member's first probes of the others.
-    assert!(!sends_settings(&fleet.servers[0]).await);
+    assert!(holds_grpc_clients(&fleet.servers[0]).await);
 
     fleet.cut(&[]);
     assert_eq!(fleet.get(0, "c").await.unwrap(), "3");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_tls_a_starting_member_refuses_grpc_and_answers_a_probe_that_offers_both_protocols() {
+async fn with_tls_a_starting_member_holds_grpc_and_answers_a_probe_that_offers_both_protocols() {
     let mut fleet = with_first_cut_off(&[]).await;
     let ca = TestCa::new("clients");
     let pair = ca.server();
@@ -110,7 +119,7 @@ async fn with_tls_a_starting_member_refuses_grpc_and_answers_a_probe_that_offers
         let stream = TcpStream::connect(&address).await.unwrap();
         TlsConnector::from(Arc::new(config)).connect(ServerName::try_from("localhost").unwrap(), stream).await
     };
-    shake_hands(&["h2"]).await.unwrap_err();
+    assert!(timeout(SILENCE, shake_hands(&["h2"])).await.is_err(), "a gRPC client is not held");
 
     let mut without_alpn = shake_hands(&[]).await.unwrap();
     without_alpn.write_all(GREETING).await.unwrap();
@@ -127,12 +136,12 @@ async fn with_tls_a_starting_member_refuses_grpc_and_answers_a_probe_that_offers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_waits_under_rejoin_looks_closed() {
+async fn a_member_that_waits_under_rejoin_holds_grpc_clients() {
     let mut fleet = with_first_cut_off(&["--rejoin"]).await;
     std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
     fleet.start_waiting(0, "waiting for a seat").await;
 
-    assert!(!sends_settings(&fleet.servers[0]).await);
+    assert!(holds_grpc_clients(&fleet.servers[0]).await);
     // The stage alternates between asking the others and waiting.
     check_commands(&format!("--endpoints {}", fleet.servers[0].url()), "");
 }

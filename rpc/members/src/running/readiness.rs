@@ -1,6 +1,6 @@
 //! A member is ready once the others can call it, so that a rolling update waits for their name servers.
 //!
-//! While it starts, a member refuses HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and the
+//! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and the
 //! JSON gateway use HTTP/1.1, which TLS selects for a client that offers both. Once its data is open, the member admits
 //! gRPC clients if the others seem to have no quorum. When the others begin to serve, such a connection ends after its next
 //! call.

@@ -58,7 +58,7 @@ static NO_MEMORY: RareLine = RareLine::new();
 pub(super) struct Protocol {
     pub(super) router: EndpointRouter,
     pub(super) http2_ban: Http2Ban,
-    /// True if the ban applied when the connection was accepted.
+    /// True if the ban applied when the connection was accepted, or when its hold ended.
     pub(super) refuses_http2: bool,
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,

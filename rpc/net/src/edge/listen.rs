@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,15 @@ pub(crate) enum Accepted {
     Tcp(TcpStream, SocketAddr),
     /// On a socket file.
     Unix(UnixStream),
+}
+
+impl AsFd for Accepted {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Accepted::Tcp(stream, _) => stream.as_fd(),
+            Accepted::Unix(stream) => stream.as_fd(),
+        }
+    }
 }
 
 /// Listens at every endpoint, or at none; the error names the endpoint. Needs a runtime.

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tracing::warn;
 
 use super::connection::{self, Protocol};
@@ -164,7 +166,12 @@ async fn accept_all<F>(
 }
 
 /// The connection is closed before its slot is free.
-async fn serve_accepted(accepted: Accepted, slot: ConnectionSlot, tls: Option<Arc<Tls>>, protocol: Protocol) {
+async fn serve_accepted(accepted: Accepted, slot: ConnectionSlot, tls: Option<Arc<Tls>>, mut protocol: Protocol) {
+    if !outlasts_hold(&accepted, &slot, tls.is_some(), &mut protocol).await {
+        drop(accepted);
+        return;
+    }
+
     match accepted {
         Accepted::Tcp(stream, from) => {
             let reached = stream.local_addr().ok();
@@ -179,6 +186,18 @@ async fn serve_accepted(accepted: Accepted, slot: ConnectionSlot, tls: Option<Ar
             .await;
         }
         Accepted::Unix(stream) => serve_stream(stream, "a unix socket", None, &slot, tls, protocol).await,
+    }
+}
+
+/// Waits while the ban of HTTP/2 holds the connection, at most for the handshake timeout. False if the server stops
+/// meanwhile, or needs the slot.
+async fn outlasts_hold(accepted: &Accepted, slot: &ConnectionSlot, has_tls: bool, protocol: &mut Protocol) -> bool {
+    let Protocol { http2_ban, limits, stop, .. } = protocol;
+    tokio::select! {
+        biased;
+        _ = timeout(limits.handshake_timeout, http2_ban.hold(accepted.as_fd(), has_tls)) => true,
+        _ = stop.wait_for(|stop| *stop) => false,
+        () = slot.is_needed() => false,
     }
 }
 

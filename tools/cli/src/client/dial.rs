@@ -1,5 +1,6 @@
 //! Opens a connection to one endpoint, in the clear or with TLS.
 
+use std::future::pending;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,6 +32,8 @@ use crate::error::CommandError;
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the next attempt to reach a server that may be starting.
 const START_PAUSE: Duration = Duration::from_millis(20);
+/// After so long without an answer, the server may be a starting member that holds our connection.
+const SILENCE: Duration = Duration::from_millis(200);
 /// The longest body of an HTTP response that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4096;
 /// The preface of HTTP/2, and empty settings.
@@ -194,14 +197,39 @@ impl Target {
             loop {
                 match self.send_once(request()).await {
                     Err(DialFailure::NoHttp2(_)) if Instant::now() < self.start_deadline => {}
-                    Err(DialFailure::NoHttp2(why)) => return Err(self.why_no_http2(why).await),
+                    Err(guess @ DialFailure::NoHttp2(_)) => return Err(self.ask_readiness().await.unwrap_or(guess)),
                     outcome => return outcome,
                 }
                 tokio::time::sleep(START_PAUSE).await;
             }
         };
-        let silent = || format!("no answer within {} seconds: see whether the server runs there", timeout.as_secs());
-        tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| Err(DialFailure::Other(silent())))
+
+        tokio::select! {
+            biased;
+            outcome = asked => outcome,
+            starting = self.held_by_start() => Err(starting),
+            () = tokio::time::sleep(timeout) => Err(DialFailure::Other(format!(
+                "no answer within {} seconds: see whether the server runs there, and has finished its start",
+                timeout.as_secs()
+            ))),
+        }
+    }
+
+    /// Resolves only if the server leaves the greeting of HTTP/2 unanswered, and says over HTTP/1 that it is starting.
+    async fn held_by_start(&self) -> DialFailure {
+        tokio::time::sleep_until(self.start_deadline.max(Instant::now() + SILENCE).into()).await;
+
+        let starting = async {
+            let Some(failure @ DialFailure::Starting(_)) = self.ask_readiness().await else { return pending().await };
+            // A server that has only just opened its port answers both connections at about the same time.
+            tokio::time::sleep(SILENCE).await;
+            failure
+        };
+        tokio::select! {
+            biased;
+            _ = self.why_closed() => pending().await,
+            failure = starting => failure,
+        }
     }
 
     async fn send_once(&self, request: http::Request<Body>) -> Result<FirstAnswer, DialFailure> {
@@ -286,18 +314,16 @@ impl Target {
         }
     }
 
-    /// Asks over HTTP/1 whether the server is starting. `guess` stands if it does not answer there either.
-    async fn why_no_http2(&self, guess: String) -> DialFailure {
-        let Ok(stream) = self.open(HTTP1).await else { return DialFailure::NoHttp2(guess) };
+    /// Asks over HTTP/1 why the server takes no HTTP/2. `None` if it does not answer there either.
+    async fn ask_readiness(&self) -> Option<DialFailure> {
+        let stream = self.open(HTTP1).await.ok()?;
         let authority = self.uri.authority().map_or("", |authority| authority.as_str());
-        let Ok(response) = starting_member::readiness(stream, authority).await else {
-            return DialFailure::NoHttp2(guess);
-        };
+        let response = starting_member::readiness(stream, authority).await.ok()?;
 
-        match starting_member::refusal_in(&response) {
+        Some(match starting_member::refusal_in(&response) {
             Some(refusal) => DialFailure::Starting(refusal),
             None => DialFailure::NoHttp2(MAY_BE_STARTING.into()),
-        }
+        })
     }
 }
 

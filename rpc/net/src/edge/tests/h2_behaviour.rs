@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::{Client, connect, exchange};
 use super::frames::*;
@@ -110,6 +110,43 @@ async fn a_banned_client_gets_no_settings() {
 
     assert_eq!(exchange(&server.address, GREETING).await, b"");
     assert!(exchange(&server.address, b"GET /health HTTP/1.0\r\n\r\n").await.starts_with(b"HTTP/1.0 200"));
+}
+
+#[tokio::test]
+async fn a_held_connection_is_served_when_the_ban_ends() {
+    static IS_BANNED: AtomicBool = AtomicBool::new(true);
+    let ban = Http2Ban::during(|| IS_BANNED.load(Ordering::Relaxed)).holding_while(|| true);
+    let server_routes = server_routes(routes(), &limits()).with_http2_ban(ban);
+    let server = start_routes(&[plain(loopback())], server_routes, None, limits()).await;
+    let mut held = connect(&server.address).await;
+    held.write_all(GREETING).await.expect("an open connection");
+
+    // The server accepts in order, so it has the first connection once it has answered the probe.
+    assert!(exchange(&server.address, b"GET /health HTTP/1.0\r\n\r\n").await.starts_with(b"HTTP/1.0 200"));
+    assert!(held.read_u8().now_or_never().is_none());
+
+    IS_BANNED.store(false, Ordering::Relaxed);
+    let mut head = [0; 4];
+    held.read_exact(&mut head).await.expect("a frame");
+    assert_eq!(head.last(), Some(&4), "the type of SETTINGS");
+}
+
+#[tokio::test]
+async fn a_hold_ends_at_the_handshake_timeout_and_at_a_stop() {
+    let start_holding = async |limits: Limits| {
+        let ban = Http2Ban::during(|| true).holding_while(|| true);
+        start_routes(&[plain(loopback())], server_routes(routes(), &limits).with_http2_ban(ban), None, limits).await
+    };
+
+    let server = start_holding(Limits { handshake_timeout: Duration::from_millis(50), ..limits() }).await;
+    assert_eq!(exchange(&server.address, GREETING).await, b"");
+
+    let server = start_holding(Limits { handshake_timeout: Duration::from_secs(3600), ..limits() }).await;
+    let mut held = connect(&server.address).await;
+    held.write_all(GREETING).await.expect("an open connection");
+    assert!(exchange(&server.address, b"GET /health HTTP/1.0\r\n\r\n").await.starts_with(b"HTTP/1.0 200"));
+    server.stop.send_replace(true);
+    tokio::time::timeout(Duration::from_secs(60), server.serving).await.expect("an end").expect("no panic");
 }
 
 #[tokio::test]
