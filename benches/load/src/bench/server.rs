@@ -133,6 +133,18 @@ impl Binaries {
         }
     }
 
+    /// Errors: a server has no program. Its turn may come only after a long run of the others.
+    pub(crate) fn check_programs_of(&self, servers: &[Kind]) -> Result<(), Failure> {
+        for &kind in servers {
+            let program = self.of(kind)?;
+            // A bare name is looked up in `PATH` at the start.
+            if program.components().count() > 1 && !program.is_file() {
+                return Err(format!("{} has no program at {}", kind.name(), program.display()).into());
+            }
+        }
+        Ok(())
+    }
+
     /// The program of a kind. Errors: it was not named.
     pub(crate) fn of(&self, kind: Kind) -> Result<PathBuf, Failure> {
         match kind {

@@ -62,11 +62,15 @@ pub(super) async fn deleted_pods(run: &Rc<Run>, count: u64) -> Result<(), Failur
 /// Restarts the TTLs of the fill's events, so that they expire at the same times of the run after a slow or a fast setup.
 pub(super) async fn renew_leases(run: &Run) -> Result<(), Failure> {
     let link = Link::new(&run.members, 0);
-    let listed: pb::LeaseLeasesResponse = run.call(&link, LEASES, &pb::LeaseLeasesRequest {}).await?.reply;
-    for lease in listed.leases {
-        run.call::<()>(&link, KEEP_ALIVE, &pb::LeaseKeepAliveRequest { id: lease.id }).await?;
+    for id in leases(run, &link).await? {
+        run.call::<()>(&link, KEEP_ALIVE, &pb::LeaseKeepAliveRequest { id }).await?;
     }
     Ok(())
+}
+
+pub(super) async fn leases(run: &Run, link: &Link) -> Result<Vec<i64>, Failure> {
+    let listed: pb::LeaseLeasesResponse = run.call(link, LEASES, &pb::LeaseLeasesRequest {}).await?.reply;
+    Ok(listed.leases.into_iter().map(|lease| lease.id).collect())
 }
 
 /// A run would add invented objects to a real cluster, and compact its history.
@@ -83,12 +87,12 @@ fn puts_per_txn(sample: &Sample) -> u64 {
     (BYTES_MAX / sample.value.len()).max(1) as u64
 }
 
-fn batches(all: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
+pub(super) fn batches(all: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
     let count = (all.end - all.start).div_ceil(size);
     (0..count).map(move |batch| all.start + batch * size..all.end.min(all.start + (batch + 1) * size))
 }
 
-async fn concurrently(
+pub(super) async fn concurrently(
     works: impl Iterator<Item = impl Future<Output = Result<(), Failure>> + 'static>,
 ) -> Result<(), Failure> {
     let mut running = JoinSet::new();
@@ -137,8 +141,19 @@ async fn put_events(run: Rc<Run>, events: Range<u64>) -> Result<(), Failure> {
     let remaining_s = run.plan.event_ttl_s * events.start / run.plan.events;
     let lease = grant(&run, link, remaining_s).await?;
     let created_s = START_S + remaining_s - run.plan.event_ttl_s;
+    events_under(&run, link, lease, events, created_s).await
+}
+
+/// Puts the events with these numbers.
+pub(super) async fn events_under(
+    run: &Run,
+    link: &Link,
+    lease: i64,
+    events: Range<u64>,
+    created_s: u64,
+) -> Result<(), Failure> {
     for batch in batches(events, puts_per_txn(&run.event)) {
-        put(&run, link, &run.event, batch.map(|number| first_version(number, run.plan.pods, created_s)), lease).await?;
+        put(run, link, &run.event, batch.map(|number| first_version(number, run.plan.pods, created_s)), lease).await?;
     }
     Ok(())
 }

@@ -133,6 +133,7 @@ async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
         return Err(format!("--servers takes sternpost, before, etcd and etcd-apart, not {}", other.name()).into());
     }
     arguments.binaries.check_flags_for(&arguments.servers)?;
+    arguments.binaries.check_programs_of(&arguments.servers)?;
     let timeline = arguments.timeline.as_deref().map(TimelineFile::create).transpose()?;
 
     let plan = Plan::new(arguments.profile, arguments.scales);

@@ -37,13 +37,13 @@ pub(super) enum Profile {
 pub(super) struct Scales {
     /// Multiplies the numbers of nodes, pods and events, and with them all rates and the quota.
     #[arg(long, default_value = "1", value_parser = factor)]
-    scale_size: f64,
+    pub(super) scale_size: f64,
     /// Multiplies all rates, and keeps the numbers of objects.
     #[arg(long, default_value = "1", value_parser = factor)]
-    scale_rate: f64,
+    pub(super) scale_rate: f64,
     /// Multiplies the 30 minutes of a run and all times of upkeep: compaction, restart, snapshot and the faults of members.
     #[arg(long, default_value = "1", value_parser = factor)]
-    scale_time: f64,
+    pub(super) scale_time: f64,
 }
 
 fn factor(text: &str) -> Result<f64, String> {
@@ -201,7 +201,8 @@ impl Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Plan { apiservers, nodes, pods, pod_bytes, events, minute, .. } = self;
-        write!(f, "{nodes} nodes, {pods} pods of {pod_bytes} bytes, {events} events, {apiservers} apiservers; ")?;
+        write!(f, "objects of {nodes} nodes: {pods} pods of {pod_bytes} bytes, {events} events; ")?;
+        write!(f, "{apiservers} apiservers; ")?;
         write!(f, "{:.0} writes a second; a minute of upkeep takes {minute:.1?}", self.write_rate())
     }
 }

@@ -20,7 +20,7 @@ pub(super) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 /// One write in so many has a wrong revision at first.
 const LATE_ONE_IN: u64 = 100;
 /// Events share a lease for this long, or up to this number.
-const LEASE_SHARED_FOR: Duration = Duration::from_secs(60);
+pub(super) const LEASE_SHARED_FOR: Duration = Duration::from_secs(60);
 pub(super) const EVENTS_PER_LEASE: u64 = 1000;
 
 /// The lease that new events get.
@@ -99,7 +99,11 @@ async fn event_lease(run: &Run, link: &Link) -> Result<i64, Failure> {
 
 /// Grants a lease under which each event lives for `ttl_s` at least.
 pub(super) async fn grant(run: &Run, link: &Link, ttl_s: u64) -> Result<i64, Failure> {
-    let request = pb::LeaseGrantRequest { ttl: i64::try_from(ttl_s + LEASE_SHARED_FOR.as_secs())?, id: 0 };
+    grant_exactly(run, link, ttl_s + LEASE_SHARED_FOR.as_secs()).await
+}
+
+pub(super) async fn grant_exactly(run: &Run, link: &Link, ttl_s: u64) -> Result<i64, Failure> {
+    let request = pb::LeaseGrantRequest { ttl: i64::try_from(ttl_s)?, id: 0 };
     Ok(run.call::<pb::LeaseGrantResponse>(link, GRANT, &request).await?.reply.id)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The store is filled once, and keeps its objects. Each step raises or lowers only the rates.
 
+mod events;
 mod search;
 mod step;
 
@@ -35,8 +36,8 @@ pub(super) struct CapacityOptions {
     /// The pods that are created and deleted before the first step. 5,000 nodes delete 540,000 in three hours.
     #[arg(long, default_value_t = 540_000, requires = "capacity")]
     deleted_pods: u64,
-    /// Runs only the first step, to compare the costs of one load or to profile it.
-    #[arg(long, requires = "capacity")]
+    /// Runs only the first step, to compare the costs of one load or to profile it. A load that is not held is no error.
+    #[arg(long, requires = "capacity", conflicts_with = "row")]
     one_step: bool,
 }
 
@@ -46,7 +47,6 @@ pub(super) async fn find(first: Plan, store: &Store<'_>, arguments: &Arguments) 
     println!("\n{}", store.name);
     let mut run = Rc::new(Run::new(first.with_spare_leases(), arguments.apiservers, Rc::clone(&store.members)));
     fill::all(&run).await?;
-    fill::renew_leases(&run).await?;
     fill::deleted_pods(&run, options.deleted_pods).await?;
     upkeep::sweep_fill(&run, Duration::from_secs(arguments.settle_seconds)).await?;
 
@@ -93,9 +93,12 @@ async fn run_step(
     options: &CapacityOptions,
     nodes: u64,
 ) -> Result<StepOutcome, Failure> {
+    println!("  trying the rates of {nodes} nodes");
+    let setup = Rc::new(run.successor(run.plan.at_rates_of(nodes)));
+    events::replace(&setup).await?;
     store.volume.ok_or("--capacity needs --servers")?.sync()?;
 
-    *run = Rc::new(run.successor(run.plan.at_rates_of(nodes)));
+    *run = Rc::new(setup.successor(setup.plan));
     let outcome = step::measure(run, store, Duration::from_secs(options.step_seconds)).await?;
 
     let figure = |name: &str| outcome.figures.get(name).copied().unwrap_or_default();
