@@ -1,7 +1,6 @@
 //! Clusters whose members have each restored a snapshot.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use kit::support::program::{Ended, Run, sternpost};
 use kit::support::server::Server;
@@ -63,9 +62,7 @@ async fn a_member_that_restored_another_snapshot_never_serves() {
     fleet.start(&[0, 1]).await;
     fleet.put(0, "shape", "round").await;
     fleet.servers[2].await_line("give all members the same snapshot").await;
-    // The member holds the connection, or refuses the call.
-    let read = async { fleet.client(2).await.get("colour", None).await };
-    assert!(!matches!(tokio::time::timeout(Duration::from_secs(3), read).await, Ok(Ok(_))));
+    assert!(fleet.client(2).await.get("colour", None).await.is_err());
 }
 
 #[tokio::test]
