@@ -249,6 +249,14 @@ impl Server {
         }
     }
 
+    /// Gives etcd smaller batches of compaction from the next start on. Each batch blocks its writes.
+    pub(crate) fn tune_compaction(&mut self) {
+        if matches!(self.kind, Kind::Etcd | Kind::EtcdApart) {
+            self.last_flags.push("--compaction-batch-limit=350".to_owned());
+            self.last_flags.push("--compaction-sleep-interval=5ms".to_owned());
+        }
+    }
+
     fn url(&self, address: &str) -> String {
         format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
     }

@@ -57,8 +57,12 @@ impl<'a> Store<'a> {
         let prepare = |name: &str| {
             let mut server = Server::new(kind, &arguments.binaries, &volume.path().join(name), &[])?;
             server.tls.clone_from(&tls);
-            server.last_flags =
-                [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
+            server.last_flags = vec![format!("--quota-backend-bytes={quota_bytes}")];
+            if arguments.capacity.capacity {
+                server.tune_compaction();
+            }
+
+            server.last_flags.extend_from_slice(&arguments.flags);
             if arguments.steady.is_chosen() || arguments.capacity.capacity {
                 server.disable_scrub();
             }
