@@ -18,9 +18,6 @@ use crate::cluster::{Arguments, fill, upkeep};
 use search::Search;
 use step::StepOutcome;
 
-/// A load fails only if it fails so often: one stall of a shared machine must not decide.
-const TRIES: usize = 2;
-
 #[derive(Debug, clap::Args)]
 pub(super) struct CapacityOptions {
     /// Replaces the 30 minutes: finds the most nodes whose rates each server holds, beginning with those of the scales.
@@ -57,33 +54,20 @@ pub(super) async fn find(first: Plan, store: &Store<'_>, arguments: &Arguments) 
     let mut search = Search::starting_at(first.simulated_nodes());
     let mut best = None;
     while let Some(nodes) = search.next_nodes() {
-        let held = try_load(&mut run, store, options, nodes).await?;
-        search.record(nodes, held.is_some());
-        best = held.map(|figures| (nodes, figures)).or(best);
+        let outcome = run_step(&mut run, store, options, nodes).await?;
+        let is_held = outcome.miss.is_none();
+        search.record(nodes, is_held);
+        if is_held {
+            best = Some((nodes, outcome.figures));
+        }
     }
 
-    let failed = search.failed.expect("the search ends only after a failure");
+    let failed = search.failed().expect("the search ends only after a failure");
     let (nodes, mut figures) = best.ok_or_else(|| format!("{} does not even hold {failed} nodes", store.name))?;
     println!("  capacity: {nodes} nodes, and not {failed}");
     set_figure(&mut figures, "held_nodes", nodes as f64);
     set_figure(&mut figures, "failed_nodes", failed as f64);
     Ok(figures)
-}
-
-/// The figures of a load, if the store holds it.
-async fn try_load(
-    run: &mut Rc<Run>,
-    store: &Store<'_>,
-    options: &CapacityOptions,
-    nodes: u64,
-) -> Result<Option<Figures>, Failure> {
-    for _ in 0..TRIES {
-        let outcome = run_step(run, store, options, nodes).await?;
-        if outcome.miss.is_none() {
-            return Ok(Some(outcome.figures));
-        }
-    }
-    Ok(None)
 }
 
 /// Replaces `run` by that of the step.
