@@ -26,6 +26,8 @@ mod offline;
 mod read;
 mod recent;
 pub mod server;
+#[doc(hidden)]
+pub mod shell;
 mod snapshot;
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,11 @@
 //! What the program says about ordinary slips and during long commands is true, and its advice works.
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+use std::path::Path;
+use std::process::Command;
+
 use etcd_client::Client;
-use kit::support::program::{Run, sternpost};
+use kit::support::program::{Ended, Run, program, sternpost};
 use kit::support::server::{Server, free_port};
 
 async fn put_mebibytes(server: &Server, count: usize) {
@@ -78,4 +81,40 @@ async fn the_commands_that_write_a_snapshot_show_their_progress() {
         assert!(first.starts_with("wrote ") && first.ends_with(" KiB") && last == "verifying the file", "{ended:?}");
         assert_eq!(ended.printed().lines().count(), 1);
     }
+}
+
+/// Runs a printed command in a shell, with this build as `sternpost`.
+fn paste(command: &str, dir: &Path) -> Ended {
+    let script = format!(r#"program=$1; sternpost() {{ "$program" "$@"; }}; {command}"#);
+    Command::new("sh").args(["-c", &script, "sh"]).arg(program()).current_dir(dir).run()
+}
+
+#[tokio::test]
+async fn a_pasted_undo_takes_an_awkward_key_as_it_is() {
+    let server = Server::start(&[]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    for key in ["7..5", "2..3", "-a", "$(touch ran) 'a' \\"] {
+        client.put(key, "old", None).await.unwrap();
+        client.put(key, "new", None).await.unwrap();
+
+        let listed = server.client_command("history").args(["--", key]).run().printed();
+        let (_, rest) = listed.split_once("sternpost undo").expect(&listed);
+        paste(&format!("sternpost undo --yes{}", rest.lines().next().unwrap()), server.scratch()).printed();
+        assert_eq!(client.get(key, None).await.unwrap().kvs()[0].value(), b"old", "{key}");
+    }
+    assert!(!server.scratch().join("ran").exists());
+}
+
+#[tokio::test]
+async fn advice_quotes_stored_namespaces_and_paths() {
+    let server = Server::start(&[]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    client.put("/registry/configmaps/$(touch ran)/settings", "{}", None).await.unwrap();
+    server.client_command("history -n shop cm/settings").run().check(1, "try -n '$(touch ran)'");
+
+    let snap = server.scratch().join("-my etcd/snap");
+    std::fs::create_dir_all(&snap).unwrap();
+    std::fs::write(snap.join("db"), "").unwrap();
+    let refused = sternpost("import etcd --data-dir new --").arg("-my etcd").current_dir(server.scratch()).run();
+    refused.check(1, "`sternpost import etcd './-my etcd/snap/db'`");
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use rpc_state::units::{duration, number, size};
+use storage::shell::quoted;
 use tools_cli::Stop;
 
 use super::help;
@@ -104,7 +105,7 @@ fn not_a_flag(argument: &str) -> Stop {
     let mut advice =
         similar_command(argument).map(|command| format!("; try `sternpost {command}`")).unwrap_or_default();
     if std::path::Path::new(argument).is_dir() {
-        advice += &format!("; for a data directory, write --data-dir={argument}");
+        advice += &format!("; for a data directory, write --data-dir={}", quoted(argument));
     }
     Stop::usage(format!("{argument:?} is not a flag, and no command at this place{advice}"))
 }

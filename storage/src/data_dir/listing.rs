@@ -12,6 +12,7 @@ use super::refusal::Refusal;
 use crate::api::error::Error;
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::LocalLog;
+use crate::shell::quoted_path;
 
 /// The database file in the data directory of an etcd.
 pub(super) const ETCD_FILE: &str = "member/snap/db";
@@ -165,7 +166,7 @@ pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Op
         ));
     }
     if let Some(file) = stored_data(fs, path, names) {
-        let command = format!("sternpost verify --salvage NEW {}", path.display());
+        let command = format!("sternpost verify --salvage NEW {}", quoted_path(path));
         return Some(format!(
             "it holds {file} but no identity file; put {} back, save the data with `{command}`, or restore a snapshot",
             Entry::Identity.path(path).display()
@@ -181,12 +182,12 @@ fn advice_on_etcd(fs: &dyn FileSystem, path: &Path, etcd_dir: &Path) -> String {
         return "its hand-back to etcd was interrupted; run `sternpost hand-back` again".to_owned();
     }
 
-    let command = format!("sternpost import etcd {} --data-dir NEW", etcd_dir.join(ETCD_FILE).display());
+    let command = format!("sternpost import etcd {} --data-dir NEW", quoted_path(&etcd_dir.join(ETCD_FILE)));
     let import = format!("it holds the data of an etcd; {command} makes a data directory of it");
     if etcd_dir != path {
         return format!(
             "{import}, and --adopt-etcd-data with --data-dir {} takes it over in place",
-            etcd_dir.display()
+            quoted_path(etcd_dir)
         );
     }
     HandBack::ways_on(fs, path).unwrap_or_else(|| format!("{import}, and --adopt-etcd-data takes it over in place"))

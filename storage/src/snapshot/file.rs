@@ -15,6 +15,7 @@ use crate::api::types::{Digest, Revision};
 use crate::engine::fingerprints::access_checksum;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
 use crate::offline::import::{Import, ImportReport};
+use crate::shell::quoted_path;
 
 /// A snapshot of any release, or of etcd 3.4 to 3.7, that was read and checked from the first byte to the last. Memory:
 /// the leases, alarms, users and roles.
@@ -280,7 +281,7 @@ fn not_a_file(fs: &dyn FileSystem, dir: &Path) -> String {
         Some("base.redb" | "member/base.redb") => {
             "`sternpost export etcd FILE --data-dir DIR` makes a snapshot of it".to_owned()
         }
-        Some(name) => format!("stop its etcd, and run `sternpost import etcd {}`", dir.join(name).display()),
+        Some(name) => format!("stop its etcd, and run `sternpost import etcd {}`", quoted_path(&dir.join(name))),
         None => "name the file that `etcdctl snapshot save` wrote".to_owned(),
     };
     format!("it is a directory, not a file; {advice}")

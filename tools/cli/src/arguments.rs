@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
-use tools_history_client::quoted;
+use storage::shell;
 
 use crate::error::CommandError;
 
@@ -61,7 +61,7 @@ impl<Flags> WithSources<Flags> {
 
 /// Flags as words for a shell, each with a space in front.
 pub(crate) fn spelt<'a>(flags: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    flags.map(|(name, value)| format!(" --{name} {}", quoted(value))).collect()
+    flags.map(|(name, value)| format!(" {}", shell::flag(&format!("--{name}"), value))).collect()
 }
 
 impl<Flags> Deref for WithSources<Flags> {

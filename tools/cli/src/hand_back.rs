@@ -14,6 +14,7 @@ use rpc_members::{MarkerFile, StoredRow};
 use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
+use storage::shell::quoted_path;
 use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
 use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 
@@ -83,7 +84,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
     hand_back.install().map_err(failure)?;
 
     if dir.ends_with(Entry::EtcdMember) || dir.extension().is_some_and(|suffix| suffix == "sternpost") {
-        eprintln!("sternpost: start etcd with --data-dir {}; by default it uses another directory", dir.display());
+        eprintln!("sternpost: start etcd with --data-dir {}; by default it uses another directory", quoted_path(dir));
     }
     Ok(format!("handed back {summary} seconds={:.1}", begun.elapsed().as_secs_f64()))
 }

@@ -38,5 +38,5 @@ pub use undo::key_action::UndoPlan;
 pub use undo::last_change::{LastChange, LastChangeKind};
 pub use undo::reversal::{ChosenChanges, is_undone};
 pub use undo::scope::{Dependents, UndoKind, UndoScope};
-pub use undo::undo_command::{SuggestedRetry, SuggestedUndo, UndoTarget, quoted};
+pub use undo::undo_command::{SuggestedRetry, SuggestedUndo, UndoTarget};
 pub use undo::verification::{Relapse, UndoCheck};

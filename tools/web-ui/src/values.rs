@@ -4,6 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use serde_json::{Value, json};
+use storage::shell;
 use tools_history_client::{
     ApiClient, ChangeStory, ClientError, KeySelection, KubeRegistry, one_key, pb, resource_name,
 };
@@ -102,8 +103,9 @@ pub(super) async fn value(
 /// The words with which kubectl names the object of a key.
 fn object_name(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
     let object = registry.parse(key)?;
-    let namespace = object.namespace.map(|name| format!("-n {name} ")).unwrap_or_default();
-    Some(escaped_line(format!("{namespace}{}/{}", resource_name(object.folder), object.name)))
+    let namespace = object.namespace.map(|name| shell::flag("-n", name) + " ").unwrap_or_default();
+    let name = shell::quoted(format!("{}/{}", resource_name(object.folder), object.name));
+    Some(escaped_line(namespace + &name))
 }
 
 /// A value for the clipboard or a file: an object as YAML, and any other value as it is stored.

@@ -153,7 +153,7 @@ impl<'a> KeyChoice<'a> {
             [only] => Ok(only.clone()),
             several @ [_, ..] if names_objects || self.key.is_some() => {
                 let prefixes: Vec<_> =
-                    several.iter().map(|registry| objects::escaped_line(registry.prefix())).collect();
+                    several.iter().map(|registry| storage::shell::quoted(registry.prefix())).collect();
                 Err(format!("the store holds several clusters; give one as --etcd-prefix: {}", prefixes.join(", "))
                     .into())
             }

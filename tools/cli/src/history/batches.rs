@@ -1,6 +1,7 @@
 //! `sternpost history` for several keys: prints each batch of changes with its undo command below it.
 
 use objects::escaped_line;
+use storage::shell;
 use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, UndoTarget, pb};
 
 use super::HistoryRun;
@@ -144,8 +145,9 @@ impl HistoryRun<'_> {
         let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
         let part = if rows.len() < batch.entries.len() { ", the end of a longer batch" } else { "" };
         let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
-        for namespace in list.neighbours(batch).into_iter().map(escaped_line) {
-            print(format_args!("note: the same command may have changed {namespace}; see `history -n {namespace}`"))?;
+        for namespace in list.neighbours(batch) {
+            let flag = shell::flag("-n", namespace);
+            print(escaped_line(format!("note: the same command may have changed {namespace}; see `history {flag}`")))?;
         }
         print(format_args!("to undo {changes}{tool}{part}:\n  {command}"))
     }

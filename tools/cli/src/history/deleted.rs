@@ -1,6 +1,7 @@
 //! `sternpost history --deleted`: prints the deletions by namespace and type, and the undo for them.
 
-use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, pb, quoted, when};
+use storage::shell::quoted;
+use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, pb, when};
 
 use super::HistoryRun;
 use crate::columns::{self, Align};

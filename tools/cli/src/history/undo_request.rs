@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use tools_history_client::when::{self, When};
-use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
+use tools_history_client::{
+    ChosenChanges, LastChange, LastChangeKind, RevisionSet, RevisionSetError, UndoKind, UndoTarget,
+};
 
 use super::HistoryRun;
 use crate::console::counted;
@@ -200,6 +202,12 @@ impl HistoryRun<'_> {
             && edit.earlier_deletion(self.client, &self.selection).await?.is_some()
         {
             revisions = format!(" {0}..{0}", edit.moment.revision);
+        }
+        // As the first word, a key such as `7..5` would be read as revisions.
+        if let Some(last) = &last
+            && String::from_utf8_lossy(key).parse::<RevisionSet>() != Err(RevisionSetError::OtherWord)
+        {
+            revisions = format!(" {0}..{0}", last.moment.revision);
         }
 
         let command = target.map(|target| target.command_line(&revisions, &self.question.repeated_flags()));

@@ -5,9 +5,10 @@
 //! meanwhile.
 
 use objects::escaped_line;
+use storage::shell;
 use tonic::Status;
+use tools_history_client::pb;
 use tools_history_client::when::When;
-use tools_history_client::{pb, quoted};
 
 use super::range::{RangeArgs, WireRange};
 use crate::client::{self, Client};
@@ -60,8 +61,7 @@ pub(super) async fn line(client: &Client, args: &RangeArgs, span: DeletionSpan) 
         )));
     }
 
-    let separator = if prefix.starts_with('-') { '=' } else { ' ' };
-    let rest = format!("{} --prefix{separator}{}{}", span.before, quoted(prefix), client.connection().repeated());
+    let rest = format!("{} {}{}", span.before, shell::flag("--prefix", prefix), client.connection().repeated());
     let has_foreign_deletions = span.last.is_some() && changes.deletions != span.count;
     Some(escaped_line(if changes.has_puts || has_foreign_deletions {
         format!(

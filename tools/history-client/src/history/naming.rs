@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
+use storage::shell;
 
 use super::selection::containing;
 use crate::{ApiClient, ClientError, KeySelection};
@@ -162,7 +163,7 @@ impl TypedName<'_> {
                 Err(format!("the history has {} only outside the namespace {namespace}{hint}, or -A", self.word).into())
             }
             several => {
-                let prefixes: Vec<String> = several.iter().map(|object| prefix(object)).collect();
+                let prefixes: Vec<String> = several.iter().map(|object| shell::quoted(prefix(object))).collect();
                 Err(format!("{} has several meanings; give one as --prefix: {}", self.word, prefixes.join(", ")).into())
             }
         }
@@ -176,7 +177,7 @@ fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
     }
 
     let flags: Vec<String> =
-        namespaces.iter().take(HINTED_MAX).map(|name| format!("-n {}", escaped_line(name))).collect();
+        namespaces.iter().take(HINTED_MAX).map(|name| escaped_line(shell::flag("-n", name))).collect();
     let more = if namespaces.len() > HINTED_MAX { " (there are more)" } else { "" };
     format!("; try {}{more}", flags.join(" or "))
 }

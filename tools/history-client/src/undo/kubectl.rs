@@ -7,14 +7,15 @@ use std::collections::BTreeSet;
 use objects::{ReadableValue, escaped_json, escaped_line};
 use rpc_state::registry::resource_name;
 use serde_json::{Value, json};
+use storage::shell::quoted;
 
 use super::definitions::convert_to_served;
 use super::key_action::KeyAction;
 use super::update::{GENERATION, TEMPLATE_GENERATION};
+use crate::KubeRegistry;
 use crate::history::bookkeeping::MANAGERS;
 use crate::history::facts::{ObjectFacts, text};
 use crate::history::story::UNKNOWN_FIELD;
-use crate::{KubeRegistry, quoted};
 
 /// Linux allows an argument 128 KiB. A longer patch goes through a pipe.
 const ARGUMENT_BYTES_MAX: usize = 100 << 10;
@@ -43,11 +44,11 @@ impl KeyAction {
             return Err(NoCommand::Unreadable);
         }
         let namespace = key.namespace.map(|name| format!(" --namespace={}", quoted(name))).unwrap_or_default();
-        let target = |resource: &str| quoted(&escaped_line(format!("{resource}/{}", key.name))) + &namespace;
+        let target = |resource: &str| quoted(escaped_line(format!("{resource}/{}", key.name))) + &namespace;
 
         let Some(value) = &self.value else {
             let target = target(&resource);
-            let tests = quoted(&escaped_json(&self.tests_before_deletion(), false));
+            let tests = quoted(escaped_json(&self.tests_before_deletion(), false));
             // `sh -e` goes on after a failure before `&&`.
             return Ok(format!("kubectl patch {target} --type=json -p {tests} && kubectl delete {target} || false"));
         };
@@ -68,7 +69,7 @@ impl KeyAction {
         let mut operations = Vec::new();
         add_operations(&mut operations, "", Some(&old), Some(&new));
 
-        let patch = quoted(&escaped_json(&operations.into(), false));
+        let patch = quoted(escaped_json(&operations.into(), false));
         let command = format!("kubectl patch {} --type=json", target(&resource));
         if patch.len() > ARGUMENT_BYTES_MAX {
             return Ok(format!("printf %s {patch} | {command} --patch-file=/dev/stdin"));
@@ -106,7 +107,7 @@ fn creation(mut object: Value) -> Result<String, NoCommand> {
     }
 
     metadata.retain(|name, _| !["uid", "creationTimestamp", "generation", "managedFields"].contains(&name.as_str()));
-    Ok(format!("printf %s {} | kubectl create -f -", quoted(&escaped_json(&object, false))))
+    Ok(format!("printf %s {} | kubectl create -f -", quoted(escaped_json(&object, false))))
 }
 
 fn test(path: &str, value: &Value) -> Value {

@@ -2,6 +2,7 @@
 
 use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
+use storage::shell::{self, quoted};
 
 use super::key_action::KeyAction;
 use crate::history::key_parts::plain_start;
@@ -67,22 +68,14 @@ impl UndoTarget {
 
     /// The command with flags before and behind the keys. Each flag follows a space.
     pub fn command_line(&self, leading: &str, trailing: &str) -> String {
-        let flag = |short: &str, long: &str, value: &str| {
-            if value.starts_with('-') {
-                format!(" {long}={}", quoted(value))
-            } else {
-                format!(" {short} {}", quoted(value))
-            }
-        };
+        let flag = |name: &str, value: &str| format!(" {}", shell::flag(name, value));
         let (flags, word) = match self {
-            UndoTarget::Namespace(name) => (flag("-n", "--namespace", name), None),
+            UndoTarget::Namespace(name) => (flag("-n", name), None),
             UndoTarget::AllObjects => (" -A".to_owned(), None),
             UndoTarget::Prefix(prefix) if prefix.is_empty() => (String::new(), None),
-            UndoTarget::Prefix(prefix) => (flag("--prefix", "--prefix", prefix), None),
+            UndoTarget::Prefix(prefix) => (flag("--prefix", prefix), None),
             UndoTarget::Key(name) | UndoTarget::Object { namespace: None, name } => (String::new(), Some(name)),
-            UndoTarget::Object { namespace: Some(namespace), name } => {
-                (flag("-n", "--namespace", namespace), Some(name))
-            }
+            UndoTarget::Object { namespace: Some(namespace), name } => (flag("-n", namespace), Some(name)),
         };
 
         match word {
@@ -171,17 +164,6 @@ fn plain(key: &[u8]) -> Option<String> {
     Some(plain_start(key)).filter(|start| start.len() == key.len())
 }
 
-/// The text as one word of sh, bash, zsh or fish. In fish a backslash escapes within single quotes too.
-pub fn quoted(text: &str) -> String {
-    let is_bare = |letter: char| letter.is_ascii_alphanumeric() || "/._-:,@+".contains(letter);
-    if !text.is_empty() && text.chars().all(is_bare) {
-        return text.to_owned();
-    }
-
-    let spelt = |letter: char| if matches!(letter, '\'' | '\\') { format!(r"'\{letter}'") } else { letter.to_string() };
-    format!("'{}'", text.chars().map(spelt).collect::<String>())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,12 +174,5 @@ mod tests {
         assert_eq!(line(b"a").as_deref(), Some("sternpost undo a --user ann"));
         assert_eq!(line(b"-a").as_deref(), Some("sternpost undo --user ann -- -a"));
         assert_eq!([line(b"a\x1b"), line(b"a\xff"), line(&[b'a'; 513])], [None, None, None]);
-    }
-
-    #[test]
-    fn no_backslash_stands_within_quotes() {
-        assert_eq!(quoted("/a/b-c"), "/a/b-c");
-        assert_eq!(quoted("a  $b"), "'a  $b'");
-        assert_eq!(quoted(r"x\';y"), r"'x'\\''\'';y'");
     }
 }
