@@ -1,4 +1,4 @@
-//! Writes the schema of the JSON gateway: the fields of all messages, and a route for each `// POST` comment of a call.
+//! Writes the schema for the gateway and the codec: the fields of messages, and a route for each `// POST` comment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -26,6 +26,7 @@ pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         }
     }
     out.push_str("];\n");
+    write_requests_with_lists(pool, &mut wanted, &mut out)?;
     let mut written = BTreeSet::new();
     while let Some((name, message)) = wanted.pop_first() {
         if written.insert(name.clone()) {
@@ -34,6 +35,30 @@ pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         }
     }
     Ok(out)
+}
+
+/// Writes the lookup with which the codec finds the requests whose lists it must count.
+fn write_requests_with_lists(
+    pool: &DescriptorPool,
+    wanted: &mut BTreeMap<String, MessageDescriptor>,
+    out: &mut String,
+) -> std::fmt::Result {
+    writeln!(
+        out,
+        "impl MessageSchema {{ pub(crate) fn of_request_with_lists<U: 'static>() -> Option<&'static Self> {{"
+    )?;
+    for service in pool.services() {
+        for request in service.methods().map(|method| method.input()).filter(has_list) {
+            let path = request.full_name().replace('.', "::");
+            let is_it = format!("std::any::TypeId::of::<U>() == std::any::TypeId::of::<crate::pb::{path}>()");
+            writeln!(out, "    if {is_it} {{ return Some(&{}); }}", want(request, wanted))?;
+        }
+    }
+    writeln!(out, "    None\n}} }}")
+}
+
+fn has_list(message: &MessageDescriptor) -> bool {
+    message.fields().any(|field| field.is_list() || field.is_map() || field.kind().as_message().is_some_and(has_list))
 }
 
 /// The paths behind `/v3` in the comment above a call.

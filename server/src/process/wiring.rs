@@ -16,6 +16,7 @@ use rpc_services::{
 };
 use rpc_state::metrics::Checks;
 use rpc_state::state::ServerState;
+use rpc_wire::codec::TxnLimit;
 use rpc_wire::pb::etcdserverpb::auth_server::AuthServer;
 use rpc_wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use rpc_wire::pb::etcdserverpb::kv_server::KvServer;
@@ -197,12 +198,13 @@ pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, Heal
             $server.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX)
         };
     }
+    let max_txn_ops = config.max_txn_ops;
     let context = Context::new(keyspace, config);
     let share = || Arc::clone(&context);
     let health = HealthHandle::new();
     let mut routes = Routes::builder();
     routes
-        .add_service(unlimited!(KvServer::new(KvService::new(share()))))
+        .add_service(TxnLimit::new(unlimited!(KvServer::new(KvService::new(share()))), max_txn_ops))
         .add_service(unlimited!(WatchServer::new(WatchService::new(share()))))
         .add_service(unlimited!(LeaseServer::new(LeaseService::new(share()))))
         .add_service(unlimited!(MaintenanceServer::new(MaintenanceService::new(share()))))

@@ -4,4 +4,5 @@ mod abandoned;
 mod deletions;
 mod heavy;
 mod large_replies;
+mod limits;
 mod previous_values;

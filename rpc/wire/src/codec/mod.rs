@@ -1,5 +1,6 @@
 //! The gRPC codec: protobuf with bytes kept as `Bytes`, and transactions decoded without recursion.
 
+mod lists;
 mod nested;
 
 use std::any::Any;
@@ -13,6 +14,7 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 use crate::pb::etcdserverpb::TxnRequest;
 use crate::status;
 
+pub use lists::TxnLimit;
 pub use nested::DEPTH_MAX;
 
 /// The codec of every service; `T` is sent, `U` received.
@@ -103,7 +105,10 @@ fn own(buffer: &mut DecodeBuf<'_>) -> Bytes {
 /// Decodes a message. Transactions use the non-recursive decoder, which cannot overflow the stack.
 fn decode<U: Message + Default + 'static>(bytes: Bytes) -> Result<U, Status> {
     let mut message = U::default();
-    if let Some(txn) = (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {
+    let txn = (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>();
+    lists::check::<U>(&bytes, txn.is_some())?;
+
+    if let Some(txn) = txn {
         *txn = nested::decode(bytes)?;
     } else {
         message.merge(bytes).map_err(status::unreadable)?;

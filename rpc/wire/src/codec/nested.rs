@@ -69,7 +69,7 @@ pub(super) fn decode(bytes: Bytes) -> Result<TxnRequest, Status> {
             Step::Enter { txn, rest } => {
                 let inner = Level { txn, rest, op: None };
                 if outer.len() + 1 >= DEPTH_MAX {
-                    return Err(status::nested_too_deep(DEPTH_MAX));
+                    return Err(status::too_many_ops(DEPTH_MAX));
                 }
                 outer.push(std::mem::replace(&mut level, inner));
             }
@@ -149,8 +149,13 @@ impl Level {
 
 /// Cuts a length and the bytes it announces off the front.
 fn take_message(rest: &mut Bytes) -> Result<Bytes, Status> {
+    take_length(rest).map(|length| rest.split_to(length))
+}
+
+/// Cuts a length off the front, and checks that so many bytes follow.
+pub(super) fn take_length(rest: &mut impl Buf) -> Result<usize, Status> {
     match usize::try_from(decode_varint(rest).map_err(status::unreadable)?) {
-        Ok(length) if length <= rest.remaining() => Ok(rest.split_to(length)),
+        Ok(length) if length <= rest.remaining() => Ok(length),
         _ => Err(status::unreadable("a field is longer than the message that holds it")),
     }
 }

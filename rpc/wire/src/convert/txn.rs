@@ -7,31 +7,9 @@ use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::compare::{self as wire, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 
-/// The limit for all lists of a transaction together, as a multiple of the limit for one list. etcd limits only each
-/// path through nested transactions, and there can be tens of thousands of paths.
-const LISTS: usize = 8;
-
-/// Converts a transaction and checks its lengths, keys and fields. The keyspace checks for overlapping writes.
-pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
-    let found = size(&request);
-    let limit = ops_max.saturating_mul(LISTS);
-    if found > limit {
-        return Err(Error::TooManyOps { found, limit });
-    }
-    checked(request, ops_max)
-}
-
-/// Counts the conditions and operations of all levels.
-fn size(request: &pb::TxnRequest) -> usize {
-    let within = request.success.iter().chain(&request.failure).map(|op| match &op.request {
-        Some(Request::RequestTxn(request)) => size(request),
-        _ => 0,
-    });
-    request.compare.len() + request.success.len() + request.failure.len() + within.sum::<usize>()
-}
-
-/// Checks and converts one level. Its longest list is deducted from the budget of the nested levels.
-fn checked(request: pb::TxnRequest, budget: usize) -> Result<Txn, Error> {
+/// Converts a transaction and checks its lengths, keys and fields. Its longest list is deducted from the `budget` of
+/// the nested levels. The codec has limited all lists together, and the keyspace checks for overlapping writes.
+pub fn txn(request: pb::TxnRequest, budget: usize) -> Result<Txn, Error> {
     let longest = request.compare.len().max(request.success.len()).max(request.failure.len());
     let Some(left) = budget.checked_sub(longest) else {
         return Err(Error::TooManyOps { found: longest, limit: budget });
@@ -52,7 +30,7 @@ fn operation(op: pb::RequestOp, budget: usize) -> Result<Op, Error> {
         Some(Request::RequestRange(request)) => Ok(Op::Range(range::range_in_txn(request)?)),
         Some(Request::RequestPut(request)) => Ok(Op::Put(operation::put(request)?)),
         Some(Request::RequestDeleteRange(request)) => Ok(Op::DeleteRange(operation::delete_range(request)?)),
-        Some(Request::RequestTxn(request)) => Ok(Op::Txn(checked(request, budget)?)),
+        Some(Request::RequestTxn(request)) => Ok(Op::Txn(txn(request, budget)?)),
         // etcd returns this error for an empty operation.
         None => Err(Error::KeyNotFound),
     }

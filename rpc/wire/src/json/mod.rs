@@ -1,7 +1,7 @@
 //! Translates between JSON and encoded messages, by a schema that the build script takes from the .proto files.
 
 mod read;
-mod schema;
+pub(crate) mod schema;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -1,21 +1,21 @@
 //! The fields of every message, and the HTTP path of every call.
 
 /// The fields of a message.
-pub struct MessageSchema(pub(super) &'static [FieldSchema]);
+pub struct MessageSchema(pub(crate) &'static [FieldSchema]);
 
-pub(super) struct FieldSchema {
-    pub(super) number: u32,
-    pub(super) name: &'static str,
+pub(crate) struct FieldSchema {
+    pub(crate) number: u32,
+    pub(crate) name: &'static str,
     /// The name in camel case, which requests may use too.
-    pub(super) camel_name: &'static str,
-    pub(super) kind: FieldKind,
-    pub(super) repeated: bool,
+    pub(crate) camel_name: &'static str,
+    pub(crate) kind: FieldKind,
+    pub(crate) repeated: bool,
     /// Fields with the same number here exclude each other: the number of the first field of a `oneof`, or its own.
-    pub(super) slot: u32,
+    pub(crate) slot: u32,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum FieldKind {
+pub(crate) enum FieldKind {
     Bool,
     Int64,
     Uint64,

@@ -525,8 +525,13 @@ pub fn too_long(found: usize, limit: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({found} vs. {limit})"))
 }
 
-/// Transactions within transactions beyond the depth at which they are still decoded.
-pub(crate) fn nested_too_deep(limit: usize) -> Status {
+/// A request other than a transaction with more elements in its lists than are decoded.
+pub(crate) fn lists_too_long(limit: usize) -> Status {
+    of(&Error::RequestTooLarge { size: limit.saturating_add(1), limit })
+}
+
+/// A transaction with more operations, or more levels, than are decoded.
+pub(crate) fn too_many_ops(limit: usize) -> Status {
     of(&Error::TooManyOps { found: limit.saturating_add(1), limit })
 }
 
