@@ -146,7 +146,7 @@ def filling():
 
 def keeping_history():
     quota = 16 * MB
-    with Server(f"--quota-backend-bytes={quota}", "--history-max-bytes=1GiB") as server:
+    with Server(f"--quota-backend-bytes={quota}", "--history-retention=24h", "--history-max-bytes=1GiB") as server:
         while server.page()[USED] < 0.92 * quota:
             assert server.put("busy", MB // 10)
         expect("full of revisions", server.page(), ["SternpostDataNearLimit"])

@@ -56,4 +56,8 @@ pub enum LossCause {
     Limit,
     /// A write needed its space.
     WaitingWrite,
+    /// A server's compaction that was not routine has left nothing below it.
+    Compaction,
+    /// It had the plaintext of Secrets, or of values that encryption at rest has replaced.
+    Plaintext,
 }

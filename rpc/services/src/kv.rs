@@ -10,6 +10,7 @@ use futures_util::{Stream, stream};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::kv_server::Kv;
 use rpc_wire::{convert, raw_reply, status};
+use storage::upkeep::CompactionCause;
 use storage::{Error, RangeEnd, Revision};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -87,7 +88,8 @@ impl Kv for KvService {
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Answered<pb::CompactionResponse> {
         let (call, request) = self.context.begin(request).await?;
-        let outcome = call.try_write(|keyspace| keyspace.compact(request.revision)).await;
+        let plan = call.plan_compaction(Revision(request.revision), CompactionCause::Client).await?;
+        let outcome = call.try_write(|keyspace| keyspace.compact(plan)).await;
 
         // A revision that was compacted before is waited for too, because its sweep may still be running.
         if request.physical && matches!(outcome, Ok(Ok(_)) | Err(Error::Compacted { .. })) {

@@ -37,7 +37,7 @@ impl KeptHistoryNotice {
         if self.is_due(compacted, space, now) {
             let [kept, used] = [space.history_bytes, space.used_bytes].map(|bytes| size::text(bytes as f64));
             info!(
-                "kept history takes {kept} of the {used} in use, and no compaction or defragmentation frees it: it stays \
+                "kept history takes {kept} of the {used} in use, and no defragmentation frees it: it stays \
                  for --history-retention={}, unless puts need the space; `sternpost forget --prefix PREFIX` erases it now",
                 flag_value(self.retention)
             );

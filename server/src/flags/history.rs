@@ -1,7 +1,9 @@
 //! The flags for kept history and the web UI.
 
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use rpc_net::edge::{Address, Endpoint, Serves};
+use storage::upkeep::CompactionRule;
 use storage::{HistoryPolicy, Key};
 use tools_web_ui::UiSettings;
 
@@ -16,6 +18,14 @@ pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
     policy.skip =
         list(matches, "history-skip").into_iter().filter_map(|prefix| Key::new(prefix.to_owned()).ok()).collect();
     (!policy.retention.is_zero()).then_some(policy)
+}
+
+pub(super) fn compaction_rule(matches: &ArgMatches) -> CompactionRule {
+    let is_typed = matches.value_source("history-retention") != Some(ValueSource::DefaultValue);
+    CompactionRule {
+        always_keeps_history: is_typed && !duration(matches, "history-retention").is_zero(),
+        keeps_plaintext_secrets: is_given(matches, "history-plaintext-secrets"),
+    }
 }
 
 /// The web UI shows every value, so other machines reach it only with a certificate.

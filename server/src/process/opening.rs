@@ -43,6 +43,7 @@ pub(crate) async fn open(
     let adoption = settings.adoption.clone();
     let row = own_row(settings);
     let policy = settings.history.clone();
+    let compaction_rule = settings.compaction_rule;
     let backup = settings.backup.clone();
     let recent_follows_data = settings.recent_follows_data;
     let compresses = settings.compresses_values;
@@ -52,6 +53,7 @@ pub(crate) async fn open(
         let backup = backup.map(BucketBackup);
         let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
         let node = Start::new(opening, flags, &adoption, backup).run(row)?;
+        node.keyspace().server().set_compaction_rule(compaction_rule);
         if recent_follows_data {
             node.keyspace().size_recent_by_data();
         }

@@ -94,7 +94,7 @@ pub struct HistoryLoss {
     pub range: KeyRange,
     /// Their kept history is complete only from this revision on.
     pub below: Revision,
-    /// The stored bytes that were dropped.
+    /// The stored bytes that were dropped for their space; 0 for the other causes.
     pub bytes: u64,
     /// True if the last versions of deleted keys were dropped, and not only replaced versions.
     pub has_deletions: bool,

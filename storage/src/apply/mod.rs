@@ -66,7 +66,7 @@ pub(crate) enum Reply {
     Txn(TxnReply),
     LeaseGrant(LeaseGrantReply),
     /// The store's revision, and a flag. For an alarm, the flag says that it was or is raised. For a lease, it says
-    /// that the lease was found.
+    /// that the lease was found. `Forget` replies with the compacted revision, and whether it has raised that.
     Done(Revision, bool),
     /// RBAC has refused the command.
     Refused(AccessError),
@@ -237,14 +237,15 @@ impl State {
 
     /// Compacts up to `upto` if needed, and ends the kept history of `range` at the compacted revision.
     fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
-        if upto > self.applied.compacted.0 {
+        let compacts = upto > self.applied.compacted.0;
+        if compacts {
             self.compact(upto)?;
         }
         let begins = self.applied.compacted;
         if !range.is_empty() {
             sources.active.write().forgotten.push(HistoryGap::new(range.clone(), begins));
         }
-        Ok(Reply::Done(begins, true))
+        Ok(Reply::Done(begins, compacts))
     }
 
     /// Tells the active part that a frame begins: a partial flush may end here, and the frame takes space in the WAL.

@@ -35,6 +35,8 @@ use crate::api::reply::OpenReport;
 use crate::api::types::Revision;
 use crate::data_dir::{Directory, Identity};
 use crate::engine::shared::Shared;
+use crate::keyspace::kept_history::compaction_plan::CompactionRule;
+use crate::keyspace::kept_history::plaintext::PlaintextSearch;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::Threads;
 use crate::keyspace::lifecycle::timers::Timers;
@@ -94,6 +96,9 @@ pub(crate) struct KeyspaceInner {
     /// Lets optimistic updates that conflict on a key run one after the other.
     turns: Arc<KeyTurns>,
     auto_compaction: Mutex<AutoCompactionStats>,
+    /// `None` in a library.
+    compaction_rule: Mutex<Option<CompactionRule>>,
+    plaintext: Mutex<PlaintextSearch>,
 }
 
 /// The threads and the locked directory, which are released when the keyspace ends.

@@ -7,6 +7,7 @@ mod backups;
 mod bad_disks;
 mod beside_etcd;
 mod changes;
+mod compactions;
 mod faults;
 mod fleet;
 mod forgetting;

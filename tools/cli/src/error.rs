@@ -59,7 +59,7 @@ pub(crate) enum CommandError {
     DeletionLacksSpace(Box<CommandError>),
     #[error("{cause}; earlier pieces deleted {deleted} keys: run the command again for the rest")]
     PartlyDeleted { cause: Box<CommandError>, deleted: i64 },
-    #[error("revision {0} has been compacted; on Sternpost, `sternpost show KEY --at {0}` reads the kept history")]
+    #[error("revision {0} has been compacted; if Sternpost has kept its history, `sternpost show KEY --at {0}` reads it")]
     Compacted(i64),
     #[error("revision {0} was compacted during the list, so the output is incomplete: run the command again")]
     ListCompacted(i64),

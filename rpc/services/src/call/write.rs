@@ -12,6 +12,7 @@ use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::Judged;
 use storage::log::DirectoryLoss;
+use storage::upkeep::{CompactionCause, CompactionPlan};
 use storage::{
     Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
     ToTheEnd, Txn, TxnReply,
@@ -76,6 +77,22 @@ impl Call {
             self.audit(|facts| outcome.audit(facts));
         }
         outcome
+    }
+
+    /// Decides what a compaction keeps. That reads many changes, so it does not count for the timeout of the write.
+    pub(crate) async fn plan_compaction(
+        &self,
+        revision: Revision,
+        cause: CompactionCause,
+    ) -> Result<CompactionPlan, Status> {
+        // An apiserver may have announced its compaction through another member.
+        let caught_up = self.context.config.node.in_time(self.context.keyspace.caught_up()).await;
+        caught_up.map_err(|error| self.write_failure(&error))?;
+
+        let plan = self.context.read_blocking(move |context, permit| {
+            Ok(context.keyspace.server().plan_compaction(revision, cause, permit)?)
+        });
+        plan.await
     }
 
     /// Commits one of the small transactions that a lock or an election consists of.

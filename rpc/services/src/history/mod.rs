@@ -12,6 +12,7 @@ use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;
 use rpc_wire::{message_stream, status};
+use storage::upkeep::CompactionCause;
 use storage::{Error, HistoryView, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -94,7 +95,8 @@ impl History for HistoryService {
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
-        let begins = call.write(|keyspace| keyspace.forget(range, last.unwrap_or(Revision(-1)))).await?;
+        let plan = call.plan_compaction(last.unwrap_or(Revision(-1)), CompactionCause::Forget(range)).await?;
+        let begins = call.write(|keyspace| keyspace.compact(plan)).await?;
         call.audit(|facts| facts.revision = Some(keyspace.revision()));
         info!(revision = %begins, "forgot the old versions of a range");
 

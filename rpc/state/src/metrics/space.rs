@@ -92,14 +92,24 @@ impl SpaceMetrics {
 
     /// Counts and logs a loss. The limit works as it is set, so only a loss for a write is a warning.
     pub fn record_history_loss(&self, loss: &HistoryLoss) {
+        let keys = range_text(&loss.range);
+        let HistoryLoss { below, bytes, .. } = loss;
+        if loss.cause == LossCause::Compaction {
+            return info!(%below, "a compaction dropped the kept history; with --history-retention, every compaction keeps it");
+        }
+        if loss.cause == LossCause::Plaintext {
+            return info!(
+                %keys, %below,
+                "compactions drop kept history with plaintext: Secrets that are not encrypted, and values that encryption at rest has replaced"
+            );
+        }
+
         let [limit, write] = CAUSES;
         let [replaced, deleted] = VERSIONS;
         let cause = if loss.cause == LossCause::Limit { limit } else { write };
         let versions = if loss.has_deletions { deleted } else { replaced };
-        self.dropped_bytes.with_label_values(&[cause, versions]).inc_by(loss.bytes);
+        self.dropped_bytes.with_label_values(&[cause, versions]).inc_by(*bytes);
 
-        let keys = range_text(&loss.range);
-        let HistoryLoss { below, bytes, .. } = loss;
         if loss.cause == LossCause::Limit {
             info!(%keys, %versions, %below, bytes, "dropped kept history early: it exceeded its limit");
         } else {

@@ -32,7 +32,7 @@ use crate::base::Base;
 use crate::base::file::errors::InTable;
 
 const NAME: &str = "kept";
-/// A flush compares each key with every gap. Beyond this number the oldest forgotten keys are no longer named.
+/// A flush compares each key with every gap. Beyond this number, all keys lose their history up to the oldest one.
 const GAPS_MAX: usize = 256;
 const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
@@ -65,12 +65,30 @@ impl KeptHistory {
         self.gaps.retain(|gap| gap.begins > self.oldest_retained);
     }
 
-    /// Adds gaps, and sends the second cursor back to sweep them.
+    /// Adds gaps, and sends the second cursor back to sweep them. Each replaces the older gap of its range.
     pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
-        let surplus = self.gaps.len().saturating_sub(GAPS_MAX);
-        self.gaps.extract_if(..surplus, |gap| !gap.is_busy && gap.begins <= self.gaps_swept).for_each(drop);
-        self.gaps.extend_from_slice(gaps);
-        self.gaps_swept = Revision(0);
+        for gap in gaps {
+            if gap.range == KeyRange::all() {
+                self.raise_oldest_retained(gap.begins);
+            } else if gap.begins > self.forgotten_below(&gap.range) {
+                self.gaps_swept = self.gaps_swept.min(self.forgotten_below(&gap.range));
+                self.gaps.retain(|old| old.is_busy || old.range != gap.range);
+                self.gaps.push(gap.clone());
+            }
+        }
+
+        // A gap that is merely dropped would pass for keys that never existed.
+        while self.gaps.len() > GAPS_MAX
+            && let Some(oldest) = self.gaps.iter().map(|gap| gap.begins).min()
+        {
+            self.raise_oldest_retained(oldest);
+        }
+    }
+
+    /// The revision below which exactly this range is forgotten already, or else the oldest retained revision.
+    pub(crate) fn forgotten_below(&self, range: &KeyRange) -> Revision {
+        let own = self.gaps.iter().filter(|gap| !gap.is_busy && gap.range == *range);
+        own.map(|gap| gap.begins).fold(self.oldest_retained, Revision::max)
     }
 
     /// Adds the gap of a busy key or prefix whose versions are gone already. It replaces the busy gaps that it covers.

@@ -97,7 +97,8 @@ impl KeptHistoryTally {
         }
         self.stretches.retain(|stretch| stretch.behind >= kept.oldest_retained);
         for gap in kept.gaps().iter().filter(|gap| !old.gaps().contains(gap)) {
-            let from = if gap.is_busy { old.begins_of(&gap.range, gap.lacks()) } else { old.oldest_retained };
+            let from =
+                if gap.is_busy { old.begins_of(&gap.range, gap.lacks()) } else { old.forgotten_below(&gap.range) };
             self.stretches.retain(|stretch| stretch.upto <= from || stretch.behind >= gap.begins);
         }
     }

@@ -122,6 +122,8 @@ pub(super) fn memory(shared: &Shared, head: &Published, bounds: Bounds) -> Memor
         let is_due = current.fill(active) >= flush_fill(shared)
             || is_tight(head)
             || overstates_data(head)
+            // The sweep learns of a new gap from the database file.
+            || !active.read().forgotten.is_empty()
             || head.remedy() == Some(Remedy::Flush);
         return if is_due { Memory::FlushIsDue } else { Memory::Free };
     }

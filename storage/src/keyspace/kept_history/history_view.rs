@@ -89,7 +89,9 @@ impl Keyspace {
             .kept()
             .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
         retained.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
-        retained.of_all_keys = retained.of_all_keys.max(Revision::FIRST);
+        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_busy && gap.range == KeyRange::all());
+        retained.of_all_keys =
+            of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
         HistoryView {
             keyspace: self.unowned(),

@@ -74,6 +74,8 @@ impl Keyspace {
             is_closed: AtomicBool::new(false),
             refusals_at_close: OnceLock::new(),
             auto_compaction: Mutex::default(),
+            compaction_rule: Mutex::default(),
+            plaintext: Mutex::default(),
         });
         Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
     }

@@ -10,13 +10,14 @@ use crate::access::{Access, AccessChange, Caller, Judged};
 use crate::api::error::Error;
 use crate::api::permit::ToTheEnd;
 use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, KeyRange, Put, Txn};
+use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::{LeaseId, Revision};
 use crate::apply::command::Command;
 use crate::apply::deferred_reads::Settled;
 use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
+use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
@@ -74,14 +75,9 @@ impl OnBehalf<'_> {
         self.send(Command::ChangeAccess(Box::new(change)), revision)
     }
 
-    /// Needs the role `root`. Begins when it is polled.
-    pub fn compact(self, upto: i64) -> Pending<Judged<Revision>> {
-        self.send_delivered(upto, Command::Compact(upto))
-    }
-
-    /// Needs the role `root`.
-    pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
-        self.send_delivered(upto.0, Command::Forget(range, upto.0))
+    /// Compacts or forgets, as planned. Needs the role `root`. Begins when it is polled.
+    pub fn compact(self, plan: CompactionPlan) -> Pending<Judged<Revision>> {
+        Pending::new(plan.run(self.keyspace.unowned(), Some(self.caller)))
     }
 
     /// Needs the role `root`.
@@ -112,18 +108,8 @@ impl OnBehalf<'_> {
         }
     }
 
-    /// Sends a command that compacts, once the hub has delivered the events up to `upto`. See `Keyspace::compact`.
-    fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
-        let keyspace = self.keyspace.unowned();
-        let caller = self.caller;
-        Pending::new(async move {
-            keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
-            keyspace.on_behalf_of(caller).send(command, revision).await
-        })
-    }
-
     /// Like `commit`, but also does the reads of the reply.
-    fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
+    pub(crate) fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
         let committed = self.commit(command, usize::MAX, pick);
         Pending::new(async move {
             match committed.await? {

@@ -4,11 +4,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
+use crate::api::permit::ReadPermit;
+use crate::api::types::Revision;
+use crate::apply::command::Command;
 use crate::apply::time::ClockCorrection;
 use crate::engine::shared::Shared;
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::keyspace::Keyspace;
+use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
+use crate::keyspace::leases::done;
+use crate::keyspace::pending::Pending;
+use crate::locks::lock;
 use crate::log::DirectoryLoss;
+use crate::offline::recovery::RecoveredState;
 use crate::watch::WatchStream;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
@@ -42,6 +50,22 @@ impl ServerHandle<'_> {
     /// the server is to delete them now, and then withdraw the offer.
     pub fn offer_space(self, is_open: bool) -> bool {
         offer_space(&self.0.inner.shared, is_open)
+    }
+
+    /// Sets what the compactions that this server plans keep. The rule is not stored.
+    pub fn set_compaction_rule(self, rule: CompactionRule) {
+        *lock(&self.0.inner.compaction_rule) = Some(rule);
+    }
+
+    /// Applies that rule to a compaction at `revision`, and changes nothing. A member must have caught up. Blocks while
+    /// it reads the changes since the last compaction. Errors: `Io`, `Corrupt`; those of `permit`.
+    pub fn plan_compaction(
+        self,
+        revision: Revision,
+        cause: CompactionCause,
+        permit: &dyn ReadPermit,
+    ) -> Result<CompactionPlan, Error> {
+        self.0.plan_compaction(revision, cause, permit)
     }
 
     /// True while the volume lacks the space for half of the ballast.

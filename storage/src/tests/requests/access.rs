@@ -83,7 +83,8 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
         let checked = keyspace.on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
         assert_eq!(checked.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
     }
-    assert_eq!(keyspace.on_behalf_of(named("ann")).compact(1).wait().unwrap(), Err(AccessError::Denied));
+    let plan = keyspace.plan_compaction(crate::Revision(1), crate::upkeep::CompactionCause::Client, &crate::ToTheEnd);
+    assert_eq!(keyspace.on_behalf_of(named("ann")).compact(plan.unwrap()).wait().unwrap(), Err(AccessError::Denied));
     assert_eq!(keyspace.status().applied, applied);
 }
 

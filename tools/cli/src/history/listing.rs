@@ -1,9 +1,9 @@
 //! `sternpost history` lists changes, and `sternpost diff` compares two moments.
 
 use clap::{ArgGroup, Args, value_parser};
-use objects::{FieldChange, ReadableValue, escaped_json, escaped_line};
+use objects::{FieldChange, escaped_json, escaped_line};
 use tools_history_client::when::{self, When};
-use tools_history_client::{ChangeStory, HistoryExtent, LastChangeKind, is_secret, pb};
+use tools_history_client::{ChangeStory, HistoryExtent, LastChangeKind, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
@@ -13,8 +13,7 @@ use crate::console::{counted, print};
 use crate::error::CommandError;
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
-Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
-With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
+With -o json each change is one line, and the heading goes to stderr.";
 const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
 The text for several keys groups the changes into batches, one for each run of a tool, each with its undo command below it.
 It hides the writes of controllers and to owned objects, and folds the recurring changes of an add-on into one line.";
@@ -71,7 +70,7 @@ struct ListingFlags {
     /// Leave out the status of Kubernetes objects
     #[arg(long)]
     skip_status: bool,
-    /// Print the values of Secrets in text too
+    /// Print the values of Secrets
     #[arg(long)]
     show_secrets: bool,
     /// How to print it
@@ -292,7 +291,7 @@ impl HistoryRun<'_> {
 
     pub(super) fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), CommandError> {
         if self.question.view.output == Format::Json {
-            return print(escaped_json(&story.json(), false));
+            return print(escaped_json(&story.json(self.question.view.show_secrets), false));
         }
         print_date(story.change.moment.unwrap_or_default(), day)?;
         print(self.story_text(story))
@@ -310,15 +309,11 @@ impl HistoryRun<'_> {
             format!("{}   {key}", story.verb)
         };
 
-        let is_of_secret = || {
-            let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
-            [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
-        };
         let fields = match story.changes.fields.as_slice() {
             [value] if story.lacks_previous_version() => {
-                over_unknown_value(value, !self.question.view.show_secrets && is_of_secret())
+                over_unknown_value(value, !self.question.view.show_secrets && story.is_of_secret())
             }
-            fields => self.field_lines(fields, is_of_secret),
+            fields => self.field_lines(fields, || story.is_of_secret()),
         };
         [vec![headline], fields].concat().join("\n")
     }

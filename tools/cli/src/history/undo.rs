@@ -71,7 +71,7 @@ pub(crate) struct UndoArgs {
     /// Do not watch the Kubernetes objects after writing them, nor wait for a running deletion to end
     #[arg(long)]
     no_wait: bool,
-    /// Print the values of Secrets in text too
+    /// Print the values of Secrets
     #[arg(long)]
     show_secrets: bool,
     /// List each key that is left out

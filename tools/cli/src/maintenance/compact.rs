@@ -7,7 +7,7 @@ use clap::Args;
 use rpc_wire::pb::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest, StatusResponse};
 use rpc_wire::status;
 use tokio::time::sleep;
-use tools_history_client::pb::OverviewSpace;
+use tools_history_client::pb::{OverviewSpace, ResolveRequest, ResolveResponse};
 
 use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, space};
 use crate::arguments::{PlainOutput, natural};
@@ -20,7 +20,7 @@ const ALARM_WAIT: Duration = Duration::from_secs(5);
 const ALARM_PAUSE: Duration = Duration::from_millis(100);
 
 const HELP: &str = "Reads and watches below that revision fail afterwards, so a client that lags must list again.
-On Sternpost the compacted versions become kept history, which `undo` needs and which yields to puts.
+On Sternpost it also drops the kept history below that revision, unless the server has --history-retention set.
 If the store was full, the command says whether the alarm NOSPACE has ended.";
 
 #[derive(Args)]
@@ -60,6 +60,7 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
         if let Some(space) = &before
             && space.history_retention_ms > 0
             && is_notable(space.old_revision_bytes + space.history_bytes, space)
+            && keeps_history_below(client, revision).await
         {
             note(format_args!(
                 "compacted versions still take space as kept history: {}",
@@ -80,6 +81,13 @@ const NEXT_ON_ETCD: &str =
 /// in the background, and a defragmentation frees only what is deleted by then.
 fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> bool {
     space.is_none() && (lacks_space(store) || is_nearly_full(store))
+}
+
+/// False if the server cannot tell, which costs the command only a remark.
+async fn keeps_history_below(client: &Client, revision: i64) -> bool {
+    let extent: Result<ResolveResponse, _> =
+        client.call("/sternpost.v1.History/Resolve", ResolveRequest::default()).await;
+    extent.is_ok_and(|extent| extent.quiet_floor.is_some_and(|floor| floor.revision < revision))
 }
 
 /// A linearizable read, because a member's status may lag behind the deletion that the user has just made.

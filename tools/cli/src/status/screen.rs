@@ -148,7 +148,7 @@ fn hints(space: &pb::OverviewSpace, client: &Client) -> Vec<String> {
         hints.push(format!("Old revisions stay until `sternpost compact{}`.", client.connection().repeated()));
     }
     if is_notable(space.history_bytes, space) {
-        hints.push(format!("Kept history outlasts compact and defrag: {}.", history_advice(space, client)));
+        hints.push(format!("Kept history outlasts a defrag: {}.", history_advice(space, client)));
     }
     hints
 }

@@ -148,14 +148,14 @@ impl KeySelection {
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 
-    /// False for the gap of another key, and for a busy prefix within another namespace.
+    /// False for the gap of another key, and for a prefix within another namespace.
     fn may_be_in(&self, gap: &pb::Gap) -> bool {
         if gap.is_single_key {
             return self.has(&gap.key);
         }
 
         let container = self.container.as_ref().and_then(|key| self.registry.parse(key));
-        match (self.registry.parse(&gap.key).filter(|_| gap.is_busy), container) {
+        match (self.registry.parse(&gap.key), container) {
             (Some(ObjectKey { namespace: Some(_), .. }), _) => self.has(&gap.key),
             // The prefix ends within the name of a namespace.
             (Some(busy), Some(ObjectKey { folder: NAMESPACES, name, .. })) => name.starts_with(busy.name),
@@ -165,7 +165,12 @@ impl KeySelection {
 
     /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
     pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
-        let is_routine = |key: &[u8]| [&b"x"[..], b"x/x"].iter().any(|name| self.is_ephemeral(&[key, name].concat()));
+        // The server skips those of the standard prefix, whatever the prefix of this cluster is.
+        let registries = [self.registry.clone(), KubeRegistry::new(KubeRegistry::STANDARD)];
+        let is_routine = move |key: &[u8]| {
+            let object = [key, b"x"].concat();
+            registries.iter().any(|registry| Ephemeral::in_folder(registry.folder(&object)).is_some())
+        };
         gaps.iter().filter(move |gap| {
             let is_expected = !gap.is_busy && is_routine(&gap.key) && !is_routine(&self.keys.key);
             gap.begins > from && self.may_be_in(gap) && !is_expected

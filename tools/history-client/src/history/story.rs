@@ -147,9 +147,13 @@ impl ChangeStory {
     }
 
     /// The object of `-o json`.
-    pub fn json(&self) -> Value {
-        let fields =
-            self.changes.fields.iter().map(|field| json!({"path": field.path, "old": field.old, "new": field.new}));
+    pub fn json(&self, shows_secrets: bool) -> Value {
+        let is_redacted = !shows_secrets && self.is_of_secret();
+        let fields = self.changes.fields.iter().map(|field| {
+            let [old, new] = if is_redacted { [&None, &None] } else { [&field.old, &field.new] };
+            json!({"path": field.path, "old": old, "new": new})
+        });
+        let value = if is_redacted { None } else { self.value.as_ref().map(ReadableValue::json) };
         let key = &self.change.key;
         let moment = self.change.moment;
         json!({
@@ -162,8 +166,15 @@ impl ChangeStory {
             "action": self.verb,
             "by": self.changes.authors,
             "changes": fields.collect::<Value>(),
-            "value": self.value.as_ref().map(ReadableValue::json),
+            "value": value,
+            "redacted": is_redacted,
         })
+    }
+
+    /// True if either side of the change is a Secret.
+    pub fn is_of_secret(&self) -> bool {
+        let old = || self.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
+        is_secret(&self.change.key, self.value.as_ref()) || is_secret(&self.change.key, old().as_ref())
     }
 }
 
@@ -182,7 +193,7 @@ mod tests {
             ("text", json!([null, null])),
         ] {
             let after = Some(KeyValue { value: value.into(), mod_revision: 87, ..KeyValue::default() });
-            let printed = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json();
+            let printed = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json(false);
             assert_eq!(json!([printed.get("resource_version"), printed.get("generation")]), expected, "{value}");
         }
     }

@@ -260,6 +260,8 @@ pub enum LossReason {
     /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
     OnlyLastKept(i64),
     Corrupt,
+    /// The history of this key or folder begins only at this revision.
+    Gap(i64),
 }
 
 impl fmt::Display for LossReason {
@@ -269,6 +271,10 @@ impl fmt::Display for LossReason {
             LossReason::OnlyLastKept(since) => write!(
                 f,
                 "its value at that moment is no longer kept; --deleted --since {since} restores its last value"
+            ),
+            LossReason::Gap(begins) => write!(
+                f,
+                "what was changed or deleted there before revision {begins} is not kept; write it again, or add --backup URL"
             ),
             LossReason::Corrupt => f.write_str(
                 "its stored version is corrupt; --backup URL may have it, and `sternpost forget` of the key removes it",

@@ -20,6 +20,7 @@ mod dependents;
 mod encryption;
 mod families;
 mod findings;
+mod gaps;
 mod generations;
 mod helm;
 pub(crate) mod key_action;

@@ -14,7 +14,7 @@ use super::scope::{UndoKind, UndoScope};
 use super::surroundings::Surroundings;
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
-use super::{claims, deletion_start, dependents, generations, late_owners, managers, reversal};
+use super::{claims, deletion_start, dependents, gaps, generations, late_owners, managers, reversal};
 use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
 use crate::{ApiClient, ClientError, Dependents, is_secret, pb};
@@ -61,6 +61,7 @@ impl UndoPlan {
         let surroundings = Surroundings::read(client, scope, &plan).await?;
         plan.withhold_harm(scope, surroundings);
         plan.warn(client, scope).await?;
+        gaps::name(client, scope, &mut plan).await?;
         plan.prepare_writes(scope);
         Ok(plan)
     }

@@ -1,7 +1,7 @@
 //! The thread that compacts and defragments a keyspace automatically, for the library and the server alike.
 //!
-//! It polls three tasks in a loop. The crate `compaction` has their rules. They act through `Keyspace::compact` and
-//! `Keyspace::defragment`, as a client could.
+//! It polls three tasks in a loop. The crate `compaction` has their rules. They compact and defragment as a client
+//! could.
 //!
 //! | file | task |
 //! |---|---|
@@ -14,14 +14,16 @@ use std::time::Duration;
 use compaction::{Fullness, Policy};
 
 use crate::api::error::Error;
+use crate::api::permit::ToTheEnd;
 use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
+use crate::keyspace::kept_history::compaction_plan::CompactionCause;
 use crate::keyspace::lifecycle::open;
 use crate::keyspace::maintenance::auto_compaction::by_age::AgeCompactor;
 use crate::keyspace::maintenance::auto_compaction::defragmenter::Defragmenter;
 use crate::keyspace::maintenance::auto_compaction::for_space::SpaceCompactor;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
-use crate::keyspace::pending::block_on;
+use crate::keyspace::pending::{Pending, block_on};
 use crate::locks::lock;
 
 mod by_age;
@@ -136,8 +138,9 @@ impl Keyspace {
     /// Compacts at `target`, and waits for the outcome. It is no error if a client has compacted that far already.
     /// Errors: `OutcomeUnknown` after the timeout; the others of `compact`.
     fn compact_within(&self, target: Revision, timeout: Duration) -> Result<(), Error> {
+        let plan = self.plan_compaction(target, CompactionCause::Automatic, &ToTheEnd)?;
         let deadline = self.inner.timers.sleep(timeout);
-        match block_on(deadline.limit(self.compact(target.0))) {
+        match block_on(deadline.limit(Pending::new(plan.run(self.unowned(), None)))) {
             Ok(Some(_)) | Err(Error::Compacted { .. }) => Ok(()),
             Ok(None) => Err(Error::OutcomeUnknown),
             Err(error) => Err(error),

@@ -1,0 +1,36 @@
+//! Names the keys and folders that an undo may lack, because their history was skipped or forgotten.
+//!
+//! Nothing tells what a gap had. So the undo counts as incomplete, even if no key in the gap has changed.
+
+use super::key_action::UndoPlan;
+use super::left_out::LossReason;
+use super::scope::UndoScope;
+use crate::{ApiClient, ClientError, Dependents, KeySelection, pb};
+
+/// Adds each gap that reaches into the undo's period to the plan's lost keys.
+pub(super) async fn name(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
+    let selection = &scope.selection;
+    let mut selections = vec![selection.clone()];
+    // An operator's Secrets are deleted with the custom resource that owns them.
+    let revives_custom_resource = plan.actions.iter().any(|action| {
+        let object = selection.registry.parse(&action.key);
+        action.revives.is_some() && object.is_some_and(|object| object.definition().is_some())
+    });
+    if revives_custom_resource && scope.dependents == Dependents::Restore {
+        let secrets = format!("{}secrets/", selection.registry.prefix());
+        selections.push(KeySelection::prefix(selection.registry.clone(), &secrets));
+    }
+
+    let mut settled = plan.keys();
+    settled.extend(plan.lost.iter().map(|(key, _)| key.clone()));
+    for selection in selections {
+        let keys = Some(selection.keys.clone());
+        let gaps = client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps;
+        for gap in selection.notable_gaps(&gaps, scope.to) {
+            if !gap.is_busy && settled.insert(gap.key.clone()) {
+                plan.lost.push((gap.key.clone(), LossReason::Gap(gap.begins)));
+            }
+        }
+    }
+    Ok(())
+}
