@@ -8,6 +8,8 @@ pub use crate::keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
 #[doc(hidden)]
 pub use crate::offline::downgrade::{downgrade, merge_kept_index};
 pub use crate::offline::import::{Import, ImportReport, ImportedLease};
-pub use crate::offline::salvage::{SalvageReport, salvage};
+#[doc(hidden)]
+pub use crate::offline::recovery::RecoveredState;
+pub use crate::offline::salvage::{SalvageReport, salvage, salvage_and_raise};
 pub use crate::offline::verify::{VerifyReport, verify};
 pub use crate::snapshot::{SnapshotFile, SnapshotInfo, SnapshotStream};

@@ -5,6 +5,7 @@ use std::path::Path;
 use archive::{Progress, RestoreRequest};
 use rpc_members::{BackupSource, Opening, StartError, StartStage};
 use rpc_state::backup::BackupSettings;
+use storage::shell::{quoted, quoted_path};
 use tools_cli::backup::bump::Bump;
 use tools_cli::backup::restore::{DirectoryRestore, RESTART_CONTROLLERS};
 use tracing::{info, warn};
@@ -38,9 +39,9 @@ impl BackupSource for BucketBackup {
         };
         let restore = DirectoryRestore { bucket, identities, dir, bump: Bump::AboveAll, scratch: None };
         let restored = restore.run(&catalog, &RestoreRequest::default(), &mut progress);
-        let (download, report) = restored
+        let (download, report, raise) = restored
             .map_err(|why| refused(&format!("{why}; `sternpost backup restore` makes the directory by hand")))?;
-        download.notes.iter().for_each(|note| warn!("--restore-if-missing: {note}"));
+        download.notes.iter().chain(&raise.notes).for_each(|note| warn!("--restore-if-missing: {note}"));
         info!(line = %download.line, as_of = %download.end(), keys = report.import.keys, "restored the backup");
         warn!("--restore-if-missing: {RESTART_CONTROLLERS}");
         Ok(())
@@ -53,13 +54,14 @@ impl BackupSource for BucketBackup {
         let listed = bucket.outline();
         let catalog =
             listed.inspect_err(|error| warn!(%error, "cannot tell whether this new store has a backup to restore"));
+        let url = quoted(bucket.to_string());
         (!catalog.ok()?.without_empty_objects().takes_new_store()).then(|| {
             format!(
                 "it holds no data, and {bucket} has the backup of a store; is the volume mounted? \
-             To restore that store, run `sternpost backup restore {bucket} --data-dir {}`, with your \
+             To restore that store, run `sternpost backup restore {url} --data-dir {}`, with your \
              --identity and --backup-endpoint, and on a member its --name and --initial-cluster. \
-             To begin an empty one, give another --backup-to, or run `sternpost backup hand-over {bucket} --new-store`",
-                dir.display()
+             To begin an empty one, give another --backup-to, or run `sternpost backup hand-over {url} --new-store`",
+                quoted_path(dir)
             )
         })
     }

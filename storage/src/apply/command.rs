@@ -28,6 +28,11 @@ pub(crate) enum Command {
     Compact(i64),
     /// Compacts to the revision unless the store is compacted that far, and drops the kept history of the range.
     Forget(KeyRange, i64),
+    /// Raises the revision after a recovery, unless the compacted revision has changed since its writer looked.
+    Raise {
+        compacted: i64,
+        to: i64,
+    },
     /// A lease and its TTL in seconds.
     LeaseGrant(LeaseId, i64),
     LeaseRevoke(LeaseId),
@@ -61,6 +66,7 @@ mod kind {
     pub(super) const CHANGE_ACCESS: u8 = 12;
     pub(super) const ON_BEHALF: u8 = 13;
     pub(super) const FORGET: u8 = 14;
+    pub(super) const RAISE: u8 = 15;
 }
 
 /// The variant numbers of `Op::Put` and `Op::Txn`. `write_txn` writes them by hand, so they must match the derived
@@ -87,6 +93,7 @@ impl Command {
             Command::Txn(_, Some(_)) => kind::DECIDED_TXN,
             Command::Compact(_) => kind::COMPACT,
             Command::Forget(..) => kind::FORGET,
+            Command::Raise { .. } => kind::RAISE,
             Command::LeaseGrant(..) => kind::LEASE_GRANT,
             Command::LeaseRevoke(_) => kind::LEASE_REVOKE,
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
@@ -134,6 +141,7 @@ impl Command {
             }
             Command::Compact(revision) => encode(revision, out),
             Command::Forget(range, upto) => encode(&(range, upto), out),
+            Command::Raise { compacted, to } => encode(&(compacted, to), out),
             Command::LeaseGrant(id, ttl) => encode(&(id, ttl), out),
             Command::LeaseRevoke(id) => encode(id, out),
             Command::LeaseRenew(id) => encode(id, out),
@@ -157,6 +165,7 @@ impl Command {
             kind::DECIDED_TXN => from_bytes(kind, payload).map(|(branches, txn)| Command::Txn(txn, Some(branches)))?,
             kind::COMPACT => Command::Compact(from_bytes(kind, payload)?),
             kind::FORGET => from_bytes(kind, payload).map(|(range, upto)| Command::Forget(range, upto))?,
+            kind::RAISE => from_bytes(kind, payload).map(|(compacted, to)| Command::Raise { compacted, to })?,
             kind::LEASE_GRANT => from_bytes(kind, payload).map(|(id, ttl)| Command::LeaseGrant(id, ttl))?,
             kind::LEASE_REVOKE => Command::LeaseRevoke(from_bytes(kind, payload)?),
             kind::LEASE_RENEW => Command::LeaseRenew(from_bytes(kind, payload)?),
@@ -182,7 +191,11 @@ impl Command {
     pub(crate) fn needs_no_memory(&self) -> bool {
         matches!(
             self.action(),
-            Command::Compact(_) | Command::ChangeAccess(_) | Command::SetAlarm(..) | Command::OutOfSpace(..)
+            Command::Compact(_)
+                | Command::Raise { .. }
+                | Command::ChangeAccess(_)
+                | Command::SetAlarm(..)
+                | Command::OutOfSpace(..)
         )
     }
 
@@ -350,6 +363,7 @@ mod tests {
             Command::ChangeAccess(Box::new(AccessChange::GrantRole("ann".into(), "reader".into()))),
             Command::OnBehalf(Caller::LoggedIn("ann".into(), 300), Box::new(decided(txn(Vec::new())))),
             Command::Forget(KeyRange::all(), 7),
+            Command::Raise { compacted: -1, to: 1 << 40 },
         ] {
             let mut written = Vec::new();
             command.write(&mut written, usize::MAX);
@@ -357,7 +371,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=14).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=15).collect::<Vec<u8>>());
     }
 
     #[test]

@@ -50,6 +50,7 @@ mod key_arena;
 pub(crate) mod lease;
 pub(crate) mod overlap;
 pub(crate) mod permissions;
+pub(crate) mod raise;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests;
@@ -209,6 +210,7 @@ impl State {
             }
             Command::Compact(revision) => self.compact(*revision),
             Command::Forget(range, upto) => self.forget(sources, range, *upto),
+            Command::Raise { compacted, to } => Ok(self.raise(sources, *compacted, *to)),
             Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
             Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
             Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
@@ -325,6 +327,7 @@ impl State {
             Command::ChangeAccess(_)
                 | Command::SetAlarm(..)
                 | Command::OutOfSpace(..)
+                | Command::Raise { .. }
                 | Command::LeaseRenew(_)
                 | Command::LeaseExpire(..)
         );

@@ -39,6 +39,7 @@ use crate::engine::wall_clock::WallClock;
 use crate::engine::watchdog::WriteTimeouts;
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
+use crate::offline::recovery::RecoveredState;
 use crate::read::Sources;
 use crate::read::range::bounds;
 use crate::read::tally::{Answer, Question, RangeCounts, Tallies};
@@ -58,6 +59,8 @@ pub(crate) struct Published {
     /// The last Raft term that began; 0 on a single node.
     pub(crate) term: u64,
     pub(crate) time: StoreTime,
+    /// What the store was recovered from, while its revision is yet to be raised.
+    pub(crate) pending_raise: Option<RecoveredState>,
     /// The last correction of `time`. It stays here until a server has logged it.
     pub(crate) clock_correction: Option<ClockCorrection>,
     /// The memtables, and the reader of the database file.
@@ -472,6 +475,7 @@ impl Published {
             digest: Digest::default(),
             term: 0,
             time: StoreTime::default(),
+            pending_raise: None,
             clock_correction: None,
             disk,
             retention: Retention::new(&sources.base, state.applied.compacted),
@@ -495,6 +499,7 @@ impl Published {
         self.digest = state.applied.digest;
         self.term = state.term();
         self.time = state.time();
+        self.pending_raise = state.pending_raise();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
         self.disk.on_applied(state, member);

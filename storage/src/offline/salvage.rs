@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
-use crate::apply::State;
+use crate::apply::{State, raise};
 use crate::base::{self, Base, CorruptBase, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
 use crate::data_dir::Directory;
 use crate::engine::commit;
@@ -55,13 +55,40 @@ pub struct SalvageReport {
 /// Errors: `Io`, also if `to` contains anything else, with nothing touched; `Corrupt` if nothing can be read;
 /// `NoSpace`.
 pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environment) -> Result<SalvageReport, Error> {
+    run(from, to, options, environment, Revisions::Keep)
+}
+
+/// Like [`salvage`], for a store that has had clients. The first open of `to` raises the revision above all that they can
+/// have seen, and compacts the lower ones. Keys keep their revisions and versions.
+pub fn salvage_and_raise(
+    from: &Path,
+    to: &Path,
+    options: &Options,
+    environment: &Environment,
+) -> Result<SalvageReport, Error> {
+    run(from, to, options, environment, Revisions::Raise)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Revisions {
+    Keep,
+    Raise,
+}
+
+fn run(
+    from: &Path,
+    to: &Path,
+    options: &Options,
+    environment: &Environment,
+    revisions: Revisions,
+) -> Result<SalvageReport, Error> {
     if to.starts_with(from) {
         let reason = format!("{} lies within {}", to.display(), from.display());
         return Err(Error::Io { doing: "salvage".to_owned(), reason });
     }
     let (source, lost_identity) = Directory::open_for_salvage(&environment.fs, from)?;
     let mut directory = Directory::open_for_import(&environment.fs, to, environment.entropy.as_ref())?;
-    let work = SalvageWork { source: &source, options, environment };
+    let work = SalvageWork { source: &source, options, environment, revisions };
     let report = work.fill(&mut directory);
     if report.is_err() {
         // Free the space for a retry. If this fails, the retry removes the leftovers.
@@ -82,6 +109,7 @@ struct SalvageWork<'a> {
     source: &'a Directory,
     options: &'a Options,
     environment: &'a Environment,
+    revisions: Revisions,
 }
 
 impl SalvageWork<'_> {
@@ -103,6 +131,9 @@ impl SalvageWork<'_> {
         rename_alarms(&base, members)?;
         if self.source.identity.replicated {
             member::end_terms(&base)?;
+        }
+        if self.revisions == Revisions::Raise {
+            raise::mark(&base, None, Position(0))?;
         }
         let snapshot = base.reader()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();

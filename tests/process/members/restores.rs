@@ -1,11 +1,12 @@
-//! Clusters whose members have each restored a snapshot.
+//! Recoveries: clusters whose members have each restored a snapshot, and the revisions after any recovery.
 
 use std::path::{Path, PathBuf};
 
+use etcd_client::{GetOptions, WatchOptions};
 use kit::support::program::{Ended, Run, sternpost};
 use kit::support::server::Server;
 
-use super::fleet::{Fleet, eventually};
+use super::fleet::{Fleet, check_refusal, eventually};
 
 /// A server, and its snapshots after each of two writes. The second write changes no key.
 async fn snapshots() -> (Server, [PathBuf; 2]) {
@@ -65,16 +66,125 @@ async fn a_member_that_restored_another_snapshot_never_serves() {
     assert!(fleet.client(2).await.get("colour", None).await.is_err());
 }
 
-#[tokio::test]
-async fn a_member_names_the_bump_that_keeps_a_further_restore_above_this_one() {
-    let (source, [earlier, later]) = snapshots().await;
-    let member = ["--name=a", "--initial-cluster=a=http://localhost:2380,b=http://127.0.0.1:2"];
-    let first = restore(&later, &source.scratch().join("one"), &member);
-    let bump = format!("--bump-revision={}", first.stderr.trim_end().rsplit_once("--bump-revision ").unwrap().1);
+async fn next_revision(server: &Server) -> i64 {
+    let put = async || etcd_client::Client::connect([server.url()], None).await?.put("shape", "round", None).await;
+    eventually(put).await.header().unwrap().revision()
+}
 
-    let second = restore(&earlier, &source.scratch().join("two"), &[&member[..], &[&bump]].concat());
-    let [first, second] = [first, second].map(|ended| kit::support::program::number(&ended.printed(), "revision"));
-    assert!(second > first + 900_000_000, "{first}, {second}");
+/// Expects that a client which has seen this revision must list again. Returns the revision of a new write.
+async fn check_raised_above(server: &Server, seen: i64) -> i64 {
+    let mut client = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    check_refusal(client.get("shape", Some(GetOptions::new().with_revision(seen))).await, "has been compacted");
+    let mut watch = client.watch("shape", Some(WatchOptions::new().with_start_revision(seen + 1))).await.unwrap();
+
+    let next = next_revision(server).await;
+    assert!(next > seen, "{next} after {seen}");
+    let mut message = watch.message().await.unwrap().unwrap();
+    while message.created() && !message.canceled() {
+        message = watch.message().await.unwrap().unwrap();
+    }
+    assert!(message.compact_revision() > seen, "{message:?}");
+    next
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_reuses_no_revision_after_two_restores_and_a_force() {
+    let (_source, [file, _]) = snapshots().await;
+    let mut fleet = restored([&file, &file, &file]).await;
+    fleet.start(&[0, 1, 2]).await;
+    let first = check_raised_above(&fleet.servers[0], 3).await;
+
+    let all = fleet.initial_cluster();
+    for (nth, server) in fleet.servers.iter_mut().enumerate() {
+        server.kill();
+        std::fs::remove_dir_all(server.data()).unwrap();
+        restore(&file, &server.data(), &[&format!("--name=m{nth}"), &all]).printed();
+    }
+    fleet.start(&[0, 1]).await;
+    let second = check_raised_above(&fleet.servers[0], first).await;
+
+    // A member that starts late takes the raise of the others.
+    fleet.start(&[2]).await;
+    assert_eq!(next_revision(&fleet.servers[2]).await, second + 1);
+    fleet.check_equal(&[0, 1, 2]).await;
+
+    // The survivor is killed, so it replays the restore's raise after the force.
+    fleet.servers[2].kill();
+    let lost = next_revision(&fleet.servers[0]).await;
+    fleet.servers.iter_mut().take(2).for_each(Server::kill);
+    fleet.servers[2].give(&["--force-new-cluster"]);
+    fleet.start(&[2]).await;
+    let forced = check_raised_above(&fleet.servers[2], lost).await;
+
+    // The flag stays.
+    fleet.servers[2].kill();
+    fleet.start(&[2]).await;
+    assert_eq!(next_revision(&fleet.servers[2]).await, forced + 1);
+    assert_eq!(fleet.get(2, "colour").await.unwrap(), "red");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_force_raises_the_revision_only_if_it_has_removed_the_others() {
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
+    let interrupt = |server: &mut Server| {
+        server.kill();
+        let text = "--force-new-cluster was interrupted. The next start completes it, or forgets it.\n";
+        std::fs::write(server.data().join("forced"), text).unwrap();
+    };
+
+    let seen = next_revision(&fleet.servers[0]).await;
+    interrupt(&mut fleet.servers[0]);
+    fleet.start(&[0]).await;
+    let mut client = fleet.client(0).await;
+    eventually(async || client.get("shape", Some(GetOptions::new().with_revision(seen))).await).await;
+
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[0].give(&["--force-new-cluster"]);
+    fleet.start(&[0]).await;
+    let seen = next_revision(&fleet.servers[0]).await;
+    interrupt(&mut fleet.servers[0]);
+    fleet.servers[0].take_back("--force-new-cluster");
+    fleet.start(&[0]).await;
+    check_raised_above(&fleet.servers[0], seen).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_becomes_a_single_node_reuses_no_revision() {
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
+    fleet.stop(2).await;
+    let lost = next_revision(&fleet.servers[0]).await;
+    fleet.servers.iter_mut().take(2).for_each(Server::kill);
+
+    fleet.servers[2].give(&["--force-new-cluster", "--replicated=false"]);
+    fleet.start(&[2]).await;
+    let forced = check_raised_above(&fleet.servers[2], lost).await;
+
+    fleet.servers[2].kill();
+    fleet.start(&[2]).await;
+    assert_eq!(next_revision(&fleet.servers[2]).await, forced + 1);
+}
+
+#[tokio::test]
+async fn a_salvage_reuses_no_revision_unless_it_is_told_to() {
+    let mut source = Server::start(&[]).await;
+    let seen = next_revision(&source).await;
+    source.kill();
+    let salvaged = async |command: &str, name: &str| {
+        let out = source.scratch().join(name);
+        sternpost(command).arg(&out).arg(source.data()).run().printed();
+        let mut server = Server::prepare(&[]).on(out);
+        server.start_again().await;
+        server
+    };
+
+    let mut raised = salvaged("verify --salvage", "raised").await;
+    let next = check_raised_above(&raised, seen).await;
+    raised.kill();
+    raised.start_again().await;
+    assert_eq!(next_revision(&raised).await, next + 1);
+
+    let kept = salvaged("verify --no-bump --salvage", "kept").await;
+    assert_eq!(next_revision(&kept).await, seen + 1);
 }
 
 #[tokio::test]

@@ -64,14 +64,10 @@ done
 start_cluster sternpost "${backup[@]}"
 check_restored moment
 
-# A snapshot from before that restore needs the larger jump, and follows it within 13 hours.
+# A second restore, of a snapshot from before the first.
 lose a b c
-block restore-member FILE=saved.db DIR=a.data 2>advice
-bump=$(($(grep -oP -- '--bump-revision \K\d+' advice) + 1000000000))
-rm -r a.data
-mv a.data.old a.data
 for name in a b c; do
-    block restore-member "--name a=--name $name --bump-revision $bump" FILE=saved.db DIR=$name.data >>restored
+    block restore-member "--name a=--name $name" FILE=saved.db DIR=$name.data >>restored
 done
 same "$(grep -oP 'cluster=\w+' restored | uniq --count | awk '{ print $1 }')" 3
 start_cluster sternpost
@@ -91,6 +87,7 @@ echo $! >a.pid
 same "$(grep -c ', started, ' members)" 1
 start_writer $survivor
 check_writes
+etcdctl get /writer/ --rev "$(awk 'END { print $2 }' replicated)" 2>&1 | grep 'has been compacted'
 
 # Export a majority of the killed members' files. The newest has every acknowledged write.
 for name in b c; do

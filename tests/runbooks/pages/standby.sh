@@ -61,15 +61,6 @@ rm apiserver.pid
 refused at $standby_url member promote "$learner" --command-timeout 2s
 stop d
 
-# What the page warns of, on a copy: --force-new-cluster would reuse revisions.
-cp -a d.data untouched
-start sternpost d --force-new-cluster
-healthy d
-test "$(metric d etcd_debugging_mvcc_current_revision)" -lt "$seen"
-stop d
-rm -r d.data
-mv untouched d.data
-
 block promote DIR=d.data "FLAGS=$(flags d)" 2>>d.log
 echo $! >d.pid
 start_writer $standby_url

@@ -1,8 +1,10 @@
 //! Fetches a snapshot from a running server.
 
-use std::path::Path;
+use std::path::PathBuf;
 
+use clap::Args;
 use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::status;
 use storage::SnapshotInfo;
 use tonic::Status;
 
@@ -10,12 +12,25 @@ use crate::client::{self, Client, Connection};
 use crate::error::CommandError;
 use crate::snapshot_file;
 
-/// Saves the snapshot of the server that the flags name as `file`.
-pub(super) fn snapshot(connection: &Connection, file: &Path) -> Result<SnapshotInfo, CommandError> {
+#[derive(Args)]
+pub(super) struct SaveArgs {
+    /// Snapshot to write; replaces a file of this name once it is complete
+    file: PathBuf,
+    /// Linearizable, or serializable without a quorum: the file may then lack the newest writes
+    #[arg(long, value_name = "LEVEL", value_parser = ["l", "s"], default_value = "l")]
+    consistency: String,
+}
+
+/// Saves the snapshot of the server that the flags name.
+pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<SnapshotInfo, CommandError> {
     let runtime = client::runtime()?;
     let client = runtime.block_on(Client::connect(connection))?;
+    if args.consistency == "l" {
+        runtime.block_on(await_newest_writes(&client))?;
+    }
+
     let refused = |refusal: Status| client.explain(refusal);
-    let saved = snapshot_file::write(file, |append| {
+    snapshot_file::write(&args.file, |append| {
         runtime.block_on(async {
             let mut messages =
                 client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
@@ -25,9 +40,19 @@ pub(super) fn snapshot(connection: &Connection, file: &Path) -> Result<SnapshotI
             }
             Ok(())
         })
-    })?;
-    if let Some(warning) = client.staleness() {
-        eprintln!("sternpost: warning: {warning}");
+    })
+}
+
+/// A member serves a snapshot of whatever it has, even if it lags or is cut off. After a linearizable call, it has
+/// every acknowledged write.
+async fn await_newest_writes(client: &Client) -> Result<(), CommandError> {
+    match client.ask("/etcdserverpb.Cluster/MemberList", pb::MemberListRequest { linearizable: true }).await {
+        Ok(pb::MemberListResponse { .. }) => Ok(()),
+        Err(refusal) if status::denial_in(&refusal).is_some() => Err(client.explain(refusal)),
+        Err(refusal) => Err(format!(
+            "{}; --consistency=s saves this member's data as it is, which may lack the newest writes",
+            client.explain(refusal)
+        )
+        .into()),
     }
-    Ok(saved)
 }

@@ -11,6 +11,7 @@ use rpc_services::is_peer_url;
 use storage::fs::RealFs;
 use storage::{Environment, Options};
 
+use crate::backup::bump::Raise;
 use crate::error::CommandError;
 
 const HEADING: &str = "A member of a cluster";
@@ -63,8 +64,8 @@ impl MemberFlags {
 
 /// Turns a directory that was just filled into the member's. Returns its ids for the summary line, with a space in
 /// front.
-pub(super) fn finish(member: &MemberEntry, dir: &Path) -> Result<String, CommandError> {
-    match member.take(dir, Options::for_directory(&RealFs, dir), &Environment::system()) {
+pub(super) fn finish(member: &MemberEntry, dir: &Path, raise: &Raise) -> Result<String, CommandError> {
+    match member.take_recovered(dir, raise.later, Options::for_directory(&RealFs, dir), &Environment::system()) {
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display()).into()),
     }

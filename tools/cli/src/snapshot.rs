@@ -3,15 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use archive::Point;
 use clap::{Args, Subcommand};
 use storage::fs::RealFs;
-use storage::{Options, Revision, SnapshotFile, SnapshotInfo};
+use storage::{Options, RecoveredState, SnapshotFile, SnapshotInfo};
 use tools_history_client::when;
 
 use crate::arguments::natural;
 use crate::backup::age;
-use crate::backup::bump::{BUMP, Bump, limit_warning};
+use crate::backup::bump::Bump;
 use crate::backup::restore::RESTART_CONTROLLERS;
 use crate::client::Connection;
 use crate::download;
@@ -23,7 +22,7 @@ const RESTORE_HELP: &str = "By default the restore bumps the revision and compac
 again, and cannot continue from a revision that now means something else. Keys keep their revisions and versions.
 
 To restore a cluster, run the command on every member with the same FILE and the same --initial-cluster.
-If the cluster was restored before, also give all members the --bump-revision that the first one prints.";
+The members then raise the revision together, when they first start.";
 
 #[derive(Args)]
 #[command(mut_args = |flag| flag.global(true))]
@@ -37,10 +36,7 @@ pub(super) struct SnapshotArgs {
 #[derive(Subcommand)]
 enum SnapshotCommand {
     /// Save the data of a running server in FILE
-    Save {
-        /// Snapshot to write; replaces a file of this name once it is complete
-        file: PathBuf,
-    },
+    Save(download::SaveArgs),
     /// Verify all of FILE, and print a summary
     Status {
         /// Snapshot
@@ -61,8 +57,8 @@ struct RestoreArgs {
     /// Data directory to create; must be missing or empty [default with --name: NAME.sternpost]
     #[arg(long, value_name = "DIR", required_unless_present = "name")]
     data_dir: Option<PathBuf>,
+    /// Raise the revision by N; 0 is --no-bump [default: up to a number from the clock]
     #[arg(long, value_name = "N", value_parser = natural())]
-    #[arg(help = format!("Raise the revision by N; 0 is --no-bump [default: up to a number from the clock; {BUMP} on a member]"))]
     bump_revision: Option<i64>,
     /// Keep revision and history as they are: only if no client knows the lost server
     #[arg(long, conflicts_with = "bump_revision")]
@@ -82,7 +78,7 @@ struct RestoreArgs {
 /// Runs the subcommand and returns its summary line.
 pub(super) fn run(args: &SnapshotArgs) -> Result<String, CommandError> {
     match &args.command {
-        SnapshotCommand::Save { file } => save(file, &args.connection),
+        SnapshotCommand::Save(save_args) => save(save_args, &args.connection),
         SnapshotCommand::Status { file, write_out } => status(file, write_out == "json"),
         SnapshotCommand::Restore(args) => {
             let named = || PathBuf::from(format!("{}.sternpost", args.member.name));
@@ -91,9 +87,9 @@ pub(super) fn run(args: &SnapshotArgs) -> Result<String, CommandError> {
     }
 }
 
-fn save(file: &Path, connection: &Connection) -> Result<String, CommandError> {
+fn save(args: &download::SaveArgs, connection: &Connection) -> Result<String, CommandError> {
     let begun = Instant::now();
-    let info = download::snapshot(connection, file)?;
+    let info = download::snapshot(connection, args)?;
     Ok(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()))
 }
 
@@ -113,8 +109,9 @@ fn restore(file: &Path, dir: &Path, args: &RestoreArgs) -> Result<String, Comman
     eprintln!("restoring revision {}{}", info.revision, saved.unwrap_or_default());
 
     let rule = Bump::of_flags(args.bump_revision, args.no_bump, member.is_some());
-    let state = Point { revision: info.revision, time_ms: info.created_ms };
-    let bump = rule.amount(state, info.revision).map_err(|error| error.to_string())?;
+    let state = RecoveredState { revision: info.revision, time_ms: info.created_ms };
+    let raise = rule.plan(state, state).map_err(|error| error.to_string())?;
+    let bump = raise.amount;
     // Only our own snapshots name a cluster.
     if !snapshot.has_hash() && snapshot.info().cluster == 0 {
         let finding =
@@ -125,12 +122,11 @@ fn restore(file: &Path, dir: &Path, args: &RestoreArgs) -> Result<String, Comman
         eprintln!("sternpost: the alarms of the snapshot are left behind: they name members of the old cluster");
     }
     let report = super::import::restore(&snapshot, dir, bump, &Options::for_directory(&RealFs, dir))?;
-    let ids = member.map(|member| member_flags::finish(&member, dir)).transpose()?.unwrap_or_default();
+    let ids = member.map(|member| member_flags::finish(&member, dir, &raise)).transpose()?.unwrap_or_default();
 
     let revision = info.revision.0 + bump;
     eprintln!("sternpost: {RESTART_CONTROLLERS}");
-    let notes = [limit_warning(info.revision, Revision(revision)), rule.advice(state, info.revision)];
-    notes.iter().flatten().for_each(|note| eprintln!("sternpost: {note}"));
+    raise.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
     let compacted = if bump == 0 { info.compacted.0 } else { revision };
     Ok(format!(
         "restored revision={revision} compacted={compacted} keys={} versions={} leases={} size_bytes={}{ids} seconds={:.1}",

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
+use storage::shell::quoted_path;
 use storage::{Environment, Error, Options};
 
 use crate::error::CommandError;
@@ -12,8 +13,8 @@ use crate::error::CommandError;
 const NAMED_MAX: usize = 10_000;
 
 const AFTER_HELP: &str = "--salvage OUT copies all intact data to a new data directory, and leaves DIR unchanged. Each loss gets a line on stderr, and makes
-the exit code 1. Keys keep their revisions and versions, and the store keeps its revision. If a version is missing, all
-earlier revisions count as compacted, and keys whose newest version is missing are left out.
+the exit code 1. Keys keep their revisions and versions, and keys whose newest version is missing are left out. The first
+start on OUT raises the store's revision and compacts all revisions below it, so that clients list again.
 
 In the output, base_revision is the revision of the database file, and frames_ahead counts the WAL frames after it.";
 
@@ -23,6 +24,9 @@ pub(super) struct VerifyArgs {
     /// Data directory to create; must be missing or empty
     #[arg(long, value_name = "OUT")]
     salvage: Option<PathBuf>,
+    /// Keep the store's revision: only if no client knows the corrupt server
+    #[arg(long, requires = "salvage")]
+    no_bump: bool,
     /// Data directory of a stopped server; stays unchanged
     dir: PathBuf,
 }
@@ -31,7 +35,7 @@ pub(super) struct VerifyArgs {
 pub(super) fn run(args: &VerifyArgs) -> Result<String, CommandError> {
     let dir = &args.dir;
     match &args.salvage {
-        Some(out) => salvage(dir, &crate::new_directory::target_dir(out)),
+        Some(out) => salvage(dir, &crate::new_directory::target_dir(out), args),
         None => verify(dir),
     }
 }
@@ -67,13 +71,19 @@ pub(super) fn with_next_step(error: &Error, dir: &Path) -> CommandError {
 }
 
 fn next_step(dir: &Path) -> String {
-    format!("restore a snapshot, or save the intact data with `sternpost verify --salvage NEW {}`", dir.display())
+    format!("restore a snapshot, or save the intact data with `sternpost verify --salvage NEW {}`", quoted_path(dir))
 }
 
-fn salvage(dir: &Path, out: &Path) -> Result<String, CommandError> {
+fn salvage(dir: &Path, out: &Path, args: &VerifyArgs) -> Result<String, CommandError> {
     let begun = Instant::now();
     let environment = Environment::system();
-    let report = storage::salvage(dir, out, &Options::standard(), &environment)?;
+    let copy = if args.no_bump { storage::salvage } else { storage::salvage_and_raise };
+    let report = copy(dir, out, &Options::standard(), &environment)?;
+    if !args.no_bump {
+        eprintln!(
+            "sternpost: the first start raises the revision beyond 32 bits, and compacts all below; --no-bump keeps it"
+        );
+    }
     for lost in report.lost.iter().take(NAMED_MAX) {
         eprintln!("lost: {}", lost.to_string().replace('\n', " "));
     }

@@ -10,6 +10,7 @@ use storage::access::Caller;
 use storage::log::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
+use tracing::info;
 
 use super::erasure::{erase_here, kept_folders};
 use super::gate::MemberGate;
@@ -251,7 +252,10 @@ impl Node {
         tokio::select! {
             biased;
             departure = member.departed() => Err(departure.into()),
-            arrived = member.arrive(client_urls) => arrived.map_err(StartError::Refused),
+            arrived = async {
+                member.arrive(client_urls).await.map_err(StartError::Refused)?;
+                finish_recovery(&member.keyspace).await
+            } => arrived,
         }?;
         member.become_ready().await;
         Ok(())
@@ -301,4 +305,17 @@ impl Node {
             Node::Member(member) => member.departed().await,
         }
     }
+}
+
+/// Raises the revision of a recovered cluster, unless another member has done so.
+async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartError> {
+    while let Some(raise) = keyspace.server().raise_revision() {
+        match raise.await {
+            Ok(revision) => info!(%revision, "raised the revision after a recovery; all lower ones are compacted"),
+            // Only the first raise takes effect, so it may be repeated.
+            Err(Error::OutcomeUnknown) => keyspace.caught_up().await?,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }

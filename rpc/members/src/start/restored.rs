@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::{MemberTable, RaftStore};
-use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
+use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options, Position, RecoveredState};
 
 use crate::settings::{MemberEntry, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
@@ -42,7 +42,22 @@ impl MemberEntry {
     /// Makes `dir` this member's, and returns the ids of cluster and member. An import or a restore must have filled
     /// the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`, `NoSpace`.
     pub fn take(&self, dir: &Path, options: Options, environment: &Environment) -> Result<(u64, MemberId), Error> {
+        self.take_recovered(dir, None, options, environment)
+    }
+
+    /// Like `take`. With `recovered`, the cluster raises its revision above that state before it serves.
+    pub fn take_recovered(
+        &self,
+        dir: &Path,
+        recovered: Option<RecoveredState>,
+        options: Options,
+        environment: &Environment,
+    ) -> Result<(u64, MemberId), Error> {
         let (mut directory, state) = MemberDirectory::lock_filled(dir, options, environment)?;
+        if recovered.is_some() {
+            directory.mark_for_raise(recovered, Position(0))?;
+        }
+
         let cluster = successor_id(self.cluster, state);
         let store = RaftStore::open(directory.open_records()?)?;
         store.found(directory.flushed()?.unwrap_or_default(), self.table.clone())?;

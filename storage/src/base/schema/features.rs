@@ -53,6 +53,8 @@ pub(crate) enum Feature {
     MemberValueFiles,
     /// Rows of the index in the table `kept_index`. A release without it would miss those versions.
     KeptIndex,
+    /// The mark of a recovery. A release without it would give out the revisions of lost writes again.
+    PendingRaise,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -66,6 +68,7 @@ impl Feature {
         Feature::CompressedValues,
         Feature::MemberValueFiles,
         Feature::KeptIndex,
+        Feature::PendingRaise,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -79,6 +82,7 @@ impl Feature {
             Feature::CompressedValues => "compressed-values",
             Feature::MemberValueFiles => "member-value-files",
             Feature::KeptIndex => "kept-index",
+            Feature::PendingRaise => "pending-raise",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -90,7 +94,9 @@ impl Feature {
             Feature::Access => ACCESS_FORMAT,
             Feature::KeptHistory => KEPT_HISTORY_FORMAT,
             Feature::ValueFiles => VALUE_FILES_FORMAT,
-            Feature::CompressedValues | Feature::MemberValueFiles | Feature::KeptIndex => NAMED_FORMAT,
+            Feature::CompressedValues | Feature::MemberValueFiles | Feature::KeptIndex | Feature::PendingRaise => {
+                NAMED_FORMAT
+            }
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }

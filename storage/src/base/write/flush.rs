@@ -22,6 +22,7 @@ use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
+use crate::apply::raise::{RAISE_WRITER, RAISED};
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::kept_index::IndexTables;
 use crate::base::schema::layout::{self, Row};
@@ -30,7 +31,7 @@ use crate::base::schema::row_count::RowCount;
 use crate::base::schema::small_tables;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
-use crate::base::{FlushReport, KeptHistory, Totals};
+use crate::base::{Feature, FlushReport, KeptHistory, Totals};
 use crate::recent::PartData;
 
 /// The old versions that a flush may remove from base, per change in the memtable. The limit keeps the flush within its
@@ -73,6 +74,9 @@ pub(crate) fn write(
 ) -> Result<(Meta, FlushReport), Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
+    if let Some(row) = part.writers.get(&RAISE_WRITER) {
+        meta.features = meta.features.with(Feature::PendingRaise, *row != RAISED);
+    }
 
     let kept = KeptHistory::store_forgotten(txn.redb, before, &part.forgotten)?;
     let oldest_retained = match (garbage, &kept) {

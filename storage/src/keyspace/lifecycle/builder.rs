@@ -169,6 +169,7 @@ impl KeyspaceBuilder {
             }
         }
 
+        keyspace.server().finish_recovery().map_err(OpenError::Store)?;
         if let Some(retention) = self.retention {
             keyspace.start_auto_compaction(retention, options.segment_bytes).map_err(OpenError::Store)?;
         }

@@ -8,8 +8,8 @@ use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::reply::Alarm;
 use crate::api::types::{Digest, MemberId, Position, WriterId};
-use crate::apply::State;
 use crate::apply::command::Command;
+use crate::apply::{State, raise};
 use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
 use crate::data_dir::{Contents, Directory};
@@ -24,6 +24,7 @@ use crate::keyspace::lifecycle::{log_end, open};
 use crate::keyspace::pending::{Pending, block_on};
 use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
 use crate::meters::Meters;
+use crate::offline::recovery::RecoveredState;
 use crate::recent::PartData;
 use crate::recent::rows::WriterRow;
 
@@ -178,6 +179,16 @@ impl MemberDirectory {
         self.directory.identity.cluster = cluster;
         self.directory.identity.member = member;
         self.directory.complete()
+    }
+
+    /// Has the next start raise the revision, after it has applied the log up to `last`. `state` is what the directory
+    /// was recovered from, if the database file does not show it.
+    #[doc(hidden)]
+    pub fn mark_for_raise(&self, state: Option<RecoveredState>, last: Position) -> Result<(), Error> {
+        let base = Base::open(&self.environment.fs, &self.directory.base(), self.options.cache_bytes)?;
+        let marked = raise::mark(&base, state, last);
+        base.halt();
+        marked
     }
 
     /// Sets the limit of [`KeyspaceBuilder::deletion_bytes`](crate::KeyspaceBuilder::deletion_bytes) for `open`.

@@ -46,6 +46,28 @@ impl ServerHandle<'_> {
         self.0.watch_stream()
     }
 
+    /// Logs the raise of the revision, if a recovery has asked for one. Replies with the new revision.
+    ///
+    /// A member calls this when it has caught up, and before it serves. A single node's open has done so.
+    #[doc(hidden)]
+    pub fn raise_revision(self) -> Option<Pending<Revision>> {
+        let shared = &self.0.inner.shared;
+        let now_ms = shared.clock.wall_ms();
+
+        let head = shared.published();
+        let current = RecoveredState { revision: head.revision, time_ms: head.time.now_ms() };
+        let to = head.pending_raise?.or_higher(current, now_ms).raised(now_ms);
+        let command = Command::Raise { compacted: head.compacted.0, to: to.0 };
+        drop(head);
+
+        Some(self.0.send(command, |reply| done(reply).map(|(revision, _)| revision)))
+    }
+
+    /// The same for the open of a single node. Blocks.
+    pub(in crate::keyspace) fn finish_recovery(self) -> Result<(), Error> {
+        self.raise_revision().map_or(Ok(()), |raise| raise.wait().map(drop))
+    }
+
     /// Says whether the server could delete files on the volume. A put that lacks space there waits meanwhile. True if
     /// the server is to delete them now, and then withdraw the offer.
     pub fn offer_space(self, is_open: bool) -> bool {

@@ -4,17 +4,17 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, Moment, Progress, Reader, RestorePlan, RestoreReport,
+    ArchiveError, Bucket, Catalog, Download, Identities, Moment, Point, Progress, Reader, RestorePlan, RestoreReport,
     RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
-use storage::Environment;
 use storage::data_dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
+use storage::{Environment, RecoveredState};
 use tools_history_client::when::{self, When};
 
-use super::bump::{BUMP, Bump, limit_warning};
+use super::bump::{Bump, Raise};
 use super::source::{ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, check_dating, moment, scratch, with_forms};
 use crate::error::CommandError;
@@ -45,8 +45,8 @@ pub(crate) struct RestoreArgs {
     /// If a hole or a damaged object lies before that moment, restore up to there
     #[arg(long)]
     until_damage: bool,
+    /// Raise the revision by so much, and compact all below [default: up to a number from the clock]
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
-    #[arg(help = format!("Raise the revision by so much, and compact all below [default: up to a number from the clock; {BUMP} on a member]"))]
     bump_revision: Option<i64>,
     /// Keep revision and history as they are: only if no client knows the lost server
     #[arg(long, conflicts_with = "bump_revision")]
@@ -78,7 +78,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let mut progress = ProgressLines::default();
     let restored = restore.run(&catalog, &choice, &mut |event| progress.show(event));
     drop(progress);
-    let (download, RestoreReport { revision, compacted, leases, import }) = restored.map_err(|error| match error {
+    let (download, report, raise) = restored.map_err(|error| match error {
         ArchiveError::Damaged { .. } if !choice.until_damage => {
             format!("{error}; --until-damage restores what comes before").into()
         }
@@ -86,27 +86,31 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     })?;
     eprintln!("the restored state is that of {}, {} ago", download.end(), age(download.end().time_ms));
     eprintln!("sternpost: {RESTART_CONTROLLERS}");
-    let advice = bump.advice(download.end(), catalog.highest_revision());
-    download.notes.iter().chain(&advice).for_each(|remark| eprintln!("sternpost: {remark}"));
-    let bump = revision.0 - download.end().revision.0;
+    download.notes.iter().chain(&raise.notes).for_each(|remark| eprintln!("sternpost: {remark}"));
     if member.is_some() && matches!(at, When::AgoMs(0)) {
-        let bump_flag = if bump == 0 { "--no-bump".to_owned() } else { format!("--bump-revision {bump}") };
+        let bump_flag = match bump {
+            Bump::Exact(0) => " --no-bump".to_owned(),
+            Bump::Exact(amount) => format!(" --bump-revision {amount}"),
+            Bump::AboveAll | Bump::AtFirstStart => String::new(),
+        };
         eprintln!(
             "sternpost: the newest state changes as soon as a store writes to the backup; \
-             the other members get this state with: --at {} --line {} {bump_flag}",
+             the other members get this state with: --at {} --line {}{bump_flag}",
             download.end().exact_time(),
             download.line
         );
     }
-    let ids = member.map(|member| member_flags::finish(&member, dir)).transpose()?.unwrap_or_default();
+    let ids = member.map(|member| member_flags::finish(&member, dir, &raise)).transpose()?.unwrap_or_default();
+    let RestoreReport { revision, compacted, leases, import } = report;
     Ok(format!(
         "restored revision={revision} compacted={compacted} keys={} leases={leases} size_bytes={} line={} \
-         backup_revision={} backup_time_ms={} bump={bump}{ids} seconds={:.1}",
+         backup_revision={} backup_time_ms={} bump={}{ids} seconds={:.1}",
         import.keys,
         import.size_bytes,
         download.line,
         download.end().revision,
         download.end().time_ms,
+        raise.amount,
         begun.elapsed().as_secs_f64()
     ))
 }
@@ -137,17 +141,17 @@ impl DirectoryRestore<'_> {
         catalog: &Catalog,
         choice: &RestoreRequest,
         progress: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<(Download, RestoreReport), ArchiveError> {
+    ) -> Result<(Download, RestoreReport, Raise), ArchiveError> {
         self.check_directory()?;
         let plan = RestorePlan::of(self.bucket, catalog, choice)?;
         let scratch = scratch::choose_directory(self.dir, self.scratch, &plan)?;
         let reader = Reader { bucket: self.bucket, identities: self.identities, scratch: &scratch };
-        let mut download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
+        let download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
 
-        let bump = self.bump.amount(download.end(), catalog.highest_revision())?;
-        let report = download.restore(self.dir, bump, &Environment::system(), progress)?;
-        let warning = limit_warning(download.end().revision, report.revision);
-        download.notes.extend(warning);
+        let state = |Point { revision, time_ms }| RecoveredState { revision, time_ms };
+        let highest = catalog.lines().filter_map(|timeline| timeline.newest()).max().unwrap_or_default();
+        let raise = self.bump.plan(state(download.end()), state(highest))?;
+        let report = download.restore(self.dir, raise.amount, &Environment::system(), progress)?;
         // Without this file, the store would be a stranger to its own backup.
         let parent = TimelineParent { line: download.line, revision: download.end().revision };
         timeline_file::write(self.dir, &TimelineRecord::Restored(parent)).map_err(|error| {
@@ -156,7 +160,7 @@ impl DirectoryRestore<'_> {
                 self.dir.display()
             ))
         })?;
-        Ok((download, report))
+        Ok((download, report, raise))
     }
 
     /// Spares the user a download that the import would refuse.

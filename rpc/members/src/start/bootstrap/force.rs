@@ -1,9 +1,14 @@
 //! `--force-new-cluster`: it removes the other members once, and only if their quorum is lost.
+//!
+//! The others may have acknowledged writes that this member lacks, so its revision is raised. That takes two files: Raft's
+//! log loses the other members, and the database file gets its mark. The file `forced` says that a force has begun, so that
+//! after a crash in between the next start adds the mark, with or without the flag.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cluster::MemberTable;
+use cluster::{MemberTable, RaftStore};
+use storage::MemberDirectory;
 use storage::data_dir::{Entry, StartBan};
 use storage::fs::RealFs;
 use tracing::warn;
@@ -15,10 +20,11 @@ use crate::start_error::StartError;
 
 const SPENT: &str = "--force-new-cluster has been used or refused, and has no effect while this file exists.\n\
                      A start without the flag deletes the file.\n";
+const BEGUN: &str = "--force-new-cluster was interrupted. The next start completes it, or forgets it.\n";
 
 /// True if the flag was given at an earlier start too, and so has no effect.
 pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
-    let is_spent = MarkerFile(Entry::Forced).read(dir)?.is_some();
+    let is_spent = MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text != BEGUN);
     if is_spent {
         warn!(
             "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
@@ -61,6 +67,29 @@ pub(crate) fn refuse_if_quorum_answers(
     )))
 }
 
+/// Call this before the other members are removed.
+pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
+    rpc_state::backup::timeline_file::leave_timeline(dir)?;
+    Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
+}
+
+/// Ends a force that has begun, if there is one. If it has removed the other members, the store gets the mark that raises
+/// its revision, and the flag is spent.
+pub(crate) fn end_force(directory: &MemberDirectory, store: &RaftStore, dir: &Path) -> Result<(), StartError> {
+    let file = MarkerFile(Entry::Forced);
+    if file.read(dir)?.is_none_or(|text| text != BEGUN) {
+        return Ok(());
+    }
+
+    let (_, own) = directory.ids();
+    if !store.table().members.keys().eq([&own]) {
+        return Ok(file.remove(dir)?);
+    }
+
+    directory.mark_for_raise(None, store.committed())?;
+    Ok(file.write(dir, SPENT)?)
+}
+
 impl Bootstrap<'_> {
     pub(super) fn check_quorum_is_lost(&self) -> Result<(), StartError> {
         refuse_if_quorum_answers(&self.inquiry(), &self.records.store.table(), self.dir)?;
@@ -72,11 +101,10 @@ impl Bootstrap<'_> {
     }
 
     pub(super) fn force(&self) -> Result<(), StartError> {
-        rpc_state::backup::timeline_file::leave_timeline(self.dir)?;
+        begin_force(self.dir)?;
         let position = self.records.store.force_alone_at(self.records.own.from, &self.settings.peer_urls)?;
         StartBan::lift(&RealFs, self.dir)?;
-        // After a crash in between, the next start cuts down a cluster that has one member already.
-        self.spend_force()?;
+        end_force(&self.records.directory, &self.records.store, self.dir)?;
         self.report_peers();
         warn!(
             %position,

@@ -17,7 +17,7 @@ use storage::{Error, MemberDirectory};
 use tracing::warn;
 
 pub(super) use first_start::check_alone;
-pub(crate) use force::{is_force_spent, refuse_if_quorum_answers};
+pub(crate) use force::{begin_force, end_force, is_force_spent, refuse_if_quorum_answers};
 pub(super) use inquiry::Inquiry;
 
 use super::progress::StartProgress;
@@ -115,7 +115,9 @@ impl Bootstrap<'_> {
             LogStep::Join => self.become_member(Self::join),
             LogStep::Bootstrap => self.become_member(Self::bootstrap_cluster),
             LogStep::StartLog => {
-                Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
+                let OpenRecords { directory, store, .. } = &*self.records;
+                store.start_at(directory.flushed()?.unwrap_or_default())?;
+                end_force(directory, store, self.dir)
             }
             LogStep::Force => self.force(),
             LogStep::RearmForce => Ok(MarkerFile(Entry::Forced).remove(self.dir)?),
