@@ -62,6 +62,9 @@ pub(super) fn build(
     };
     let certificate = obstacles.record(certificate);
     let clients = obstacles.record(clients(matches)).flatten();
+    if clients.is_some() {
+        check_side_doors(matches, endpoints, obstacles);
+    }
     for endpoint in endpoints.iter().filter(|endpoint| !endpoint.tls && endpoint.serves != Serves::Probes) {
         warnings.push(format!("connections to {endpoint} are in the clear, and no certificate is asked for there"));
     }
@@ -77,6 +80,36 @@ pub(super) fn build(
         versions,
         suites,
     })
+}
+
+/// The web UI and the gateway reach every key. So if clients need certificates, they need TLS too, unless a client URL
+/// without TLS admits the same callers anyway. RBAC is no substitute: it can be turned off, and revokes no certificate.
+fn check_side_doors(matches: &ArgMatches, endpoints: &[Endpoint], obstacles: &mut Obstacles) {
+    let is_local = |endpoint: &Endpoint| match endpoint.address {
+        Address::Tcp(address) => address.ip().is_loopback(),
+        Address::Unix(_) => true,
+    };
+    let plaintext = || endpoints.iter().filter(|endpoint| !endpoint.tls);
+    let client_urls = || plaintext().filter(|endpoint| matches!(endpoint.serves, Serves::Everything | Serves::Grpc));
+    let admits_local_users = client_urls().any(|endpoint| matches!(endpoint.address, Address::Tcp(_)));
+    let admits_everybody = client_urls().any(Endpoint::is_open_to_others);
+
+    for door in plaintext() {
+        let (flag, remedy) = match door.serves {
+            Serves::Ui => ("listen-ui-urls", "and give the browser a client certificate"),
+            Serves::Http if is_given(matches, "enable-grpc-gateway") => {
+                ("listen-client-http-urls", "or --enable-grpc-gateway=false")
+            }
+            _ => continue,
+        };
+        if admits_everybody || admits_local_users && is_local(door) {
+            continue;
+        }
+        let secured = Endpoint { tls: true, ..door.clone() };
+        obstacles.refuse(format!(
+            "--{flag}={door} would serve all keys without the certificate that clients need: use {secured}, {remedy}"
+        ));
+    }
 }
 
 /// The substitute for versions or suites that are an obstacle.

@@ -160,6 +160,28 @@ fn every_misconfiguration_is_one_line_that_names_it() {
 }
 
 #[test]
+fn the_web_ui_and_the_gateway_need_a_certificate_if_clients_do() {
+    let outcome = |flags: &str| read(&in_full(&format!("SECURE --trusted-ca-file=/a {flags}")), &[]);
+    for (flags, remedy) in [
+        ("--listen-ui-urls=http://127.0.0.1:2", "use https://127.0.0.1:2, and give the browser"),
+        ("--listen-ui-urls=https://127.0.0.1:2,unix:///s", "use unixs:///s"),
+        ("--listen-ui-urls=http://[::1]:2 --listen-client-urls=https://[::1]:1,unix:///s", "use https://[::1]:2"),
+        ("--listen-client-http-urls=http://127.0.0.1:2", "use https://127.0.0.1:2, or --enable-grpc-gateway=false"),
+        ("--listen-client-http-urls=http://[::]:2 --listen-client-urls=https://[::]:1,http://[::1]:3", "use https://"),
+    ] {
+        let refused = outcome(flags).map(drop);
+        assert!(matches!(&refused, Err(Stop::Refused(line)) if line.contains(remedy)), "{flags}: {refused:?}");
+    }
+    for flags in [
+        "--listen-ui-urls=https://127.0.0.1:2 --listen-metrics-urls=http://0.0.0.0:3",
+        "--listen-ui-urls=http://127.0.0.1:2 --listen-client-urls=https://10.0.0.1:1,http://127.0.0.1:1",
+        "--listen-client-http-urls=http://0.0.0.0:2 --enable-grpc-gateway=false",
+    ] {
+        outcome(flags).expect(flags);
+    }
+}
+
+#[test]
 fn what_is_weaker_than_it_looks_is_warned_of() {
     let check = |line: &str, part: &str| {
         let warnings = accepted(&in_full(line)).warnings;

@@ -9,6 +9,7 @@ use rpc_members::RestartOrder;
 use rpc_net::edge::{Address, Endpoint, Serves};
 use rpc_state::metrics::build;
 use rpc_wire::API_VERSION;
+use storage::shell::quoted;
 use storage::{Environment, Keyspace, OlderFormat};
 use tracing::{info, warn};
 
@@ -134,6 +135,9 @@ pub(crate) fn debug_build() {
 pub(crate) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item = &'a Endpoint> + Clone) {
     let web_ui = match bound.clone().find(|endpoint| endpoint.serves == Serves::Ui) {
         Some(endpoint) => format!("the web UI is at {endpoint}"),
+        None if settings.tls.as_ref().is_some_and(|tls| tls.clients.is_some()) => {
+            "--listen-ui-urls https://127.0.0.1:2378 turns the web UI on".to_owned()
+        }
         None => "--listen-ui-urls http://127.0.0.1:2378 turns the web UI on".to_owned(),
     };
 
@@ -149,10 +153,10 @@ pub(crate) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item
             // The certificate has the advertised name, and may lack the bound address.
             let url = advertised.into_iter().find(|url| url.starts_with("https:")).map_or(local_url, without_wildcard);
             let own = if tls.clients.is_some() { " --cert FILE --key FILE" } else { "" };
-            format!(" --endpoints {url} --cacert FILE{own}")
+            format!(" --endpoints {} --cacert FILE{own}", quoted(&url))
         }
         None if local_url == "http://127.0.0.1:2379" => String::new(),
-        None => format!(" --endpoints {local_url}"),
+        None => format!(" --endpoints {}", quoted(&local_url)),
     };
 
     info!("try `sternpost put colour blue{flags}`; {web_ui}");
