@@ -4,7 +4,7 @@ use tools_cli::Stop;
 
 use super::grammar::{Given, lookup};
 use super::obstacles::Obstacles;
-use super::root_password;
+use super::{root_password, unknown_key};
 
 const PREFIX: &str = "ETCD_";
 const CONFIG_FILE: &str = "config-file";
@@ -12,8 +12,13 @@ const CONFIG_FILE: &str = "config-file";
 /// configuration file.
 pub(super) const ADOPTION: &str = "ETCD_ADOPT_ETCD_DATA";
 
-/// Adds the variables to the command line's flags. Returns a warning about `ETCD_` variables that name no flag. An empty variable counts as
-/// unset.
+/// True for a variable that the server reads, if only to refuse it.
+pub(super) fn is_ours(variable: &str) -> bool {
+    variable.starts_with(PREFIX) || root_password::is_meant_by(variable)
+}
+
+/// Adds the variables to the command line's flags. Returns a warning about `ETCD_` variables that name no flag, and
+/// refuses one that may hide a vital flag. An empty variable counts as unset.
 pub(super) fn merge(given: &mut Given, variables: &[(String, String)], obstacles: &mut Obstacles) -> Option<String> {
     let mut unknown = Vec::new();
     let mut found = Given::new();
@@ -22,12 +27,20 @@ pub(super) fn merge(given: &mut Given, variables: &[(String, String)], obstacles
         match lookup(&flag) {
             Some((name, _)) if name != "version" && given.contains_key(name) => obstacles.add(conflict(variable, name)),
             Some((name, _)) if name != "version" => drop(found.insert(name.to_owned(), value.clone())),
-            _ => unknown.push(variable.clone()),
+            _ => unknown.push((variable.as_str(), flag, value)),
         }
     }
     given.append(&mut found);
+
     unknown.sort();
-    (!unknown.is_empty()).then(|| format!("environment variables that name no flag: {}", unknown.join(", ")))
+    for (variable, flag, value) in &unknown {
+        if let Some(meant) = unknown_key::hidden_by_variable(flag, value, given) {
+            let meant = format!("{PREFIX}{}", meant.replace('-', "_").to_ascii_uppercase());
+            obstacles.refuse(unknown_key::variable_refusal(variable, &meant));
+        }
+    }
+    let names: Vec<&str> = unknown.iter().map(|(variable, ..)| *variable).collect();
+    (!names.is_empty()).then(|| format!("environment variables that name no flag: {}", names.join(", ")))
 }
 
 /// Adds the flag that an image sets, unless it is given.

@@ -332,6 +332,7 @@ mod tests {
             ("listen-client-url: http://a:1", "listen-client-url is not safe to ignore: write listen-client-urls"),
             ("data_dir: /d", "write data-dir"),
             ("dataDir: /d", "write data-dir"),
+            ("root-password: hush", "write the variable ETCD_ROOT_PASSWORD_FILE"),
             ("backup-too: s3://b", "write backup-to"),
             ("enable-grpc-gatway: false", "write enable-grpc-gateway"),
             ("client-transport-security: {certfile: /c}", "write cert-file"),

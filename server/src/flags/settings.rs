@@ -50,7 +50,7 @@ pub(crate) struct Settings {
     pub(crate) tokens: TokenSettings,
     /// The cost of passwords.
     pub(crate) passwords: Passwords,
-    /// With it, a new store turns authentication on.
+    /// With it, a start turns authentication on.
     pub(crate) root_password: Option<RootPassword>,
     /// The gateway, and the origins and hosts that are allowed.
     pub(crate) web: WebSettings,

@@ -457,8 +457,36 @@ fn a_configuration_file_that_cannot_be_carried_out_is_refused_by_name() {
 
 #[test]
 fn unknown_variables_are_one_warning() {
-    let settings = read("", &[("ETCD_VERSION", "3"), ("ETCD_NAMES", "a"), ("PATH", "/bin")]).expect("only a warning");
+    let settings =
+        read("--name=b", &[("ETCD_VERSION", "3"), ("ETCD_NAMES", "a"), ("PATH", "/bin")]).expect("only a warning");
     assert_eq!(settings.warnings, ["environment variables that name no flag: ETCD_NAMES, ETCD_VERSION"]);
+
+    let of_others = "PORT SERVICE_HOST CONF_FILE BACKUP_FILE CLIENT_CERT_PATH ROOT_PATH PASSWORD LOG_LEVL";
+    for name in of_others.split(' ') {
+        assert_eq!(read("", &[(&format!("ETCD_{name}"), "/a")]).expect(name).warnings.len(), 1);
+    }
+}
+
+#[test]
+fn a_variable_that_may_hide_a_vital_setting_is_refused() {
+    for (name, meant) in [
+        ("ETCD_CLIENT_CERT_AUHT", "ETCD_CLIENT_CERT_AUTH"),
+        ("ETCD_PEER_CA_FILE", "ETCD_PEER_TRUSTED_CA_FILE"),
+        ("ETCD_TRUSTD_CA_FIL", "ETCD_TRUSTED_CA_FILE"),
+        ("ETCD_DATADIR", "ETCD_DATA_DIR"),
+        ("ETCD_CONFIG_FLIE", "ETCD_CONFIG_FILE"),
+    ] {
+        check_refused("", &[(name, "true")], &format!("{name} is not safe to ignore: write {meant},"));
+    }
+
+    let (_file, path) = file("name: a\n");
+    let passwords = "ETCD_ROOT_PASWORD ETCD_ROOT_PASSWORD_FLIE ETCD_ROOT_PWD ETCD_root_password ECTD_ROOT_PASSWORD";
+    for name in passwords.split(' ') {
+        for line in ["", &format!("--config-file={path}")] {
+            check_refused(line, &[(name, "hush")], "write ETCD_ROOT_PASSWORD or ETCD_ROOT_PASSWORD_FILE, or unset it");
+            read(line, &[(name, "hush"), ("ETCD_ROOT_PASSWORD", "hush")]).expect("nothing is lost");
+        }
+    }
 }
 
 #[test]

@@ -1,62 +1,49 @@
-//! Gives a new store the user `root` and turns authentication on, before the first client is admitted.
+//! Turns authentication on, with the given password for `root`, before the first client is admitted.
 //!
-//! This takes four changes. Each follows from the stored users and roles alone, so a start continues what a killed
-//! start began, and several members may work at the same time.
+//! This takes several changes. Each follows from the stored users and roles, so a start continues what a killed start
+//! began, and several members may work at the same time. Once authentication is on, the store refuses their changes.
 
 use rpc_auth::{Passwords, RootPassword};
 use rpc_members::Node;
-use storage::access::{Access, AccessChange, Caller, ROOT};
-use storage::{Error, Revision};
-use tracing::{info, warn};
+use storage::Error;
+use storage::access::{AccessChange, Caller, ROOT};
+use tracing::info;
 
-/// Resolves when authentication is on, or has to stay off. The error is one line.
+/// Resolves when authentication is on. The error is one line.
 pub(super) async fn provide(node: &Node, password: &RootPassword, passwords: Passwords) -> Result<(), String> {
     let failed = |why: &dyn std::fmt::Display| format!("cannot create the user root for ETCD_ROOT_PASSWORD: {why}");
+    let root = || ROOT.to_owned();
     let keyspace = node.keyspace();
+    if keyspace.access().is_enabled() {
+        return Ok(());
+    }
+
+    let hash = passwords.hash(password.reveal()).await.map_err(|status| failed(&status.message()))?;
+    let mut is_password_stored = false;
     loop {
-        // The revision is read first. Another member admits writers only after it has turned authentication on.
-        let is_written = keyspace.status().revision > Revision::FIRST;
         let access = keyspace.access();
         if access.is_enabled() {
+            info!("authentication is on, and root has the password of ETCD_ROOT_PASSWORD");
             return Ok(());
         }
-        let next = if is_written { Ok(None) } else { next_change(&access, password, passwords).await };
-        let Some(change) = next.map_err(|status| failed(&status.message()))? else {
-            warn!(
-                "the store is open to every client: ETCD_ROOT_PASSWORD acts only on a new store, and this one has been \
-                 used with authentication off; `etcdctl user add root` and `etcdctl auth enable` turn it on"
-            );
-            return Ok(());
+        let change = match access.user(ROOT) {
+            Err(_) => AccessChange::AddUser(root(), Some(hash.clone())),
+            // A user without a password cannot be given one. Its certificate names the new user too.
+            Ok(user) if user.password.is_none() => AccessChange::DeleteUser(root()),
+            // Anybody may have chosen the stored password while the store was open.
+            Ok(_) if !is_password_stored => AccessChange::SetPassword(root(), hash.clone()),
+            Ok(_) if access.role(ROOT).is_err() => AccessChange::AddRole(root()),
+            Ok(user) if !user.roles.contains(ROOT) => AccessChange::GrantRole(root(), root()),
+            Ok(_) => AccessChange::Enable,
         };
-        let enables = change == AccessChange::Enable;
+        let stores_password = matches!(change, AccessChange::AddUser(..) | AccessChange::SetPassword(..));
         match node.in_time(keyspace.on_behalf_of(Caller::Nobody).change_access(change)).await {
-            Ok(Ok(_)) if enables => info!("authentication is on, because ETCD_ROOT_PASSWORD is set"),
+            Ok(Ok(_)) => is_password_stored |= stores_password,
             // A refusal means that another member was faster.
-            Ok(_) => {}
+            Ok(Err(_)) => {}
             // There is no quorum. The failed attempt has already waited, so the next one needs no pause.
             Err(Error::OutcomeUnknown) => {}
             Err(error) => return Err(failed(&error)),
         }
     }
-}
-
-/// `None` if somebody else has changed users or roles.
-async fn next_change(
-    access: &Access,
-    password: &RootPassword,
-    passwords: Passwords,
-) -> Result<Option<AccessChange>, tonic::Status> {
-    let root = || ROOT.to_owned();
-    // The revision of users and roles begins at 1, and each of the first three changes raises it.
-    if access.revision() == 1 {
-        return Ok(Some(AccessChange::AddUser(root(), Some(passwords.hash(password.reveal()).await?))));
-    }
-    // The password may be another member's. Stopping here would leave the store open.
-    let Ok(user) = access.user(ROOT) else { return Ok(None) };
-    Ok(match (access.revision(), access.role(ROOT).is_ok(), user.roles.contains(ROOT)) {
-        (2, false, false) => Some(AccessChange::AddRole(root())),
-        (3, true, false) => Some(AccessChange::GrantRole(root(), root())),
-        (4, true, true) => Some(AccessChange::Enable),
-        _ => None,
-    })
 }

@@ -1,15 +1,12 @@
-//! `ETCD_ROOT_PASSWORD`: a new store is closed before its first client, and a used one says that it is open.
+//! `ETCD_ROOT_PASSWORD`: every store is closed before its first client.
 
-use std::path::Path;
-
-use etcd_client::{Client, ConnectOptions};
+use etcd_client::{Client, ConnectOptions, UserAddOptions};
 use kit::support::server::free_port;
 
 use super::Running;
 
 const FLAGS: &[&str] = &["--data-dir=d", "--listen-client-urls=http://127.0.0.1:0", "--bcrypt-cost=4"];
 const PASSWORD: &[(&str, &str)] = &[("ETCD_ROOT_PASSWORD", "hush")];
-const OPEN: &str = "the store is open to every client";
 
 async fn stranger(server: &mut Running) -> Client {
     Client::connect([server.url().await], None).await.unwrap()
@@ -23,13 +20,7 @@ async fn check_closed(server: &mut Running) {
     let refusal = stranger(server).await.get("a", None).await.unwrap_err().to_string();
     assert!(refusal.contains("user name is empty"), "{refusal}");
     assert_eq!(root(server).await.user_get("root").await.unwrap().roles(), ["root"]);
-    assert!(!server.log().contains(OPEN) && !server.log().contains("hush"), "{}", server.log());
-}
-
-async fn check_open(directory: &Path) {
-    let mut server = Running::start(directory, FLAGS, PASSWORD);
-    stranger(&mut server).await.get("a", None).await.unwrap();
-    assert_eq!(server.log().matches(OPEN).count(), 1, "{}", server.log());
+    assert!(!server.log().contains("hush"), "{}", server.log());
 }
 
 #[tokio::test]
@@ -53,51 +44,93 @@ async fn a_start_completes_the_changes_that_a_killed_start_left() {
 }
 
 #[tokio::test]
-async fn a_store_with_keys_or_other_users_stays_open_and_says_so() {
-    for has_keys in [true, false] {
+async fn a_used_store_is_closed_and_keeps_its_keys_and_users() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut earlier = Running::start(directory.path(), FLAGS, &[]);
+    let mut client = stranger(&mut earlier).await;
+    client.put("a", "1", None).await.unwrap();
+    client.user_add("ann", "other", None).await.unwrap();
+    drop(earlier);
+
+    let mut server = Running::start(directory.path(), FLAGS, PASSWORD);
+    check_closed(&mut server).await;
+    let mut client = root(&mut server).await;
+    assert_eq!(client.get("a", None).await.unwrap().count(), 1);
+    assert_eq!(client.user_list().await.unwrap().users(), ["ann", "root"]);
+}
+
+#[tokio::test]
+async fn a_root_that_was_added_to_the_open_store_gets_the_password() {
+    for (password, options) in [("chosen", None), ("", Some(UserAddOptions::new().with_no_pwd()))] {
         let directory = tempfile::tempdir().unwrap();
         let mut earlier = Running::start(directory.path(), FLAGS, &[]);
-        let mut client = stranger(&mut earlier).await;
-        if has_keys {
-            client.put("a", "1", None).await.unwrap();
-        } else {
-            client.user_add("ann", "other", None).await.unwrap();
-        }
+        stranger(&mut earlier).await.user_add("root", password, options).await.unwrap();
         drop(earlier);
-        check_open(directory.path()).await;
+        check_closed(&mut Running::start(directory.path(), FLAGS, PASSWORD)).await;
     }
 }
 
 #[tokio::test]
-async fn the_password_of_a_faster_member_closes_the_store_too() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut earlier = Running::start(directory.path(), FLAGS, &[]);
-    stranger(&mut earlier).await.user_add("root", "hush", None).await.unwrap();
-    drop(earlier);
-    check_closed(&mut Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", "other")])).await;
-}
-
-#[tokio::test]
-async fn authentication_that_was_turned_off_stays_off() {
+async fn a_start_turns_authentication_on_again_and_changes_no_password_while_it_is_on() {
     let directory = tempfile::tempdir().unwrap();
     let mut earlier = Running::start(directory.path(), FLAGS, PASSWORD);
     root(&mut earlier).await.auth_disable().await.unwrap();
     drop(earlier);
-    check_open(directory.path()).await;
+    check_closed(&mut Running::start(directory.path(), FLAGS, PASSWORD)).await;
+    check_closed(&mut Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", "other")])).await;
+}
+
+#[test]
+fn a_misspelt_variable_stops_the_start() {
+    for name in ["ETCD_ROOT_PASWORD", "ECTD_ROOT_PASSWORD", "STERNPOST_ROOT_PASSWORD"] {
+        let directory = tempfile::tempdir().unwrap();
+        let said = Running::start(directory.path(), FLAGS, &[(name, "hush")]).refusal();
+        assert!(said.contains(&format!("{name} is not safe to ignore")) && !said.contains("hush"), "{said}");
+    }
+}
+
+/// Three members, each with a directory that outlives its process.
+struct Members {
+    peers: [String; 3],
+    directories: [tempfile::TempDir; 3],
+}
+
+impl Members {
+    fn new() -> Members {
+        Members {
+            peers: [(); 3].map(|()| format!("http://127.0.0.1:{}", free_port())),
+            directories: [(); 3].map(|()| tempfile::tempdir().unwrap()),
+        }
+    }
+
+    fn start(&self, nth: usize, variables: &[(&str, &str)]) -> Running {
+        let Members { peers, directories } = self;
+        let cluster = format!("--initial-cluster=m0={},m1={},m2={}", peers[0], peers[1], peers[2]);
+        let name = format!("--name=m{nth}");
+        let listen = format!("--listen-peer-urls={}", peers[nth]);
+        let advertise = format!("--initial-advertise-peer-urls={}", peers[nth]);
+        Running::start(directories[nth].path(), &[FLAGS, &[&name, &listen, &advertise, &cluster]].concat(), variables)
+    }
 }
 
 #[tokio::test]
 async fn three_members_that_start_together_make_one_root() {
-    let peers = [(); 3].map(|()| format!("http://127.0.0.1:{}", free_port()));
-    let cluster = format!("--initial-cluster=m0={},m1={},m2={}", peers[0], peers[1], peers[2]);
-    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let mut members = [0, 1, 2].map(|nth| {
-        let name = format!("--name=m{nth}");
-        let listen = format!("--listen-peer-urls={}", peers[nth]);
-        let advertise = format!("--initial-advertise-peer-urls={}", peers[nth]);
-        Running::start(directories[nth].path(), &[FLAGS, &[&name, &listen, &advertise, &cluster]].concat(), PASSWORD)
-    });
-    for member in &mut members {
+    let members = Members::new();
+    for member in &mut [0, 1, 2].map(|nth| members.start(nth, PASSWORD)) {
+        check_closed(member).await;
+    }
+}
+
+#[tokio::test]
+async fn one_member_that_restarts_with_the_password_closes_a_used_cluster() {
+    let members = Members::new();
+    let [mut first, mut second, mut third] = [0, 1, 2].map(|nth| members.start(nth, &[]));
+    second.url().await;
+    third.url().await;
+    stranger(&mut first).await.put("a", "1", None).await.unwrap();
+    first.stop();
+
+    for member in &mut [members.start(0, PASSWORD), second, third] {
         check_closed(member).await;
     }
 }
