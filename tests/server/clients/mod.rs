@@ -14,6 +14,7 @@ mod large_history;
 mod last_change;
 mod leases;
 mod locks;
+mod metric_labels;
 mod metrics;
 mod operators;
 mod pages;

@@ -244,11 +244,8 @@ async fn only_a_transaction_that_loses_its_write_is_a_conflict() {
     assert_eq!(table.names("CONTENDED"), [pod]);
     assert_eq!(table.number("(total)", CONFLICTS), table.number("pods", CONFLICTS));
 
-    let clients =
-        await_table(&server, "--by client --sort conflicts", requests, |table| table.0.contains("CONTENDED")).await;
-    let sample =
-        format!(r#"sternpost_txn_conflicts_total{{client="{}",resource="pods"}}"#, clients.names("WRITTEN/s")[0]);
-    assert_eq!(Metrics::of(&server.url()).await.value(&sample), conflicts);
+    await_table(&server, "--by client --sort conflicts", requests, |table| table.0.contains("CONTENDED")).await;
+    assert_eq!(Metrics::of(&server.url()).await.value(r#"sternpost_txn_conflicts_total{resource="pods"}"#), conflicts);
 }
 
 #[tokio::test]
@@ -258,8 +255,7 @@ async fn a_conflict_through_the_gateway_names_the_user_agent() {
     let txn = r#"{"compare": [{"key": "L2pvYnMvYQ==", "target": "VERSION", "version": "1"}],
         "success": [{"request_put": {"key": "L2pvYnMvYQ=="}}]}"#;
     let head = "POST /v3/kv/txn HTTP/1.0\r\nhost: a\r\nuser-agent: app/1";
-    assert_eq!(ask_with(&server.url(), head, txn).await.0, 200);
+    let requests = async || assert_eq!(ask_with(&server.url(), head, txn).await.0, 200);
 
-    let sample = r#"sternpost_txn_conflicts_total{client="127.0.0.1 app/1",resource="/jobs/"}"#;
-    assert_eq!(Metrics::of(&server.url()).await.value(sample), 1.0);
+    await_table(&server, "--by client --sort conflicts", requests, |table| table.0.contains("127.0.0.1 app/1")).await;
 }

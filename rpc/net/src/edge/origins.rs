@@ -27,6 +27,14 @@ impl WebSettings {
         refused.then(|| (StatusCode::MISDIRECTED_REQUEST, "--host-whitelist does not list this host\n").into_response())
     }
 
+    /// The same at a metrics URL. Health probes pass, and so does a host that cannot be rebound, such as a pod's address.
+    pub(super) fn refuse_scrape(&self, request: &Request<Body>) -> Option<Response> {
+        if request.uri().path() != "/metrics" || is_fixed(host_name(authority(request))) {
+            return None;
+        }
+        self.refuse_host(request)
+    }
+
     /// The refusal of a call from a web page. CORS alone would only hide the answer: forms and websockets need no
     /// preflight.
     pub(super) fn refuse_origin(&self, request: &Request<Body>) -> Option<Response> {
@@ -34,9 +42,8 @@ impl WebSettings {
         // Websocket libraries name the server as their origin. A web page can do so only with a name that it can
         // rebind.
         let authority = authority(request);
-        let host = host_name(authority);
-        let is_own = origin.split_once("://").is_some_and(|(_, rest)| rest == authority)
-            && (host == "localhost" || host.parse::<IpAddr>().is_ok());
+        let is_own =
+            origin.split_once("://").is_some_and(|(_, rest)| rest == authority) && is_fixed(host_name(authority));
         let refused = !is_own && !is_listed(&self.origins, origin);
         refused.then(|| (StatusCode::FORBIDDEN, "--cors does not list this origin\n").into_response())
     }
@@ -53,6 +60,11 @@ impl WebSettings {
             (VARY, HeaderValue::from_static("origin")),
         ])
     }
+}
+
+/// True for a host that no name server can point elsewhere.
+fn is_fixed(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
 fn is_listed(list: &[String], name: &str) -> bool {

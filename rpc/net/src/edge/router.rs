@@ -52,6 +52,8 @@ struct Routers {
     web: WebSettings,
     /// True at a peer URL. Requests between members have no login, and their streams stay open indefinitely.
     serves_members: bool,
+    /// True at a metrics URL.
+    serves_probes: bool,
     budgets: Option<ConnectionBudgets>,
 }
 
@@ -153,14 +155,15 @@ impl EndpointRouter {
 
     /// Answers a request that is not gRPC.
     async fn answer_web(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
-        let Routers { web, plain, gateway, serves_members, .. } = &*self.routers;
+        let Routers { web, plain, gateway, serves_members, serves_probes, .. } = &*self.routers;
         if *serves_members {
             from.set_authenticated(true);
         } else if request.version() < Version::HTTP_2 {
             // HTTP/1 has one request at a time. The previous request has ended, so its login no longer counts.
             from.set_authenticated(false);
         }
-        if let Some(refusal) = web.refuse_host(&request) {
+        let refusal = if *serves_probes { web.refuse_scrape(&request) } else { web.refuse_host(&request) };
+        if let Some(refusal) = refusal {
             return refusal;
         }
         let cors = web.cors_headers(&request);
@@ -326,7 +329,9 @@ impl ServerRoutes {
             Serves::Grpc => (true, Router::new(), WebSettings::default()),
             Serves::Http => (false, self.http_routes.clone(), self.web.clone()),
             Serves::Ui => (false, self.ui.clone(), WebSettings::default()),
-            Serves::Probes => (false, self.probes.clone(), WebSettings::default()),
+            Serves::Probes => {
+                (false, self.probes.clone(), WebSettings { hosts: self.web.hosts.clone(), ..WebSettings::default() })
+            }
         };
         if endpoint.tls {
             // The certificate already ties the connection to a name.
@@ -334,9 +339,10 @@ impl ServerRoutes {
         }
         let [grpc, gateway] = [grpc, web.gateway].map(|served| self.grpc.clone().filter(|_| served));
         let serves_members = self.grpc.is_none();
+        let serves_probes = endpoint.serves == Serves::Probes;
         let budgets = self.budgets.clone();
         EndpointRouter {
-            routers: Arc::new(Routers { grpc, gateway, plain, web, serves_members, budgets }),
+            routers: Arc::new(Routers { grpc, gateway, plain, web, serves_members, serves_probes, budgets }),
             client: None,
         }
     }

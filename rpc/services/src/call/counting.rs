@@ -50,7 +50,7 @@ impl CompareAndSwap {
 
     pub(crate) fn count_conflict(self, context: &Context) {
         let state = &context.config.state;
-        state.metrics.conflicts.count(&self.0.keys.bytes, &self.0.client);
+        state.metrics.conflicts.count(&self.0.keys.bytes);
         state.traffic.conflicts.count(|| self.0);
     }
 }

@@ -3,9 +3,12 @@
 //! [`Metrics`] contains what the server counts itself. The keyspace has its own counters, which [`Metrics::page`] reads
 //! at each scrape. `keyspace.rs` publishes those that etcd has too, under etcd's names, and `sternpost.rs` the others.
 //! The metrics of gRPC calls are in `rpc/net/src/meters`.
+//!
+//! The page needs no login, so no label has a client's name, or a part of a key beyond `built_in_types.rs`.
 
 mod backup;
 pub mod build;
+mod built_in_types;
 mod certificates;
 mod checks;
 mod conflicts;
@@ -113,13 +116,6 @@ impl Metrics {
     ) -> String {
         let status = keyspace.status();
         let mut stats = keyspace.metrics();
-        if keyspace.access().is_enabled() {
-            // Everybody may read this page, and prefixes are parts of keys.
-            for (_, written) in std::mem::take(&mut stats.written) {
-                stats.written_elsewhere.changes += written.changes;
-                stats.written_elsewhere.bytes += written.bytes;
-            }
-        }
         stats.failed += self.peers.timed_out_writes();
         self.peers.set_applied(status.applied.0);
         let mut families = self.registry.gather();
@@ -137,7 +133,7 @@ impl Metrics {
         ));
         families.extend(keyspace::families(&status, &stats));
         families.extend(self.keys.family());
-        families.extend(self.conflicts.families(keyspace.access().is_enabled()));
+        families.extend(self.conflicts.families());
         families.extend(sternpost::families(&status, &stats));
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::flush_waits(keyspace));

@@ -5,6 +5,7 @@ use prometheus::proto::MetricFamily;
 use rpc_net::memory::{Memory, MemoryBudget};
 use storage::{DataLimit, KeyRange, Keyspace, Metrics, Revision, Status};
 
+use super::built_in_types;
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
 
 /// The families under our own name.
@@ -186,15 +187,25 @@ pub(super) fn retention(progress: &Progress) -> Vec<MetricFamily> {
 const OTHER: &str = "other";
 
 fn written(stats: &Metrics) -> Vec<MetricFamily> {
-    let named = stats.written.iter().map(|(prefix, written)| ([("prefix", prefix.as_str())], *written));
-    let all: Vec<_> = named.chain([([("prefix", OTHER)], stats.written_elsewhere)]).collect();
+    let mut all = Vec::new();
+    let mut other = stats.written_elsewhere;
+    for (prefix, written) in &stats.written {
+        if built_in_types::is_prefix(prefix) {
+            all.push(([("prefix", prefix.as_str())], *written));
+        } else {
+            other.changes += written.changes;
+            other.bytes += written.bytes;
+        }
+    }
+    all.push(([("prefix", OTHER)], other));
+
     let of = |number: fn(storage::Written) -> u64| {
         all.iter().map(move |(labels, written)| (labels.as_slice() as Labels<'_>, number(*written)))
     };
     vec![
         counters(
             "sternpost_writes_total",
-            "Puts and deletions of keys, by the two leading segments of the key.",
+            "Puts and deletions of keys, by the prefix of their Kubernetes type.",
             of(|written| written.changes),
         ),
         counters("sternpost_written_bytes_total", "Bytes of keys and values in them.", of(|written| written.bytes)),
