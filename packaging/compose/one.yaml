@@ -11,7 +11,7 @@ services:
       ETCD_DATA_DIR: /var/lib/etcd/data
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
       ETCD_ADVERTISE_CLIENT_URLS: http://etcd:2379
-      # With a password, a new store admits only users who log in.
+      # With a password, the store admits only users who log in.
       ETCD_ROOT_PASSWORD: ${ETCD_ROOT_PASSWORD:-}
     ports: ["127.0.0.1:2379:2379"]
     volumes: ["data:/var/lib/etcd"]

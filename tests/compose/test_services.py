@@ -41,10 +41,24 @@ def check(name, holds):
     passed += 1
 
 
+def on_host(text, config, work):
+    """Replaces the paths at which a service mounts its volumes."""
+    for volume in config["volumes"]:
+        text = text.replace(volume["target"], str(work / volume["source"]))
+    return text
+
+
+def run_once(config, work):
+    program, *arguments = config["command"]
+    assert program == "sternpost"
+    subprocess.run([SERVER, *(on_host(word, config, work) for word in arguments)], check=True)
+
+
 class Service:
     def __init__(self, name, config, work):
         self.name = name
         self.config = config
+        self.work = work
         self.volume = work / config["volumes"][0]["source"]
         self.log = work / f"{name}.log"
         self.start()
@@ -54,8 +68,8 @@ class Service:
 
     def start(self):
         image = re.search(r"^ENV (.*)", Path("packaging/Containerfile.etcd").read_text(), re.M)[1].split()
-        mount = self.config["volumes"][0]["target"]
-        own = [f"{name}={value.replace(mount, str(self.volume))}" for name, value in self.config["environment"].items()]
+        variables = self.config["environment"].items()
+        own = [f"{name}={on_host(value, self.config, self.work)}" for name, value in variables]
         self.volume.mkdir(exist_ok=True)
         with self.log.open("a") as log:
             self.process = subprocess.Popen(self.inside("env", "-i", *image, *own, SERVER), stderr=log)
@@ -81,6 +95,12 @@ class Service:
     def as_root(self, path, body):
         return self.post(path, body, self.post("auth/authenticate", {"name": "root", "password": PASSWORD})["token"])
 
+    def answers_peer(self, *flags):
+        """True if the peer URL gives any HTTP answer to curl with these flags."""
+        url = self.config["environment"]["ETCD_INITIAL_ADVERTISE_PEER_URLS"]
+        curl = ["curl", "-sS", "--noproxy", "*", "--insecure", *flags, f"{url}/version"]
+        return subprocess.run(self.inside(*curl), capture_output=True).returncode == 0
+
     def has_the_key(self):
         return self.as_root("kv/range", {"key": "a2V5"})["kvs"][0]["value"] == "a2VwdA=="
 
@@ -94,6 +114,10 @@ def try_file(file, work):
     image = f"ghcr.io/sternpost/etcd:{api}-sternpost.{version}"
     check(f"{file}: the image of this version", all(config["image"] == image for config in configs.values()))
     check(f"{file}: it is never pulled", all(config["pull_policy"] == "never" for config in configs.values()))
+    awaited = {name for config in configs.values() for name in config.get("depends_on", {})}
+    preparations = [configs.pop(name) for name in awaited]
+    for config in preparations:
+        run_once(config, work)
     services = [Service(name, config, work) for name, config in configs.items()]
     try:
         check(f"{file}: healthy", all(service.becomes_healthy() for service in services))
@@ -104,10 +128,17 @@ def try_file(file, work):
         services[0].as_root("kv/put", {"key": "a2V5", "value": "a2VwdA=="})
         for service in services:
             service.kill()
+        for config in preparations:
+            run_once(config, work)
         for service in services:
             service.start()
         check(f"{file}: the key survives a kill", all(one.becomes_healthy() and one.has_the_key() for one in services))
         for service in services[1:2]:
+            subprocess.run([SERVER, "peer-cert", work / "foreign", service.name], check=True)
+            folders = (work / "peer", work / "foreign")
+            own, foreign = (["--cert", folder / "cert.pem", "--key", folder / "key.pem"] for folder in folders)
+            answers = [service.answers_peer(*flags) for flags in (own, foreign, [])]
+            check(f"{file}: the peer port needs the members' certificate", answers == [True, False, False])
             service.kill()
             shutil.rmtree(service.volume)
             service.start()

@@ -4,6 +4,7 @@
 
 mod client;
 mod expiry;
+mod peer_cert;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -51,6 +51,7 @@ mod maintenance;
 mod member;
 mod member_flags;
 mod new_directory;
+mod peer_cert;
 mod progress;
 mod resize;
 mod snapshot;
@@ -131,6 +132,8 @@ enum ParsedCommand {
     Downgrade(downgrade::DowngradeArgs),
     /// Add and remove members of a cluster that runs with --rejoin
     Resize(resize::ResizeArgs),
+    /// Create a certificate for mutual TLS between members
+    PeerCert(peer_cert::PeerCertArgs),
     /// Exit with 0 if every endpoint serves reads and has no alarm
     Health(health::HealthArgs),
 }
@@ -146,7 +149,7 @@ const SHORT_LINES: [(&[&str], &str); 12] = [
     (&["import", "export"], "Migrate from etcd, k3s or kine; export to etcd"),
     (&["hand-back"], "Turn a data directory into etcd's"),
     (&["verify"], "Check a data directory for corruption, or salvage it"),
-    (&["resize"], "Resize a cluster that runs with --rejoin"),
+    (&["resize", "peer-cert"], "Resize a cluster; create a certificate for its members"),
     (&["health"], "Exit with 0 if every endpoint is healthy"),
     (&["check-migration"], "Check a running etcd for obstacles to a migration"),
 ];
@@ -185,6 +188,7 @@ impl ParsedCommand {
             ParsedCommand::Verify(args) => verify::run(args).map(summarize),
             ParsedCommand::Downgrade(args) => downgrade::run(args).map(summarize),
             ParsedCommand::Resize(args) => resize::run(args).map(summarize),
+            ParsedCommand::PeerCert(args) => peer_cert::run(args).map(summarize),
             ParsedCommand::Health(args) => health::run(args).map(summarize),
         }
     }

@@ -26,13 +26,19 @@ pub(super) fn prepare(settings: &TlsSettings, wanted: &SelfSigned) -> Result<(),
     if cert_file.exists() && key_file.exists() && !has_expired(Named { flag: flags.auto_tls, path: cert_file })? {
         return Ok(());
     }
-    let (cert, key) = make(wanted).map_err(|error| format!("cannot make a certificate: {error}"))?;
-    // The key is written first, so that an existing certificate always has one.
-    for (path, text) in [(key_file, key), (cert_file, cert)] {
-        write(path, &text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    }
+    wanted.create(cert_file, key_file).map_err(|error| format!("cannot write {}: {error}", cert_file.display()))?;
     info!(path = %cert_file.display(), validity_days = wanted.validity_days, "certificate made");
     Ok(())
+}
+
+impl SelfSigned {
+    /// Writes a new certificate and its key, which only their owner can read.
+    pub fn create(&self, cert_file: &Path, key_file: &Path) -> io::Result<()> {
+        let (cert, key) = make(self).map_err(io::Error::other)?;
+        // The key is written first, so that an existing certificate always has one.
+        write(key_file, &key)?;
+        write(cert_file, &cert)
+    }
 }
 
 /// Chooses other file names while the usual ones contain etcd's key: etcd must still start if the migration is called
@@ -81,7 +87,7 @@ fn make(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {
     params.not_before = now.into();
     params.not_after = (now + DAY * wanted.validity_days).into();
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
