@@ -32,7 +32,7 @@ image:
 
 auth:
   rbac:
-    # Creates the user root and turns authentication on, at the first start of the cluster only.
+    # Creates the user root and turns authentication on, at each start that finds it off.
     create: true
     # Without a password and a Secret, the chart draws a password.
     rootPassword: ""
@@ -51,9 +51,11 @@ auth:
     caFilename: ""
   # Choose this at the installation: the scheme is part of each member's URL.
   peer:
-    secureTransport: false
-    # With a Secret, members always check each other's certificates.
+    # true, false, or auto: true, unless the members have plaintext URLs already.
+    secureTransport: auto
+    # Members check each other's certificates. Without a Secret, the chart draws a CA and a certificate.
     existingSecret: ""
+    # Only encrypts: members accept any certificate.
     useAutoTLS: false
     certFilename: cert.pem
     certKeyFilename: key.pem

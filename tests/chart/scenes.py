@@ -1,6 +1,7 @@
 """What happens to an installation of the chart. The script `run` starts this file in namespaces of its own."""
 
 import base64
+import http.client
 import json
 import os
 import re
@@ -25,7 +26,9 @@ PASSED = []
 SMALL = {"extraArgs": ["--ballast-bytes=1MiB", "--bcrypt-cost=4"], "readinessProbe": {"periodSeconds": 1}}
 REFUSED_VALUES = {
     "replicaCount=2": "1, 3 or 5",
-    "auth.peer.secureTransport=true": "either existingSecret or useAutoTLS",
+    "auth.client.secureTransport=true": "either existingSecret or useAutoTLS",
+    "auth.peer.existingSecret=tls,auth.peer.useAutoTLS=true": "either existingSecret or useAutoTLS",
+    "auth.peer.secureTransport=yes": "auto, true or false",
     "auth.client.existingSecret=tls": "without secureTransport",
     "auth.client.enableAuthentication=true": "needs secureTransport",
     "backup.to=s3://bucket": "backup.recipients",
@@ -340,8 +343,86 @@ def secured(kubelet):
     release.uninstall()
 
 
+def check_peers_need_the_certificate(release: Release, count: int) -> None:
+    work = release.plane.work
+    for name, text in release.plane.get(f"{release.objects}/secrets/{FULLNAME}-peer-tls")["data"].items():
+        (work / f"drawn.{name}").write_bytes(base64.b64decode(text))
+    run(SERVER, "peer-cert", work / "foreign", "foreign.example")
+
+    def is_answered(ordinal: int, files: str | None) -> bool:
+        context = ssl.create_default_context(cafile=work / "drawn.ca.crt")
+        # The certificates that Helm draws lack a key identifier.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        if files:
+            context.load_cert_chain(f"{work}/{files}cert.pem", f"{work}/{files}key.pem")
+        connection = http.client.HTTPSConnection(release.host(ordinal), 2380, timeout=10, context=context)
+        try:
+            connection.request("GET", "/version")
+            connection.getresponse()
+        except (ssl.SSLError, ConnectionError):
+            return False
+        finally:
+            connection.close()
+        return True
+
+    for ordinal in range(count):
+        assert [is_answered(ordinal, files) for files in ("drawn.", "foreign/", None)] == [True, False, False]
+
+
+def peers(kubelet: Kubelet) -> None:
+    """A new cluster gets certificates by itself. One with plaintext URLs keeps them, until it is switched."""
+    release = Release(kubelet, "peers")
+    defaults = SMALL | {"auth": {"rbac": {"create": False}}}
+    # The claim of a restore is no sign of earlier members.
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
+    metadata = {"name": f"data-{FULLNAME}-0"}
+    release.plane.create(f"{release.objects}/persistentvolumeclaims", {"metadata": metadata, "spec": claim})
+    release.install(defaults)
+    ids = release.await_members(3)
+    check_peers_need_the_certificate(release, 3)
+    passed("by default, the peer port needs the release's certificate")
+
+    secret = f"{release.objects}/secrets/{FULLNAME}-peer-tls"
+    drawn = release.plane.get(secret)["data"]
+    release.upgrade("podLabels.turn=second")
+    assert release.await_members(3) == ids
+    release.uninstall()
+    check_failure(lambda: release.install(defaults | {"clusterDomain": "other"}), "for another clusterDomain")
+    release.install(defaults)
+    assert release.await_members(3) == ids and release.plane.get(secret)["data"] == drawn
+    passed("an upgrade and a new installation keep it")
+
+    release.plane.call("DELETE", secret)
+    check_failure(lambda: release.upgrade("logLevel=info"), "the members use TLS")
+    passed("an upgrade without the Secret neither draws another nor turns TLS off")
+    release.uninstall()
+
+    release = Release(kubelet, "plaintext")
+    release.install(SMALL | {"auth": {"rbac": {"create": False}, "peer": {"secureTransport": False}}})
+    ids = release.await_members(3)
+    release.put(0, "kept")
+    release.upgrade("auth.peer.secureTransport=auto,podLabels.turn=second")
+    assert release.await_members(3) == ids
+    release.uninstall()
+    release.install(defaults)
+    assert release.await_members(3) == ids
+    passed("members with plaintext URLs survive an upgrade to the default, and a new installation")
+
+    release.upgrade("replicaCount=1")
+    release.await_members(1)
+    release.ask(0, "cluster/member/update", {"ID": ids[0], "peerURLs": [f"https://{release.host(0)}:2380"]})
+    release.helm("upgrade", CHART, "--reuse-values", "--no-hooks", "--set", "auth.peer.secureTransport=true")
+    release.await_members(1)
+    release.upgrade("replicaCount=3")
+    release.await_members(3)
+    check_peers_need_the_certificate(release, 3)
+    assert all(release.has(ordinal, "kept") for ordinal in range(3))
+    passed("they switch to TLS by way of one member")
+    release.uninstall()
+
+
 def main():
-    scenes = {scene.__name__: scene for scene in (values, hooks, faults, secured)}
+    scenes = {scene.__name__: scene for scene in (values, hooks, faults, secured, peers)}
     chosen = [scenes[name] for name in sys.argv[1:] or scenes]
     with tempfile.TemporaryDirectory(prefix="sternpost-chart.", ignore_cleanup_errors=True) as work:
         work = Path(work)

@@ -38,7 +38,7 @@ annotations: {{- toYaml . | nindent 2 }}
 {{ include "sternpost.fullname" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- /* Takes auth.client or auth.peer. */ -}}
+{{- /* Takes auth.client, or the result of sternpost.peer. */ -}}
 {{- define "sternpost.scheme" -}}
 {{ if .secureTransport }}https{{ else }}http{{ end }}
 {{- end }}
@@ -46,9 +46,9 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- /* All members, as in --initial-cluster. */ -}}
 {{- define "sternpost.members" -}}
 {{- $members := list -}}
+{{- $scheme := include "sternpost.scheme" (include "sternpost.peer" . | fromYaml) -}}
 {{- range $ordinal := until (int .Values.replicaCount) -}}
 {{- $pod := printf "%s-%d" (include "sternpost.fullname" $) $ordinal -}}
-{{- $scheme := include "sternpost.scheme" $.Values.auth.peer -}}
 {{- $url := printf "%s://%s.%s:%d" $scheme $pod (include "sternpost.domain" $) (int $.Values.containerPorts.peer) -}}
 {{- $members = append $members (printf "%s=%s" $pod $url) -}}
 {{- end -}}

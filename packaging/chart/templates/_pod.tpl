@@ -48,21 +48,9 @@ securityContext: {{- include "sternpost.securityContext" (dict "root" . "context
 {{ toYaml $context }}
 {{- end }}
 
-{{- /* The name of the Secret with certificates, if one is mounted. Takes auth.client or auth.peer. */ -}}
+{{- /* The name of the Secret with certificates, if one is mounted. Takes auth.client, or the result of sternpost.peer. */ -}}
 {{- define "sternpost.tlsSecret" -}}
 {{ if and .secureTransport (not .useAutoTLS) }}{{ .existingSecret }}{{ end }}
-{{- end }}
-
-{{- /* The flags for TLS between members, by name. */ -}}
-{{- define "sternpost.peerTlsFlags" -}}
-{{- $peer := .Values.auth.peer -}}
-{{- if include "sternpost.tlsSecret" $peer }}
-peer-cert-file: /etc/sternpost/peer/{{ $peer.certFilename }}
-peer-key-file: /etc/sternpost/peer/{{ $peer.certKeyFilename }}
-peer-trusted-ca-file: /etc/sternpost/peer/{{ $peer.caFilename | default "ca.crt" }}
-{{- else if $peer.secureTransport }}
-peer-auto-tls: true
-{{- end }}
 {{- end }}
 
 {{- define "sternpost.recipients" -}}

@@ -2,10 +2,11 @@
 
 {{- define "sternpost.variables" -}}
 {{- $client := .Values.auth.client -}}
+{{- $peer := include "sternpost.peer" . | fromYaml -}}
 {{- $ports := .Values.containerPorts -}}
 {{- $host := printf "$(MY_POD_NAME).%s" (include "sternpost.domain" .) -}}
 {{- $clientScheme := include "sternpost.scheme" $client -}}
-{{- $peerScheme := include "sternpost.scheme" .Values.auth.peer -}}
+{{- $peerScheme := include "sternpost.scheme" $peer -}}
 ETCD_NAME: $(MY_POD_NAME)
 ETCD_DATA_DIR: /var/lib/etcd/data
 ETCD_REJOIN: "true"
@@ -38,12 +39,12 @@ ETCDCTL_{{ upper $flag }}: {{ $value }}
 {{- end }}
 {{- end }}
 
-{{- range $flag, $value := include "sternpost.peerTlsFlags" . | fromYaml }}
+{{- range $flag, $value := include "sternpost.peerTlsFlags" $peer | fromYaml }}
 ETCD_{{ upper $flag | replace "-" "_" }}: {{ quote $value }}
 {{- end }}
-{{- /* The Job calls with the members' certificate, from a pod that the certificate does not name. */}}
+{{- /* The Job calls with the members' certificate, from a pod that the certificate does not name. A drawn CA signs no other. */}}
 {{- $hasSkipFlag := contains "peer-skip-client-san-verification" (join " " .Values.extraArgs) }}
-{{- if and .Values.resizeJob.enabled (include "sternpost.tlsSecret" .Values.auth.peer) (not $hasSkipFlag) }}
+{{- if and (or .Values.resizeJob.enabled $peer.isDrawn) (include "sternpost.tlsSecret" $peer) (not $hasSkipFlag) }}
 ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true"
 {{- end }}
 

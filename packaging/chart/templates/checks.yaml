@@ -24,8 +24,12 @@
 {{- fail (printf "the name %s has more than the 52 characters of a StatefulSet; set fullnameOverride" $fullname) }}
 {{- end }}
 
-{{- range $side := list "client" "peer" }}
-{{- $tls := get $.Values.auth $side }}
+{{- $peerChoice := .Values.auth.peer.secureTransport }}
+{{- if and (kindIs "string" $peerChoice) (ne (toString $peerChoice) "auto") }}
+{{- fail "auth.peer.secureTransport must be auto, true or false" }}
+{{- end }}
+
+{{- range $side, $tls := dict "client" .Values.auth.client "peer" (include "sternpost.peer" . | fromYaml) }}
 {{- if and $tls.secureTransport (eq (empty $tls.existingSecret) (not $tls.useAutoTLS)) }}
 {{- fail (printf "auth.%s.secureTransport needs either existingSecret or useAutoTLS" $side) }}
 {{- end }}

@@ -14,7 +14,8 @@ look the installed list up, so their Job compares the lists itself.
 {{- end }}
 {{- $annotations := dict "helm.sh/hook" $hooks "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $labels := include "sternpost.releaseLabels" . | fromYaml | merge (dict "app.kubernetes.io/component" "resize") }}
-{{- $secret := include "sternpost.tlsSecret" .Values.auth.peer }}
+{{- $peer := include "sternpost.peer" . | fromYaml }}
+{{- $secret := include "sternpost.tlsSecret" $peer }}
 apiVersion: batch/v1
 kind: Job
 metadata: {{- include "sternpost.metadata" (dict "root" . "suffix" "-resize" "labels" $labels "annotations" $annotations) | nindent 2 }}
@@ -43,7 +44,7 @@ spec:
             {{- end }}
             - {{ include "sternpost.members" . | quote }}
             - --timeout={{ .Values.resizeJob.timeout }}
-            {{- range $flag, $value := include "sternpost.peerTlsFlags" . | fromYaml }}
+            {{- range $flag, $value := include "sternpost.peerTlsFlags" $peer | fromYaml }}
             - --{{ $flag }}{{ if kindIs "string" $value }}={{ $value }}{{ end }}
             {{- end }}
             {{- /* Tools that apply the output of `helm template` run the Job before the first installation too. */}}

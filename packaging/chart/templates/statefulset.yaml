@@ -2,6 +2,7 @@
 {{- $memberLabels := include "sternpost.memberLabels" . | fromYaml }}
 {{- $recipients := include "sternpost.recipients" . }}
 {{- $annotations := dict "checksum/claims" (include "sternpost.claimsChecksum" .) }}
+{{- $sides := dict "client" .Values.auth.client "peer" (include "sternpost.peer" . | fromYaml) }}
 {{- $replaced := dict }}
 {{- range .Values.extraEnvVars }}{{ $_ := set $replaced .name true }}{{ end -}}
 apiVersion: apps/v1
@@ -118,8 +119,8 @@ spec:
               mountPath: /var/lib/etcd
             - name: tmp
               mountPath: /tmp
-            {{- range $side := list "client" "peer" }}
-            {{- if include "sternpost.tlsSecret" (get $.Values.auth $side) }}
+            {{- range $side, $tls := $sides }}
+            {{- if include "sternpost.tlsSecret" $tls }}
             - name: {{ $side }}-tls
               mountPath: /etc/sternpost/{{ $side }}
               readOnly: true
@@ -143,8 +144,8 @@ spec:
         - name: data
           emptyDir: {}
         {{- end }}
-        {{- range $side := list "client" "peer" }}
-        {{- with include "sternpost.tlsSecret" (get $.Values.auth $side) }}
+        {{- range $side, $tls := $sides }}
+        {{- with include "sternpost.tlsSecret" $tls }}
         - name: {{ $side }}-tls
           secret:
             secretName: {{ quote . }}
