@@ -18,8 +18,18 @@ async fn client(server: &Server) -> Client {
     Client::connect([server.url()], None).await.unwrap()
 }
 
+/// Turns the flag into the image's variable, with which an empty store may begin.
+fn use_variable(server: &mut Server) {
+    server.take_back(ADOPT_FLAG);
+    server.limit(Some("export ETCD_ADOPT_ETCD_DATA=true".to_owned()));
+}
+
 async fn stopped_with_a_key(flags: &[&str]) -> Server {
-    let mut server = Server::start(flags).await;
+    let mut server = Server::prepare(flags);
+    if flags.contains(&ADOPT_FLAG) {
+        use_variable(&mut server);
+    }
+    server.start_again().await;
     client(&server).await.put("colour", "red", None).await.unwrap();
     server.kill();
     server
@@ -60,17 +70,18 @@ async fn the_folder_is_all_the_data_of_a_new_or_a_moved_directory() {
 
         let aside = folder.with_extension("bak");
         fs::rename(&folder, &aside).unwrap();
+        use_variable(&mut server);
         assert_eq!(keys_after_a_start(&mut server).await, 0);
 
         fs::remove_dir_all(&folder).unwrap();
         fs::rename(&aside, &folder).unwrap();
-        server.take_back(ADOPT_FLAG);
+        server.limit(None);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
     }
 }
 
 #[tokio::test]
-async fn only_a_start_that_finds_nothing_to_adopt_warns_of_that() {
+async fn without_data_to_adopt_the_flag_refuses_and_the_variable_warns() {
     const WARNING: &str = "found no data of etcd to adopt";
     let peer = "--listen-peer-urls=http://127.0.0.1:0";
     for flags in [&[][..], &["--replicated", peer], &["--replicated", peer, "--rejoin"]] {
@@ -82,6 +93,10 @@ async fn only_a_start_that_finds_nothing_to_adopt_warns_of_that() {
         assert!(!server.log().contains(WARNING), "{}", server.log());
 
         fs::remove_dir_all(server.data()).unwrap();
+        check_no_start(&mut server, "it holds no data for --adopt-etcd-data").await;
+        assert_eq!(fs::read_dir(server.data()).into_iter().flatten().count(), 0);
+
+        use_variable(&mut server);
         assert_eq!(keys_after_a_start(&mut server).await, 0);
         assert!(server.log().contains(WARNING), "{}", server.log());
     }
@@ -191,7 +206,10 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
         return kit::skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");
     }
     let volume = Volume::new();
-    let mut server = volume.server(&[ADOPT_FLAG]).await;
+    let mut server = volume.server(&[]).await;
+    server.kill();
+    server.give(&[ADOPT_FLAG]);
+    server.start_again().await;
     client(&server).await.put("colour", "red".repeat(400_000), None).await.unwrap();
     server.kill();
 
@@ -418,6 +436,22 @@ async fn a_nested_default_directory_gets_a_guard_that_hinders_no_later_start() {
 
     turn_into_etcds(&data, &[]);
     check_no_start(&mut server, "--adopt-etcd-data").await;
+    use_default_dir(&mut server, true);
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
+}
+
+#[tokio::test]
+async fn no_empty_store_begins_beside_etcds_default_directory() {
+    let mut server = stopped_with_a_key(&[]).await;
+    let [of_etcd, own] = ["default.etcd", "default.sternpost"].map(|name| server.scratch().join(name));
+    turn_into_etcds(&server.data(), &[]);
+    fs::rename(server.data(), of_etcd).unwrap();
+    use_default_dir(&mut server, false);
+
+    check_no_start(&mut server, ADOPT_FLAG).await;
+    fs::create_dir(own).unwrap();
+    check_no_start(&mut server, ADOPT_FLAG).await;
+
     use_default_dir(&mut server, true);
     assert_eq!(keys_after_a_start(&mut server).await, 1);
 }

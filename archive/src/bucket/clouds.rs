@@ -47,8 +47,8 @@ pub(super) fn connect(address: &BucketAddress, settings: &BucketSettings) -> Res
     if settings.endpoint.as_deref().is_some_and(|endpoint| !is_server_url(endpoint)) {
         return Err("the endpoint must be a URL such as https://HOST:PORT".to_owned());
     }
-    if settings.region.as_deref().is_some_and(|region| address.cloud != Cloud::Amazon || !is_plain_name(region)) {
-        return Err("a region is a name such as eu-central-1, and only s3:// has one".to_owned());
+    if settings.region.as_deref().is_some_and(|region| !is_plain_name(region)) {
+        return Err("a region is a name such as eu-central-1".to_owned());
     }
     // It fails only if a provider is installed already.
     drop(rustls::crypto::ring::default_provider().install_default());
@@ -60,9 +60,6 @@ pub(super) fn connect(address: &BucketAddress, settings: &BucketSettings) -> Res
         Cloud::Amazon => amazon(&address.bucket, settings, connector),
         Cloud::Google => google(&address.bucket, settings, connector),
         Cloud::Azure => azure(&address.bucket, settings, connector),
-        Cloud::Directory if settings.endpoint.is_some() || settings.ca_file.is_some() => {
-            Err("a directory has no endpoint and no certificate".to_owned())
-        }
         Cloud::Directory => {
             let store = Arc::new(LocalFileSystem::new().with_fsync(true));
             Ok(CloudClient { store, parts: None, outages: connector.outages, credentials: "none" })

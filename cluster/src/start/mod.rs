@@ -268,9 +268,7 @@ impl Start<'_> {
         match self.dir.etcd {
             EtcdFolder::Database => self.beside_etcd_database(),
             EtcdFolder::WalOnly if self.flags.adopts && lacks_identity => Err(StartRefusal::EtcdDatabaseMissing),
-            _ if self.flags.adopts && self.facts.has_etcd_wal && self.begins_empty() => {
-                Err(StartRefusal::BesideEtcdWal)
-            }
+            _ if self.facts.has_etcd_wal && self.begins_empty() => Err(StartRefusal::BesideEtcdWal),
             EtcdFolder::Missing | EtcdFolder::WalOnly | EtcdFolder::Bare => Ok(None),
         }
     }

@@ -86,7 +86,7 @@ member            | adopt invalid                | InvalidMemberFlags
 lost-log          | adopt                        | Banned
 corrupt           | adopt                        | Unreadable
 
-empty             | wal-dir                      | ServeAlone
+empty             | wal-dir                      | BesideEtcdWal
 empty             | adopt wal-dir                | BesideEtcdWal
 empty             | adopt wal-dir replicated several | BesideEtcdWal
 empty             | adopt wal-dir replicated several existing | Join StartLog RearmForce Serve

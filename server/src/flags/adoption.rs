@@ -19,6 +19,7 @@ pub(super) fn flags(matches: &ArgMatches, name: &str, data_dir: &Path) -> Adopti
     let drops_v2_keys = ["write-only-drop-data", "write-only-skip-check", "gone"].contains(&stage);
 
     AdoptionFlags {
+        is_typed: false,
         is_wanted: is_given(matches, "adopt-etcd-data"),
         wal_dir: path(matches, "wal-dir"),
         drops_v2_keys,
@@ -37,7 +38,7 @@ pub(super) fn data_dir(matches: &ArgMatches, name: &str) -> Result<PathBuf, Stri
     let is_wanted = is_given(matches, "adopt-etcd-data");
     let given = matches.get_one::<String>("data-dir").map(PathBuf::from);
     let [own, of_etcd] = default_dirs(name);
-    let dir = given.clone().map_or_else(|| default_dir(&own, &of_etcd, is_wanted), Ok)?;
+    let dir = given.clone().map_or_else(|| default_dir(&own, &of_etcd), Ok)?;
     if is_wanted && dir.is_relative() && !dir.exists() {
         if given.is_none() {
             check_no_data_at(Path::new(BITNAMI_DIR))?;
@@ -48,12 +49,13 @@ pub(super) fn data_dir(matches: &ArgMatches, name: &str) -> Result<PathBuf, Stri
     Ok(dir)
 }
 
-fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, String> {
+fn default_dir(own: &Path, of_etcd: &Path) -> Result<PathBuf, String> {
     if is_ours(own) && is_ours(of_etcd) {
         return Err(format!("both {} and {} hold data; choose one with --data-dir", own.display(), of_etcd.display()));
     }
+    let is_own_unused = own.read_dir().map_or(!own.exists(), |mut entries| entries.next().is_none());
     // A start in etcd's directory has put a guard file in place of ours.
-    let takes_etcds = is_ours(of_etcd) || own.is_file() || is_wanted && of_etcd.exists() && !own.exists();
+    let takes_etcds = is_ours(of_etcd) || own.is_file() || of_etcd.exists() && is_own_unused;
     Ok(if takes_etcds { of_etcd } else { own }.to_owned())
 }
 
@@ -96,21 +98,21 @@ mod tests {
     }
 
     #[test]
-    fn an_adopted_default_directory_is_found_without_the_flag() {
-        for (files, is_wanted, expected) in [
-            (&["etcd/member/snap/db"][..], true, Some("etcd")),
-            (&["etcd/member/snap/db"], false, Some("own")),
-            (&["etcd/member/snap/db", "own/identity"], true, Some("own")),
-            (&["etcd/member/snap/db", "own"], true, Some("etcd")),
-            (&["own"], true, Some("etcd")),
-            (&["etcd/identity"], false, Some("etcd")),
-            (&["etcd/member/identity"], false, Some("etcd")),
-            (&["etcd/member/identity.moving"], false, Some("etcd")),
-            (&["etcd/member", "etcd/adopting/identity"], false, Some("etcd")),
-            (&["etcd/identity", "own/identity"], true, None),
+    fn etcds_default_directory_is_taken_unless_ours_is_in_use() {
+        for (files, expected) in [
+            (&[][..], Some("own")),
+            (&["etcd/member/snap/db"], Some("etcd")),
+            (&["etcd/member/snap/db", "own/identity"], Some("own")),
+            (&["etcd/member/snap/db", "own"], Some("etcd")),
+            (&["own"], Some("etcd")),
+            (&["etcd/identity"], Some("etcd")),
+            (&["etcd/member/identity"], Some("etcd")),
+            (&["etcd/member/identity.moving"], Some("etcd")),
+            (&["etcd/member", "etcd/adopting/identity"], Some("etcd")),
+            (&["etcd/identity", "own/identity"], None),
         ] {
             let top = with_files(files);
-            let chosen = default_dir(&top.path().join("own"), &top.path().join("etcd"), is_wanted);
+            let chosen = default_dir(&top.path().join("own"), &top.path().join("etcd"));
             assert_eq!(chosen.ok(), expected.map(|name| top.path().join(name)), "{files:?}");
         }
     }

@@ -8,19 +8,35 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rpc_state::backup::{BackupSettings, bucket_settings};
 
+use super::grammar::Given;
 use super::settings::{count, duration};
 use super::table::EFFECTIVE;
 use super::tls::{is_given, list};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The `backup` commands read the variables of these flags too, so a shell has them whether its server backs up or not.
+const SHARED_WITH_COMMANDS: [&str; 3] = ["backup-endpoint", "backup-region", "backup-ca-file"];
 
-/// `None` without `--backup-to`. The error is one line.
+/// Removes what those variables have added to the `typed` flags of a server without a backup.
+pub(super) fn drop_shared_variables(given: &mut Given, typed: &Given) {
+    if given.get("backup-to").is_none_or(String::is_empty) {
+        given.retain(|name, _| typed.contains_key(name) || !SHARED_WITH_COMMANDS.contains(&name.as_str()));
+    }
+}
+
+/// A warning if `--no-backup` overrides a destination.
+pub(super) fn overridden(matches: &ArgMatches) -> Option<String> {
+    let has_url = matches.get_one::<String>("backup-to").is_some_and(|url| !url.is_empty());
+    (has_url && is_given(matches, "no-backup")).then(|| "--no-backup overrides --backup-to".to_owned())
+}
+
+/// `None` without `--backup-to`, and with `--no-backup`. The error is one line.
 pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, String> {
+    if is_given(matches, "no-backup") {
+        return Ok(None);
+    }
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
     let Some(url) = text("backup-to") else { return check_none_given(matches).map(|()| None) };
-    if is_given(matches, "no-backup") {
-        return Err("give only one of --backup-to and --no-backup".to_owned());
-    }
     let recipients = match (text("backup-recipients"), is_given(matches, "backup-unencrypted")) {
         (Some(_), true) => return Err("give only one of --backup-recipients and --backup-unencrypted".to_owned()),
         (Some(file), _) => {
@@ -86,5 +102,5 @@ fn check_none_given(matches: &ArgMatches) -> Result<(), String> {
         matches.value_source(name) == Some(ValueSource::CommandLine) && !value.is_empty() && !is_off
     };
     let given = names.filter(|name| name.starts_with("backup-") || *name == "restore-if-missing").find(is_set);
-    given.map_or(Ok(()), |name| Err(format!("--{name} needs --backup-to")))
+    given.map_or(Ok(()), |name| Err(format!("--{name} needs --backup-to; to run without a backup, add --no-backup")))
 }

@@ -8,6 +8,8 @@ pub(super) const EFFECTS: &[(&str, &str)] = &[
     ("BUCKET --backup-keep=0 --backup-max-lag-bytes=5", "keep: None, lag_bytes_max: 5"),
     ("BUCKET --backup-endpoint=http://127.0.0.1:2", "http://127.0.0.1:2/bucket"),
     ("--no-backup", "wants_no_backup: true"),
+    ("BUCKET --restore-if-missing --no-backup", "backup: None, wants_no_backup: true"),
+    ("--backup-recipients=/missing --no-backup", "backup: None, wants_no_backup: true"),
     ("BUCKET --backup-region=far-1", "region: \"far-1\""),
     ("BUCKET --backup-ca-file=SAMPLES/ca.crt", "/ca.crt\"), recipients"),
     ("BUCKET --restore-if-missing --backup-identity-file=SAMPLES/classic.key", "restores_with: Some(Identities(1))"),

@@ -59,7 +59,7 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == "manual") {
         return Err(manual::run(rest));
     }
-    let ours = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_"));
+    let ours = std::env::vars_os().filter(|(name, _)| environment::is_ours(&name.to_string_lossy()));
     let pair = |(name, value)| Ok::<_, Stop>((text("variable", name)?, text("variable", value)?));
     let variables = ours.map(pair).collect::<Result<Vec<_>, _>>()?;
     if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == tools_cli::check_migration::NAME) {
@@ -117,16 +117,21 @@ fn survey(
         };
         given.extend(adoption);
     } else {
+        let typed = given.clone();
         warnings.extend(environment::merge(&mut given, variables, &mut obstacles));
+        backup::drop_shared_variables(&mut given, &typed);
     }
+    let is_adoption_typed = given.contains_key("adopt-etcd-data");
     environment::merge_defaults(&mut given, variables);
 
     let matches = grammar::check(&given, file.as_deref(), &mut obstacles);
     let without_effect = without_effect(&given, &mut obstacles);
     warnings.extend(ignored::warnings(&given));
+    warnings.extend(backup::overridden(&matches));
     let connections_max = obstacles.record(connections_max()).unwrap_or_default();
     let (mut settings, member) = settings::build(&matches, connections_max, warnings, own, &mut obstacles);
     settings.without_effect = without_effect;
+    settings.adoption.is_typed = is_adoption_typed;
     settings.root_password = obstacles.record(root_password::read(variables)).flatten();
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);
     Ok(Survey { settings, member, obstacles })

@@ -400,5 +400,8 @@ func emptyBesideEtcd(t *trial, version servers.Version) {
 	n.kill()
 	check(os.RemoveAll(n.dataDir))
 	n.startSternpost()
-	t.awaitRefusal(n.process, "an etcd runs as member")
+	t.awaitRefusal(n.process, "it holds no data for --adopt-etcd-data")
+
+	asImage := append([]string{"ETCD_ADOPT_ETCD_DATA=true", t.sternpost}, n.flags...)
+	t.awaitRefusal(t.start("sternpost with the variable", "env", asImage...), "an etcd runs as member")
 }

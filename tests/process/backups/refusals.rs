@@ -3,7 +3,7 @@
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
 
-use super::destination::{VARIABLES, check_has, sample};
+use super::destination::{Destination, VARIABLES, check_has, sample, upload};
 
 #[test]
 fn a_wrong_setting_is_refused_in_one_line() {
@@ -18,6 +18,7 @@ fn a_wrong_setting_is_refused_in_one_line() {
     let low_order = "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z";
     for (flags, variable, part) in [
         ("--backup-interval=5s".to_owned(), "", "needs --backup-to"),
+        ("--backup-region=far-1".to_owned(), "", "needs --backup-to"),
         ("--restore-if-missing".to_owned(), "", "needs --backup-to"),
         ("--backup-to=file:///none".to_owned(), "", "holds every Secret"),
         (file("empty", "# nothing\n".into()), "", "has no key"),
@@ -68,4 +69,22 @@ async fn only_root_asks_for_an_upload_and_only_of_a_server_with_a_backup() {
     client.user_grant_role("root", "root").await.unwrap();
     client.auth_enable().await.unwrap();
     check_has(&server.run("backup now --user other:password").unwrap_err(), "permission denied");
+}
+
+#[tokio::test]
+async fn the_variables_of_the_commands_stop_no_drill() {
+    let destination = Destination::directory();
+    let variables = "export ETCD_BACKUP_ENDPOINT=http://127.0.0.1:1 ETCD_BACKUP_REGION=far-1";
+    let [without, with_own_prefix, overridden] =
+        [Server::prepare(&[]), destination.prepare(&[]), destination.prepare(&["--no-backup", "--restore-if-missing"])];
+
+    for (mut drill, backs_up) in [(without, false), (with_own_prefix, true), (overridden, false)] {
+        drill.limit(Some(variables.to_owned()));
+        drill.start_again().await;
+        if backs_up {
+            upload(&drill, "");
+        } else {
+            check_has(&drill.run("backup now").unwrap_err(), "the server has no backup");
+        }
+    }
 }

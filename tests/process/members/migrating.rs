@@ -73,13 +73,17 @@ async fn with_rejoin_two_members_that_miss_their_data_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_members_that_miss_their_data_bootstrap_as_in_etcd_unless_the_cluster_must_exist() {
+async fn two_members_that_miss_their_data_bootstrap_only_with_the_images_variable() {
     const EXISTING: &str = "--initial-cluster-state=existing";
     let mut fleet = with_two_wrong_paths().await;
     for nth in [0, 1] {
         fleet.servers[nth].give(&[EXISTING]);
         fleet.check_no_start(nth, "it holds no keyspace").await;
         fleet.servers[nth].take_back(EXISTING);
+        fleet.check_no_start(nth, "it holds no data for --adopt-etcd-data").await;
+
+        fleet.servers[nth].take_back("--adopt-etcd-data");
+        fleet.servers[nth].limit(Some("export ETCD_ADOPT_ETCD_DATA=true".to_owned()));
     }
 
     // Nothing tells these two from the first two members of a new cluster.

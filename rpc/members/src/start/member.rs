@@ -14,7 +14,9 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, is_force_spent, refuse_if_quorum_answers};
+use super::bootstrap::{
+    Bootstrap, Inquiry, OpenRecords, begin_force, check_alone, end_force, is_force_spent, refuse_if_quorum_answers,
+};
 use super::opening::Opening;
 use super::progress::StartStage;
 use crate::marker_file::MarkerFile;
@@ -190,7 +192,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
         && !is_force_spent(&opening.dir)?
     {
         refuse_if_quorum_answers(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
-        rpc_state::backup::timeline_file::leave_timeline(&opening.dir)?;
+        begin_force(&opening.dir)?;
         store.reclaim()?;
     } else if let Some(ban) = StartBan::read(&RealFs, &opening.dir) {
         return Err(StartError::Banned(ban));
@@ -200,6 +202,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
     StartBan::lift(&RealFs, &opening.dir)?;
+    end_force(&directory, &store, &opening.dir)?;
     MarkerFile(Entry::RemovedMembers).write_ids(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {

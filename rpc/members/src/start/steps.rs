@@ -32,6 +32,8 @@ use crate::stored_row::StoredRow;
 const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
                               is its volume mounted, and is --data-dir right? With --initial-cluster-state=new an \
                               empty one is created";
+const NOTHING_TO_ADOPT: &str = "it holds no data for --adopt-etcd-data; is its volume mounted, and is --data-dir right? \
+                                To begin an empty store, leave the flag out, or set ETCD_ADOPT_ETCD_DATA=true instead";
 const MIXED_FOLDER: &str = "its folder member holds both our data and etcd's; move snap/ and wal/ out of it to keep our \
                             data, or all other files to adopt etcd's";
 const BESIDE_ETCD_WAL: &str = "it holds no data, and --wal-dir holds the WAL of an etcd; is its volume mounted? To begin \
@@ -58,6 +60,9 @@ pub trait BackupSource {
 pub trait EtcdSource {
     /// `--adopt-etcd-data`.
     fn is_wanted(&self) -> bool;
+
+    /// True if the user has typed that flag, and so says that there is data. An image sets it for new stores too.
+    fn expects_data(&self) -> bool;
 
     /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
     fn unused_default_dir(&self) -> Option<&Path>;
@@ -160,8 +165,8 @@ impl<'a> Start<'a> {
                         warn!("this directory is served as a single node, although {why}");
                     }
                     if state.is_new() {
+                        self.check_may_begin_empty()?;
                         self.warn_of_former_data();
-                        self.warn_of_nothing_to_adopt();
                     }
                     return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
                 }
@@ -244,7 +249,7 @@ impl<'a> Start<'a> {
                 if step == LogStep::Bootstrap
                     || (step == LogStep::TakeMemberEntry && member_entry.is_some_and(MemberEntry::is_in_new_cluster))
                 {
-                    self.warn_of_nothing_to_adopt();
+                    self.check_may_begin_empty()?;
                 }
 
                 let progress = &opening.progress;
@@ -279,14 +284,17 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// This is no refusal, because a server that replaces an etcd has the flag at its first start too.
-    fn warn_of_nothing_to_adopt(&self) {
+    fn check_may_begin_empty(&self) -> Result<(), StartError> {
+        if self.adoption.expects_data() {
+            return Err(StartError::CannotJoin(NOTHING_TO_ADOPT.to_owned()));
+        }
         if self.adoption.is_wanted() {
             warn!(
                 data_dir = %self.data_dir.display(),
                 "found no data of etcd to adopt; unless this store is meant to be new, check --data-dir"
             );
         }
+        Ok(())
     }
 
     fn check_former_store(&mut self) {

@@ -49,6 +49,8 @@ use rpc_state::metrics::Role;
 /// The flags about etcd's files.
 #[derive(Clone, Debug, Default)]
 pub struct AdoptionFlags {
+    /// False if only the variable, which an image sets, gives `is_wanted`.
+    pub is_typed: bool,
     pub is_wanted: bool,
     /// etcd's write-ahead log, unless it is in `member/wal`.
     pub wal_dir: Option<PathBuf>,
@@ -61,6 +63,10 @@ pub struct AdoptionFlags {
 impl EtcdSource for AdoptionFlags {
     fn is_wanted(&self) -> bool {
         self.is_wanted
+    }
+
+    fn expects_data(&self) -> bool {
+        self.is_wanted && self.is_typed
     }
 
     fn unused_default_dir(&self) -> Option<&Path> {
@@ -109,6 +115,8 @@ struct Adoption<'a> {
     staging: Migration,
     /// etcd's log, unless it is in `member/wal`.
     wal_dir: Option<PathBuf>,
+    /// `--force-new-cluster` has removed members, with the writes that only they had.
+    has_lost_members: bool,
 }
 
 impl<'a> Adoption<'a> {
@@ -130,17 +138,20 @@ impl<'a> Adoption<'a> {
         let mut etcd = EtcdMember::read(&folder, wal_dir)?;
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
+        let mut has_lost_members = false;
         if let Some(settings) = flags.member.as_ref().ok().filter(|settings| settings.force_new_cluster) {
             enforce(Handle::current().block_on(check_others_are_gone(&etcd, settings)))?;
+            has_lost_members = etcd.table.members.len() > 1;
             etcd.remove_others();
         }
         opening.progress.set_has_peers(etcd.table.members.len() > 1);
-        Ok(Adoption { opening, flags, check, etcd, staging, wal_dir })
+        Ok(Adoption { opening, flags, check, etcd, staging, wal_dir, has_lost_members })
     }
 
     fn execute(self) -> Result<(), StartError> {
         self.opening.state.metrics.peers.set_role(Role::Starting);
-        if let Err(error) = self.fill_staging_dir().and_then(|()| self.record_wal_dir()) {
+        let filled = self.fill_staging_dir().and_then(|()| self.record_wal_dir());
+        if let Err(error) = filled.and_then(|()| self.mark_lost_writes()) {
             // The first error says more than a second one.
             drop(self.staging.clear());
             return Err(not_adopted(error));
@@ -185,6 +196,15 @@ impl<'a> Adoption<'a> {
     fn record_wal_dir(&self) -> Result<(), StartError> {
         let Some(path) = &self.wal_dir else { return Ok(()) };
         Ok(MarkerFile(Entry::EtcdWalDir).write(self.staging.path(), &format!("{}\n", path.display()))?)
+    }
+
+    /// The first start then raises the revision above those of the lost writes.
+    fn mark_lost_writes(&self) -> Result<(), StartError> {
+        if self.has_lost_members {
+            let directory = MemberDirectory::lock(self.staging.path(), self.options(), self.environment())?;
+            directory.mark_for_raise(None, Position(0))?;
+        }
+        Ok(())
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
