@@ -35,7 +35,7 @@ pub struct Ownership {
 /// Where a store comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreOrigin {
-    /// It has never had a backup.
+    /// It has never had a backup, or runs on a copy of a directory.
     Unknown,
     /// It has written this timeline, and has all changes that the timeline has.
     Writes {
@@ -46,9 +46,9 @@ pub enum StoreOrigin {
     },
     /// It was restored from this timeline.
     Restored(TimelineId),
-    /// It was moved to another disk with all changes of this timeline, or its cluster was replaced by force.
+    /// It must leave this timeline: its cluster was replaced by force, or its clock was set back.
     Continues(TimelineId),
-    /// It is a copy or a rollback, and lacks changes that this timeline has.
+    /// It is a clone or a rollback of a whole volume, and lacks changes that this timeline has.
     Diverged(TimelineId),
 }
 
@@ -229,11 +229,7 @@ impl Catalog {
             _ if ownership.awaits_new_store => Admission::Succeed,
             StoreOrigin::Writes { line: timeline, .. } if ownership.bars(timeline) => Admission::Denied,
             _ if self.is_empty() => Admission::Succeed,
-            StoreOrigin::Writes { parent: Some(timeline), .. } | StoreOrigin::Continues(timeline)
-                if ownership.admits(timeline) =>
-            {
-                Admission::Succeed
-            }
+            StoreOrigin::Continues(timeline) if ownership.admits(timeline) => Admission::Succeed,
             StoreOrigin::Restored(timeline) if was_current(&timeline) || self.line(timeline).is_some() => {
                 Admission::Succeed
             }

@@ -252,7 +252,7 @@ fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
 }
 
 #[test]
-fn only_a_store_that_descends_from_the_current_timeline_is_admitted() {
+fn only_an_owner_a_restored_or_a_forced_store_is_admitted() {
     use Admission::{Contest, Denied, Resume, Return, Succeed};
     let writes = |nth, parent: Option<u32>| StoreOrigin::Writes { line: timeline(nth), parent: parent.map(timeline) };
     let origins = [
@@ -271,8 +271,7 @@ fn only_a_store_that_descends_from_the_current_timeline_is_admitted() {
         origins.map(|origin| catalog.admission(origin))
     };
 
-    assert_eq!(after(Claim::Refuse(timeline(9))), [Denied, Return, Resume, Succeed, Succeed, Denied, Contest, Contest]);
-    assert_eq!(after(Claim::Refuse(timeline(3))), [Denied, Return, Resume, Denied, Succeed, Denied, Contest, Contest]);
+    assert_eq!(after(Claim::Refuse(timeline(9))), [Denied, Return, Resume, Denied, Succeed, Denied, Contest, Contest]);
     let handed_over = after(Claim::HandOver(Some(timeline(3))));
     assert_eq!(handed_over, [Denied, Denied, Denied, Resume, Succeed, Denied, Denied, Denied]);
     assert_eq!(after(Claim::HandOver(None)), [Succeed, Denied, Denied, Succeed, Succeed, Succeed, Succeed, Succeed]);

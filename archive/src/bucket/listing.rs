@@ -37,6 +37,7 @@ impl Bucket {
     /// Lists an outline: the claims, all full snapshots, and the incrementals after the newest full snapshot of each
     /// timeline. Errors: `Bucket`.
     pub fn outline(&self) -> Result<Catalog, ArchiveError> {
+        self.check_mounted()?;
         let mut catalog = Catalog::default();
         for id in self.folders(&name::root())?.iter().filter_map(|folder| folder.parse::<TimelineId>().ok()) {
             let mut objects = self.full_snapshots_of(id, &mut catalog.written_ms)?;

@@ -119,7 +119,7 @@ impl Bucket {
         Ok(Bucket {
             url,
             credentials,
-            directory: address.directory().map(BucketDirectory),
+            directory: address.directory().map(BucketDirectory::new),
             storage: Arc::new(storage),
             lists_in_order: address.lists_in_order(),
             own_claims: Arc::default(),
@@ -138,12 +138,22 @@ impl Bucket {
         self.credentials
     }
 
+    /// Declares that the store has had a backup. A directory without the backup's folder then counts as unmounted.
+    pub fn forbid_creation(&self) {
+        self.directory.iter().for_each(BucketDirectory::forbid_creation);
+    }
+
+    /// Fails if a directory lacks the backup's folder, after an upload or [`Bucket::forbid_creation`]. Errors: `Bucket`.
+    pub fn check_mounted(&self) -> Result<(), ArchiveError> {
+        self.directory.as_ref().map_or(Ok(()), BucketDirectory::check_mounted)
+    }
+
     pub(crate) fn get(&self, name: &ObjectName) -> Result<Box<dyn Read + Send>, ArchiveError> {
         self.download(name.path())?.ok_or_else(|| ArchiveError::corrupt(name, "it is listed, but missing"))
     }
 
     pub(crate) fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.directory.as_ref().map_or(Ok(()), BucketDirectory::create)?;
+        self.directory.as_ref().map_or(Ok(()), |directory| directory.prepare_put(path))?;
         let len = bytes.len() as u64;
         let sent = self.storage.put(path, bytes);
         self.confirm(path, len, sent)
@@ -168,7 +178,7 @@ impl Bucket {
     }
 
     pub(crate) fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError> {
-        self.directory.as_ref().map_or(Ok(()), BucketDirectory::create)?;
+        self.directory.as_ref().map_or(Ok(()), |directory| directory.prepare_put(path))?;
         self.storage.put_in_parts(path)
     }
 

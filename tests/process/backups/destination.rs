@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use etcd_client::{Client, GetOptions};
 use kit::support::program::{Run, number, sternpost};
@@ -87,13 +88,25 @@ pub(super) fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
 }
 
-/// Copies a data directory as a snapshot of its disk does: the inode in `backup-line` matches the copy.
-pub(super) fn clone_volume(from: &Path, to: &Path) {
+/// Copies a data directory onto a volume where it gets the same inode: the inode in `backup-line` matches the copy.
+pub(super) fn copy_to_same_inode(from: &Path, to: &Path) {
     copy(from, to);
-    let [old, new] = [from, to].map(|dir| format!("\"inode\":{}", std::fs::metadata(dir).unwrap().ino()));
+    replace_in_record(from, to, |dir| format!("\"inode\":{}", dir.metadata().unwrap().ino()));
+}
+
+/// Copies a data directory as a snapshot of its disk does: the time of creation matches too.
+pub(super) fn clone_volume(from: &Path, to: &Path) {
+    copy_to_same_inode(from, to);
+    if from.metadata().unwrap().created().is_ok() {
+        let created = |dir: &Path| dir.metadata().unwrap().created().unwrap().duration_since(UNIX_EPOCH).unwrap();
+        replace_in_record(from, to, |dir| format!("\"created_ns\":{}", created(dir).as_nanos()));
+    }
+}
+
+fn replace_in_record(from: &Path, to: &Path, field_of: impl Fn(&Path) -> String) {
     let note = std::fs::read_to_string(to.join("backup-line")).unwrap();
-    check_has(&note, &old);
-    std::fs::write(to.join("backup-line"), note.replace(&old, &new)).unwrap();
+    check_has(&note, &field_of(from));
+    std::fs::write(to.join("backup-line"), note.replace(&field_of(from), &field_of(to))).unwrap();
 }
 
 /// All files below a directory, sorted.

@@ -18,3 +18,4 @@ mod speed;
 mod stopped;
 mod timelines;
 mod transfers;
+mod volumes;

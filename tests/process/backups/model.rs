@@ -92,7 +92,7 @@ impl Model {
             Intruder::Drill => {
                 _ = self.destination.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap()
             }
-            // Without a running production, a clone with the same inode is production for all that anybody can tell.
+            // Without a running production, a clone of the whole volume is production for all that anybody can tell.
             Intruder::Clone if production_runs => clone_volume(&self.production.data(), &server.data()),
             Intruder::Clone => copy(&self.production.data(), &server.data()),
         }
@@ -108,7 +108,7 @@ impl Model {
             let value = format!("{intruder:?} {}", self.saved.len());
             put(&server, "state", value.clone()).await;
             (0..3).for_each(|_| drop(server.run("backup now --full")));
-            let may_succeed = !production_runs && matches!(intruder, Intruder::Clone | Intruder::Drill);
+            let may_succeed = !production_runs && intruder == Intruder::Drill;
             self.successor = may_succeed.then_some(value);
         }
     }

@@ -6,7 +6,7 @@ use kit::support::page::Metrics;
 use kit::support::program::number;
 use kit::support::server::{Server, free_port};
 
-use super::destination::{Contents, Destination, check_has, put, upload};
+use super::destination::{Contents, Destination, check_has, copy, copy_to_same_inode, put, upload};
 
 const CONFLICT: &str = "sternpost_backup_prefix_conflict";
 
@@ -123,4 +123,42 @@ async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
     let revision = upload(&server, "--user root:password");
     assert_eq!(number(&destination.restore(&[]).unwrap().1, "backup_revision"), revision);
     check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
+}
+
+#[tokio::test]
+async fn a_copy_uploads_nothing_to_the_prefix_of_a_stopped_owner() {
+    let destination = Destination::directory();
+    let peer = "--listen-peer-urls=http://127.0.0.1:0";
+    let mut production = destination.start(&["--replicated", peer]).await;
+    production.kill();
+    let older = destination.prepare(&[peer]);
+    copy(&production.data(), &older.data());
+    production.start_again().await;
+    put(&production, "who", "production").await;
+    upload(&production, "");
+    let contents = Contents::of(&production).await;
+    production.kill();
+
+    let mut copies = vec![older];
+    for flags in [&[peer][..], &[peer, "--force-new-cluster"]] {
+        let server = destination.prepare(flags);
+        copy(&production.data(), &server.data());
+        copies.push(server);
+    }
+    if production.data().metadata().unwrap().created().is_ok() {
+        let server = destination.prepare(&[peer]);
+        copy_to_same_inode(&production.data(), &server.data());
+        copies.push(server);
+    }
+
+    for mut server in copies {
+        // At its second start, a copy has a timeline of its own.
+        for reason in ["copied or moved, uploads nothing", "uploads nothing"] {
+            server.start_again().await;
+            put(&server, "who", "a copy").await;
+            check_has(&server.run("backup now").unwrap_err(), reason);
+            server.kill();
+        }
+    }
+    assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));
 }

@@ -8,7 +8,7 @@ use kit::support::server::Server;
 use super::destination::{Contents, Destination, check_has, copy, put, sample, upload};
 
 #[tokio::test]
-async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_it() {
+async fn a_moved_directory_needs_a_hand_over_and_a_rolled_back_one_contests_its_timeline() {
     let destination = Destination::directory();
     let mut server = destination.start(&[]).await;
     put(&server, "a", "1").await;
@@ -17,6 +17,7 @@ async fn a_moved_directory_succeeds_its_timeline_and_a_rolled_back_one_contests_
     let mut moved = destination.prepare(&[]);
     copy(&server.data(), &moved.data());
     moved.start_again().await;
+    super::owners::follow_advice(&destination, &moved).await;
     upload(&moved, "");
     moved.kill();
     let saved = moved.scratch().join("saved");
@@ -99,9 +100,9 @@ async fn a_second_restore_rises_above_the_first_and_a_timeline_without_its_full_
     drop(server);
     assert!(number(&destination.restore(&["--at", "1"]).unwrap().1, "revision") > seen);
     let member = ["--name", "a", "--initial-cluster", "a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
-    let refusal = destination.restore(&[&member[..], &["--at", "1"]].concat()).err().unwrap();
-    let bump = refusal.split_once("--bump-revision ").unwrap().1.split_once(',').unwrap().0;
-    assert!(bump.parse::<i64>().unwrap() > seen, "{refusal}");
+    let (_, planned) = destination.restore(&[&member[..], &["--at", "1"]].concat()).unwrap();
+    let raised = planned.split_once("raises its revision to ").unwrap().1.split_once(' ').unwrap().0;
+    assert!(raised.parse::<i64>().unwrap() > seen, "{planned}");
     let (_, first) = destination.restore(&member).unwrap();
     let flags = first.split_once("this state with: ").unwrap().1.lines().next().unwrap();
     let (_, second) = destination.restore(&member.into_iter().chain(flags.split(' ')).collect::<Vec<_>>()).unwrap();

@@ -77,6 +77,12 @@ impl BackupState {
         self.covered_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
+    /// An idle store has nothing to upload, so its requests are also done while its volume is unmounted.
+    fn has_fulfilled(&self, ticket: Tickets) -> bool {
+        let is_done = self.done.any >= ticket.any && self.done.full_snapshot >= ticket.full_snapshot;
+        is_done && !self.failing.contains_key(&BackupTask::Listing)
+    }
+
     fn failures(&self) -> u64 {
         self.failed.values().sum()
     }
@@ -178,9 +184,7 @@ impl SharedBackupState {
             failures = state.failures();
         });
         let outcome = |state: &BackupState| match &state.extent.failure {
-            _ if state.done.any >= ticket.any && state.done.full_snapshot >= ticket.full_snapshot => {
-                Some(Ok(Revision(state.extent.revision)))
-            }
+            _ if state.has_fulfilled(ticket) => Some(Ok(Revision(state.extent.revision))),
             _ if state.settings.is_none() => {
                 Some(Err("the server has no backup: start it with --backup-to".to_owned()))
             }

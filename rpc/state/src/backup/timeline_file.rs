@@ -3,13 +3,14 @@
 //! The timeline is not in the WAL, so releases without a backup can run beside this one, and ignore the file. A
 //! directory without the file is a stranger to any prefix that has a backup.
 //!
-//! The file has no format number, and a release takes a file that it cannot read for a missing one. So a changed format
-//! needs a new file name.
+//! The file has no format number, and a release takes a file that it cannot read for a missing one. So any change but
+//! an optional field needs a new file name.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use archive::{TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,12 @@ use storage::data_dir::Entry;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimelineRecord {
-    /// The directory continues this timeline. A copy of the directory has another inode, and does not.
-    Writes { line: TimelineKey, inode: u64 },
+    /// The directory continues this timeline. A copy of the directory does not.
+    Writes {
+        line: TimelineKey,
+        #[serde(flatten)]
+        directory: DirectoryId,
+    },
     /// The directory has left this timeline.
     Left(archive::TimelineId),
     /// The directory was restored from this timeline.
@@ -30,12 +35,32 @@ pub enum TimelineRecord {
     Copied(TimelineKey),
 }
 
+/// Tells a directory from its copies.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DirectoryId {
+    inode: u64,
+    /// The inode alone is not enough: the roots of two volumes have the same. Some file systems lack this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_ns: Option<u64>,
+}
+
+impl DirectoryId {
+    fn of(dir: &Path) -> io::Result<DirectoryId> {
+        let metadata = fs::metadata(dir)?;
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(DirectoryId { inode: metadata.ino(), created_ns: created.and_then(|time| time.as_nanos().try_into().ok()) })
+    }
+
+    fn is_of(self, dir: &Path) -> bool {
+        let Ok(found) = DirectoryId::of(dir) else { return false };
+        found.inode == self.inode && found.created_ns.zip(self.created_ns).is_none_or(|(found, own)| found == own)
+    }
+}
+
 /// `None` if the file is missing or corrupt.
 pub fn read(dir: &Path) -> Option<TimelineRecord> {
     match stored(dir)? {
-        TimelineRecord::Writes { line: timeline, inode } if inode != fs::metadata(dir).ok()?.ino() => {
-            Some(TimelineRecord::Copied(timeline))
-        }
+        TimelineRecord::Writes { line, directory } if !directory.is_of(dir) => Some(TimelineRecord::Copied(line)),
         record => Some(record),
     }
 }
@@ -44,31 +69,27 @@ fn stored(dir: &Path) -> Option<TimelineRecord> {
     serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
 }
 
-/// Updates the recorded inode after the files have moved from their directory into `dir`, its folder `member`.
-/// Otherwise the move would look like a copy.
-pub fn follow_move(dir: &Path) -> io::Result<()> {
-    let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
-    match stored(dir) {
-        Some(TimelineRecord::Writes { line: timeline, inode })
-            if fs::metadata(former).is_ok_and(|former| former.ino() == inode) =>
-        {
-            keep_timeline(dir, &timeline)
-        }
-        _ => Ok(()),
-    }
+/// Records `dir` anew if the record lacks its time of creation, or if the files have moved from their directory into
+/// `dir`, its folder `member`. Otherwise that move would look like a copy.
+pub fn update_directory(dir: &Path) -> io::Result<()> {
+    let Some(TimelineRecord::Writes { line, directory }) = stored(dir) else { return Ok(()) };
+    let has_moved = dir.ends_with(Entry::EtcdMember) && dir.parent().is_some_and(|former| directory.is_of(former));
+    let lacks_time = directory.is_of(dir) && directory.created_ns < DirectoryId::of(dir)?.created_ns;
+
+    if has_moved || lacks_time { keep_timeline(dir, &line) } else { Ok(()) }
 }
 
 pub fn keep_timeline(dir: &Path, timeline: &TimelineKey) -> io::Result<()> {
-    write(dir, &TimelineRecord::Writes { line: timeline.clone(), inode: fs::metadata(dir)?.ino() })
+    write(dir, &TimelineRecord::Writes { line: timeline.clone(), directory: DirectoryId::of(dir)? })
 }
 
-/// Makes the next start begin a new timeline.
+/// Makes the next start begin a new timeline. A copy stays a copy.
 pub fn leave_timeline(dir: &Path) -> Result<(), storage::Error> {
-    let Some(TimelineRecord::Writes { line: timeline, .. } | TimelineRecord::Copied(timeline)) = read(dir) else {
-        return Ok(());
-    };
-    let written = write(dir, &TimelineRecord::Left(timeline.id));
-    written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
+    let failure = |error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error);
+    update_directory(dir).map_err(failure)?;
+
+    let Some(TimelineRecord::Writes { line: timeline, .. }) = read(dir) else { return Ok(()) };
+    write(dir, &TimelineRecord::Left(timeline.id)).map_err(failure)
 }
 
 /// Replaces the file, so that a crash leaves the old contents or the new. Only the owner may read it, because it has a

@@ -1,8 +1,9 @@
 //! Settles whether this store may write to the prefix, and on which timeline.
 //!
-//! A store cannot tell by itself whether it is a restart, a restore, a drill or a cloned volume. So it writes a
-//! question into the bucket and waits. A running owner sees the question, and refuses it. This wait delays the first
-//! upload after a start. A new leader of a running cluster does not ask.
+//! A copied directory knows that it is one, and uploads to an owned prefix only after a hand-over. But a store cannot
+//! tell a restart from a cloned volume, nor a restore from a drill. So it writes a question into the bucket and waits.
+//! A running owner sees the question, and refuses it. This wait delays the first upload after a start. A new leader of
+//! a running cluster does not ask.
 
 use std::thread;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use archive::{
     TimelinePart,
 };
 use rpc_state::backup::timeline_file::TimelineRecord;
+use storage::shell::quoted;
 use storage::{Revision, SystemEntropy};
 use tracing::{info, warn};
 
@@ -64,6 +66,12 @@ impl AdmissionAttempt<'_> {
         let work = self.work;
         // Another member may know a newer timeline.
         work.runtime.block_on(work.node.exchange_backup_reports());
+        let has_had_backup = work.shared.read(|state| state.timeline.is_some())
+            || matches!(work.timeline_record, Some(TimelineRecord::Copied(_) | TimelineRecord::Left(_)));
+        if has_had_backup {
+            work.settings.bucket.forbid_creation();
+        }
+
         // A store that has written since its members started is no copy.
         let mut may_resume = work.shared.read(|state| state.extent.success_ms > 0);
         let mut asked = None;
@@ -101,8 +109,7 @@ impl AdmissionAttempt<'_> {
                     asked = Some(self.ask(&assessment, None)?);
                 }
                 (admission @ (Admission::Succeed | Admission::Contest), own) => {
-                    // The store keeps its timeline, because the bucket may only seem empty, as an unmounted volume
-                    // does.
+                    // The store keeps its timeline, so that it still owns its former prefix if this URL is a mistake.
                     let kept = own.filter(|_| catalog.is_empty());
                     if kept.is_some() {
                         warn!(to = %work.settings.bucket, "the earlier backups of this store are not at this URL");
@@ -129,9 +136,7 @@ impl AdmissionAttempt<'_> {
         }
 
         let own = work.shared.read(|state| state.timeline.clone());
-        let copied =
-            if let Some(TimelineRecord::Copied(timeline)) = &work.timeline_record { Some(timeline) } else { None };
-        let key = own.as_ref().or(copied);
+        let key = own.as_ref();
         let outline = key.and_then(|key| catalog.line(key.id));
         let recent_part =
             TimelinePart { first: outline.and_then(|timeline| timeline.fulls().nth_back(1).copied()), last: None };
@@ -148,13 +153,14 @@ impl AdmissionAttempt<'_> {
             (Some(key), _) if self.has_diverged(key, stored.as_ref(), current)? => {
                 (StoreOrigin::Diverged(key.id), child_of(key.id))
             }
-            (Some(key), _) if own.is_none() || is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
+            (Some(key), _) if is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
             (Some(key), _) => (
                 StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
                 if stored.is_some() { child_of(key.id) } else { key.parent },
             ),
             (None, Some(TimelineRecord::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
             (None, Some(TimelineRecord::Left(timeline))) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
+            (None, Some(TimelineRecord::Copied(timeline))) => (StoreOrigin::Unknown, child_of(timeline.id)),
             (None, _) => (StoreOrigin::Unknown, None),
         };
         Ok(Assessment { catalog, stored, current, origin, parent })
@@ -219,9 +225,12 @@ impl AdmissionAttempt<'_> {
             Some(owner) => format!("the store of the timeline {owner}"),
             None => "the next new store".to_owned(),
         };
+        let is_copy = matches!(self.work.timeline_record, Some(TimelineRecord::Copied(_)));
+        let store = if is_copy { "this store, whose directory was copied or moved," } else { "this store" };
         Ok(format!(
-            "{bucket} belongs to {owner}, so this store uploads nothing; give it another --backup-to, \
-             or, if it is production, run `sternpost backup hand-over {bucket} --line {timeline}`"
+            "{bucket} belongs to {owner}, so {store} uploads nothing; give it another --backup-to, \
+             or, if it is production, run `sternpost backup hand-over {} --line {timeline}`",
+            quoted(bucket.to_string())
         ))
     }
 

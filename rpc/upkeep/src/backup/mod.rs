@@ -37,6 +37,7 @@ use rpc_members::Node;
 use rpc_state::backup::BackupSettings;
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use rpc_state::state::ServerState;
+use storage::shell::quoted;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -70,8 +71,8 @@ impl RunningBackup {
 
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
         let shared = state.backup.clone();
-        if let Err(error) = timeline_file::follow_move(dir) {
-            warn!(%error, "the backup takes the moved data directory for a copy");
+        if let Err(error) = timeline_file::update_directory(dir) {
+            warn!(%error, "cannot update the file backup-line; the backup may need `sternpost backup hand-over`");
         }
         let timeline_record = timeline_file::read(dir);
         let saved = if let Some(TimelineRecord::Writes { line: timeline, .. }) = &timeline_record {
@@ -208,7 +209,7 @@ impl BackupWork {
 
     /// Tells the operator if another store contests the prefix that this one writes `timeline` to.
     fn report_conflict(&self, catalog: &Catalog, timeline: TimelineId) {
-        let bucket = &self.settings.bucket;
+        let bucket = quoted(self.settings.bucket.to_string());
         let advice =
             format!("if this store is production, run `sternpost backup hand-over {bucket} --line {timeline}`");
         self.shared.set_conflict(catalog.conflict().map(|conflict| format!("{conflict}; {advice}")).as_deref());

@@ -1,9 +1,10 @@
-//! Guards the prefix while this store writes: refuses other stores, and notices a change of the owner.
+//! Guards the prefix while this store writes: refuses other stores, and notices a new owner or an unmounted volume.
 
 use std::thread;
 use std::time::Duration;
 
 use archive::{ArchiveError, Claim, ClaimLog, TimelineId};
+use rpc_state::backup::BackupTask;
 use tracing::{debug, warn};
 
 use super::job::JobContext;
@@ -32,10 +33,21 @@ impl OwnerWatch<'_> {
     /// Returns once the store must be admitted again.
     pub(super) fn run(mut self, context: &JobContext) {
         let mut pause = POLL_INTERVAL;
+        let mut is_unmounted = false;
         loop {
             thread::sleep(pause);
             if !context.is_wanted() {
                 return;
+            }
+
+            // An idle store has no upload that would fail.
+            if let Err(error) = self.work.settings.bucket.check_mounted() {
+                self.work.shared.failed(BackupTask::Listing, &error);
+                is_unmounted = true;
+                continue;
+            }
+            if std::mem::take(&mut is_unmounted) {
+                self.work.shared.succeeded(BackupTask::Listing, 0);
             }
 
             pause = match self.poll(context) {
