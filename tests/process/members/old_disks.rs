@@ -1,5 +1,6 @@
 //! An old disk, or a copy, returns or says why.
 
+use kit::support::page::Metrics;
 use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
@@ -52,17 +53,20 @@ async fn an_old_disk_finds_the_successors_of_its_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_gives_way_to_the_server_at_the_members_url() {
+async fn a_copy_stays_out_while_its_member_is_down_and_gives_way_when_it_returns() {
     let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet.stop(2).await;
+    fleet.put(0, "b", "2").await;
 
     let mut copy = Server::prepare(REJOIN).on(fleet.copy_of(2));
     let advertised = format!("--initial-advertise-peer-urls={}", fleet.wiring.borrow().urls[2]);
     let elsewhere = format!("--listen-peer-urls=http://127.0.0.1:{}", free_port());
     copy.give(&["--name=m2", &advertised, &elsewhere, &fleet.initial_cluster()]);
-    copy.start_again().await;
-    fleet.put(0, "b", "2").await;
+    copy.spawn();
+    copy.await_line("stays out of the cluster").await;
+    assert_eq!(Metrics::of(&copy.url()).await.value("etcd_server_has_leader"), 0.0);
+    assert!(!copy.log().contains("sends over the connections from here"), "{}", copy.log());
 
     fleet.servers[2].spawn();
     fleet.await_voters(&[0, 1, 2]).await;
@@ -72,6 +76,24 @@ async fn a_copy_gives_way_to_the_server_at_the_members_url() {
         if log.contains("another server answers") || log.contains("was removed") { Ok(()) } else { Err(log) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_at_another_address_is_refused_until_its_member_is_updated() {
+    let mut fleet = bootstrapped().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    let id = fleet.id(2).await;
+    fleet.stop(2).await;
+    fleet.put(0, "b", "2").await;
+
+    let url = format!("http://127.0.0.1:{}", free_port());
+    fleet.servers[2].give(&["--listen-peer-urls", &url, "--initial-advertise-peer-urls", &url]);
+    fleet.check_no_start(2, "do not lead to this server").await;
+    assert!(fleet.servers[2].log().contains(&format!("member update {id:x} --peer-urls {url}")));
+
+    eventually(async || fleet.client(0).await.member_update(id, [url.clone()]).await).await;
+    fleet.start(&[2]).await;
+    assert_eq!(fleet.get(2, "b").await.as_deref(), Some("2"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

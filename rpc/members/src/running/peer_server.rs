@@ -35,6 +35,11 @@ const STALLED: Duration = Duration::from_secs(30);
 impl PeerHandler for Membership {
     async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
         let PeerRequest { greeting, question, login, extensions, rest: packets } = request;
+        if greeting.incarnation == self.peers.own.incarnation {
+            self.peers.note_reached();
+            return packet(&PeerAnswer::NotNow).into();
+        }
+
         // A server of 0.4.0 that looks for a member entry asks for the terms.
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cluster::guards::health::PeerHealth;
 use storage::MemberId;
+use storage::shell::quoted;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
@@ -96,7 +97,7 @@ impl Membership {
                 "--initial-advertise-peer-urls differs from the stored peer URLs, which the other members call; \
                  to change them, run `sternpost member update {:x} --peer-urls {}`",
                 self.id().0,
-                of_flag.join(",")
+                quoted(of_flag.join(","))
             );
         }
     }

@@ -13,6 +13,7 @@ const CALLERS_MAX: usize = 4;
 impl Peers {
     /// Records a call that its greeting allows. Refuses it if another process answers at the member's peer URLs.
     pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
+        self.note_reached();
         let mut known = self.known();
         let known = known.entry(caller.from).or_default();
         let Some((_, first_call)) = known.callers.iter().find(|(incarnation, _)| *incarnation == caller.incarnation)

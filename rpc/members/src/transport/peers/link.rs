@@ -82,8 +82,9 @@ impl Peers {
         let runtime = Handle::current();
         move |to, messages| {
             let link = self.return_path(to).map_or_else(|| self.link_to(to, &runtime), Arc::new);
-            let (entries, signals) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
-            let has_sent_entries = link.entries.send(entries);
+            let (entries, signals): (Vec<_>, _) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
+            // The copy of a sole voter leads without a call, and must not overwrite the log of a learner.
+            let has_sent_entries = if self.was_reached() { link.entries.send(entries) } else { entries.is_empty() };
             link.signals.send(signals) && has_sent_entries
         }
     }

@@ -2,11 +2,13 @@
 
 mod callers;
 mod link;
+mod own_address;
 mod probes;
 mod return_path;
 mod verdicts;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -37,6 +39,8 @@ pub(crate) struct Peers {
     pub(crate) clock: Arc<ClusterClock>,
     known: Mutex<BTreeMap<MemberId, KnownPeer>>,
     links: link::OpenLinks,
+    /// A call has reached this process at its member's peer URLs.
+    was_reached: AtomicBool,
 }
 
 /// The facts about a member that are not in the table.
@@ -98,6 +102,7 @@ impl Peers {
             clock,
             known: Mutex::default(),
             links: link::OpenLinks::default(),
+            was_reached: AtomicBool::new(false),
         }
     }
 

@@ -125,7 +125,8 @@ impl Peers {
             complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
             // The first complaints may be about the time before this member's start.
             let cannot_call = complains_since.is_some_and(|since| since.elapsed() >= self.settings.election * 3 / 2);
-            if collects.send_replace(cannot_call) != cannot_call {
+            let must_collect = cannot_call && self.confirm_own_address(id).await;
+            if collects.send_replace(must_collect) != must_collect {
                 match complaint {
                     Some(why) => warn!(
                         member = %self.label(id),

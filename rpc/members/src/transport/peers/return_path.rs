@@ -1,6 +1,6 @@
 //! Raft's messages for a member that cannot be called: it calls, and collects them as the answer.
 //!
-//! So a member takes part behind a wrong peer URL, or with `https` while the others have no certificates yet.
+//! So a member takes part while the others cannot resolve its name, or with `https` while they have no certificates yet.
 
 use std::convert::Infallible;
 

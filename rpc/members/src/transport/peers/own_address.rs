@@ -1,0 +1,77 @@
+//! Keeps a copy of a member's directory from taking that member's place.
+//!
+//! A copy has the member's ids, and often its flags. But the member's peer URLs lead to another machine. So a process
+//! collects no messages and sends no entries until a call has reached it at those URLs. Usually another member calls
+//! first. If none can, as during a switch to TLS, the process calls the URLs itself.
+
+use std::sync::atomic::Ordering;
+
+use cluster::Departure;
+use rpc_net::meters::RareLine;
+use storage::MemberId;
+use storage::shell::quoted;
+use tokio::time::timeout;
+use tracing::error;
+
+use super::Peers;
+use crate::protocol::{Lane, PeerAnswer, PeerQuestion};
+use crate::transport::dial;
+
+static NOT_REACHED: RareLine = RareLine::new();
+
+impl Peers {
+    /// Records a call from a member, or from this process.
+    pub(crate) fn note_reached(&self) {
+        self.was_reached.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn was_reached(&self) -> bool {
+        self.was_reached.load(Ordering::Relaxed)
+    }
+
+    /// True if the peer URLs lead to this process, although the member `other` cannot call it. Ends a process that its
+    /// own flags place elsewhere; any other may only be waiting for a name server.
+    pub(super) async fn confirm_own_address(&self, other: MemberId) -> bool {
+        if self.was_reached() {
+            return true;
+        }
+
+        // This member may have missed an update of its URLs.
+        let answer = timeout(self.settings.election, self.ask(other, &PeerQuestion::Members)).await;
+        let Ok(PeerAnswer::Members(report)) = answer else { return false };
+        let own_table = self.store.table();
+        let table = if report.table.edition > own_table.edition { &report.table } else { &own_table };
+        let Some(row) = table.members.get(&self.own.from) else { return false };
+        for url in &row.peer_urls {
+            drop(timeout(self.settings.election, self.call_own_url(url)).await);
+        }
+        if self.was_reached() {
+            return true;
+        }
+
+        let has_other_urls = self.settings.are_peer_urls_given && self.settings.peer_urls != row.peer_urls;
+        let urls = if has_other_urls { quoted(self.settings.peer_urls.join(",")) } else { "URL".to_owned() };
+        let why = format!(
+            "this directory belongs to member {}, and those peer URLs do not lead to this server; \
+             if the member has moved here, run `sternpost member update {:x} --peer-urls {urls}` on the others; \
+             a copy must stay away from them, and needs --force-new-cluster",
+            self.settings.label(table, self.own.from),
+            self.own.from.0
+        );
+        // A member without a leader may have an old table too.
+        if has_other_urls && report.leader.is_some() {
+            self.handle.get().inspect(|handle| handle.depart(Departure::Failed(why)));
+        } else if NOT_REACHED.is_due().is_some() {
+            error!(%why, "this server stays out of the cluster until a call reaches it");
+        }
+        false
+    }
+
+    /// The answer tells nothing: this process notices the call when it arrives.
+    async fn call_own_url(&self, url: &str) {
+        let greeting = self.own.addressed(self.own.from, &self.store.table(), &self.settings.token);
+        if let Ok(channel) = dial::channel(url, &self.settings.trust, self.settings.election, Lane::Signals) {
+            drop(dial::ask(channel, greeting, &PeerQuestion::Members, None).await);
+        }
+    }
+}
