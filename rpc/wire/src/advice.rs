@@ -8,9 +8,10 @@ pub const AFTER_CORRUPTION: &str = "run `sternpost verify DIR` while the server 
     then restore a snapshot, or save the intact data with `sternpost verify --salvage NEW DIR`";
 
 /// The same while the server runs. Its memory and open files may hold what no start can read.
-pub const AFTER_CORRUPTION_WHILE_RUNNING: &str = "first save the data with `sternpost snapshot save FILE`, and keep the \
-    server running until you have tried that; then stop it, run `sternpost verify DIR`, and restore a snapshot or save \
-    the intact data with `sternpost verify --salvage NEW DIR`";
+pub const AFTER_CORRUPTION_WHILE_RUNNING: &str = "first save the data with \
+    `sternpost snapshot save FILE --consistency=s`, and keep the server running until you have tried that; \
+    then stop it, run `sternpost verify DIR`, and restore a snapshot or save the intact data with \
+    `sternpost verify --salvage NEW DIR`";
 
 /// The header in which `/health` gives its advice. The body is the same as etcd's.
 pub const ADVICE_HEADER: &str = "sternpost-advice";

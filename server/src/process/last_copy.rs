@@ -66,6 +66,6 @@ fn log_loss(node: &Node, loss: Option<DirectoryLoss>, error: &Error) {
     error!(
         %error,
         "the data directory is gone; this server refuses writes and stays readable. Do not stop it before \
-         `sternpost snapshot save FILE --endpoints URL` has saved its data; then restore that snapshot{cluster}"
+         `sternpost snapshot save FILE --consistency=s --endpoints URL` has saved its data; then restore that snapshot{cluster}"
     );
 }

@@ -72,7 +72,7 @@ async fn check_last_copy(server: &mut Server) {
     }
 
     let file = server.scratch().join("rescued.db");
-    tokio::task::block_in_place(|| server.run(&format!("snapshot save {}", file.display()))).unwrap();
+    tokio::task::block_in_place(|| server.run(&format!("snapshot save --consistency=s {}", file.display()))).unwrap();
     let mut restored = Server::prepare(&[]);
     sternpost("snapshot restore").arg(file).arg("--data-dir").arg(restored.data()).run().printed();
     restored.start_again().await;

@@ -145,7 +145,7 @@ fn print_change(id: u64, change: &str, header: Option<pb::ResponseHeader>) -> Re
 
 async fn list(client: &Client, request: pb::MemberListRequest) -> Result<(), CommandError> {
     let reply: pb::MemberListResponse = match client.ask("/etcdserverpb.Cluster/MemberList", request).await {
-        Err(refusal) if client.staleness().is_some() => {
+        Err(refusal) if !client.had_leader() => {
             return Err(format!("{}; --consistency=s lists the members without one", client.explain(refusal)).into());
         }
         reply => reply?,

@@ -182,7 +182,9 @@ impl PageGuard {
         };
 
         if let Some(accident) = accident {
-            let reason = format!("the file was {accident} while in use; run `sternpost snapshot save` before any stop");
+            let reason = format!(
+                "the file was {accident} while in use; run `sternpost snapshot save FILE --consistency=s` before any stop"
+            );
             self.verdict.record(Severity::Unwritable, &self.corruption(reason));
         }
         self.verdict.check_writable()

@@ -172,12 +172,9 @@ impl Client {
         &self.endpoint.name
     }
 
-    /// The warning for data that a member has served without a quorum.
-    pub(crate) fn staleness(&self) -> Option<String> {
-        if self.endpoint.has_leader {
-            return None;
-        }
-        Some(format!("{} had no leader, so it may lack the newest writes", self.endpoint.name))
+    /// False if the endpoint had no leader when the connection was made.
+    pub(crate) fn had_leader(&self) -> bool {
+        self.endpoint.has_leader
     }
 
     /// The text, with the flags that lead each command in it to this store.
