@@ -127,6 +127,12 @@ impl SnapshotStream {
         self.state.revision
     }
 
+    /// The revision of its users and roles.
+    #[doc(hidden)]
+    pub fn access_revision(&self) -> u64 {
+        self.state.access.revision()
+    }
+
     /// The next chunk of the file; `None` at its end. The last chunk is the 32-byte SHA-256 of all others, which total
     /// a multiple of 512 bytes. Does blocking disk I/O. Errors: `Compacted` if compaction passed the snapshot's
     /// revision while no chunk was taken for 30 seconds, or while puts lacked space; `Io`, `Corrupt`.

@@ -241,8 +241,11 @@ func (w *walk) beginHandBack() {
 	w.latest = &wayBack{snapshot: w.c.furthestExport(), done: map[*node]bool{}, firstProcess: len(w.t.processes)}
 }
 
+// acceptUnacknowledged lets a member drop writes that it has logged without a quorum. The furthest export has all others.
+const acceptUnacknowledged = "--accept-lost-writes"
+
 func (w *walk) handBackArguments(n *node) []string {
-	return []string{"hand-back", "--data-dir", n.dataDir, "--snapshot", w.latest.snapshot}
+	return []string{"hand-back", "--data-dir", n.dataDir, "--snapshot", w.latest.snapshot, acceptUnacknowledged}
 }
 
 // handBack runs the command to its end. A second run after a complete one only tidies up.
@@ -253,7 +256,7 @@ func (w *walk) handBack(n *node) {
 		return
 	}
 
-	id := n.handBack("--snapshot", w.latest.snapshot)
+	id := n.handBack("--snapshot", w.latest.snapshot, acceptUnacknowledged)
 	w.t.holds(w.latest.clusterID == "" || w.latest.clusterID == id, "%s is handed back to another cluster", n.name)
 	w.latest.clusterID = id
 }

@@ -96,6 +96,9 @@ type judge struct {
 	writer  *writer
 }
 
+// acceptLoss is needed for a copy of the database file, which has no log beside it.
+const acceptLoss = "--accept-lost-writes"
+
 // all takes three files: a snapshot, the database of an etcd that was killed while it compacted, and that of one stopped in order.
 func (j *judge) all(ctx context.Context, requests int) error {
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
@@ -168,7 +171,10 @@ func (j *judge) killed(ctx context.Context, requests int) error {
 	if err := j.etcd.Run(ctx); err != nil {
 		return err
 	}
-	return j.check(ctx, "killed", file, "--wal-dir checks that")
+	if output, err := sternpost(ctx, file, filepath.Join(j.dir, "lone")); err == nil || !strings.Contains(output, acceptLoss) {
+		return fmt.Errorf("a file without its log: %v, %s", err, output)
+	}
+	return j.check(ctx, "killed", file, "--wal-dir checks", acceptLoss)
 }
 
 func (j *judge) stopped(ctx context.Context, requests int) error {
@@ -192,7 +198,7 @@ func (j *judge) stopped(ctx context.Context, requests int) error {
 	if err := j.etcd.Run(ctx); err != nil {
 		return err
 	}
-	return j.check(ctx, "stopped", file, "without a SHA-256")
+	return j.check(ctx, "stopped", file, "without a SHA-256", acceptLoss)
 }
 
 // comparedWithLog expects that the file of the stopped etcd has all writes of its log, and that the file from the kill does not.
@@ -215,7 +221,7 @@ func (j *judge) comparedWithLog(ctx context.Context) error {
 	if _, err := os.Stat(target); err == nil {
 		return fmt.Errorf("a refused import made %s", target)
 	}
-	if output, err = sternpost(ctx, old, target, wal, "--accept-lost-writes"); err != nil || !strings.Contains(output, "lacks the writes") {
+	if output, err = sternpost(ctx, old, target, wal, acceptLoss); err != nil || !strings.Contains(output, "lacks the writes") {
 		return fmt.Errorf("lost writes accepted: %v, %s", err, output)
 	}
 	return nil
@@ -236,7 +242,7 @@ func (j *judge) auth(ctx context.Context, _ int) error {
 	}
 	target := filepath.Join(j.dir, "auth-imported")
 	dir := filepath.Join(j.dir, "auth-kept")
-	output, err := sternpost(ctx, file, filepath.Join(dir, "sternpost"))
+	output, err := sternpost(ctx, file, filepath.Join(dir, "sternpost"), acceptLoss)
 	if err != nil {
 		return fmt.Errorf("an etcd with authentication: %v, %s", err, output)
 	}
@@ -248,22 +254,22 @@ func (j *judge) auth(ctx context.Context, _ int) error {
 	if err := j.sameGuard(ctx, ours, want); err != nil {
 		return err
 	}
-	if output, err = sternpost(ctx, file, target, "--without-auth"); err != nil || !strings.Contains(output, "left behind") {
+	if output, err = sternpost(ctx, file, target, "--without-auth", acceptLoss); err != nil || !strings.Contains(output, "left behind") {
 		return fmt.Errorf("an etcd with authentication, left behind: %v, %s", err, output)
 	}
-	if output, err = sternpost(ctx, file, target, "--without-auth"); err == nil || !strings.Contains(output, "holds a keyspace already") {
+	if output, err = sternpost(ctx, file, target, "--without-auth", acceptLoss); err == nil || !strings.Contains(output, "holds a keyspace already") {
 		return fmt.Errorf("a directory that is in use: %v, %s", err, output)
 	}
 	return nil
 }
 
 // check imports a file, starts Sternpost on it and compares.
-func (j *judge) check(ctx context.Context, name, file, said string) error {
+func (j *judge) check(ctx context.Context, name, file, said string, flags ...string) error {
 	dir := filepath.Join(j.dir, name+"-imported")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	output, err := sternpost(ctx, file, filepath.Join(dir, string(servers.Sternpost)))
+	output, err := sternpost(ctx, file, filepath.Join(dir, string(servers.Sternpost)), flags...)
 	if err != nil || !strings.Contains(output, said) {
 		return fmt.Errorf("%v: %s", err, output)
 	}

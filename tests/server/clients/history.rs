@@ -607,12 +607,13 @@ async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
 }
 
 #[tokio::test]
-async fn a_script_forgets_all_keys_with_an_empty_prefix() {
+async fn a_script_forgets_all_keys_with_an_empty_prefix_only_if_it_insists() {
     let (server, mut client) = connected().await;
     write(&mut client, &["/a=old", "/a=new"]).await;
+    assert!(server.run("forget --prefix=").unwrap_err().contains("--yes"));
     assert_eq!(told(&server, "show /a --at 2"), "old");
     assert!(server.run("undo /a --to 0").unwrap_err().trim_end().contains("history begins at revision 1"));
-    let said = server.run("forget --prefix=").unwrap();
+    let said = server.run("forget --prefix= --yes").unwrap();
     assert!(said.starts_with("forgot the old versions of the whole store"), "{said}");
     assert!(server.run("show /a --at 2").is_err());
 }

@@ -13,20 +13,22 @@ pub(super) struct WalFlags {
     /// etcd's WAL directory, unless it is member/wal beside member/snap/db
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
-    /// Accept a database file that lacks writes which etcd's WAL has
+    /// Accept a database file without etcd's WAL, or one that lacks writes of that WAL
     #[arg(long)]
     accept_lost_writes: bool,
 }
 
 /// Says what etcd's write-ahead log tells about a database file. A killed etcd has its last writes only in that log.
 pub(super) fn compare(file: &SnapshotFile, path: &Path, flags: &WalFlags) -> Result<String, CommandError> {
-    let Some(wal) = flags.wal_dir.clone().or_else(|| wal_beside(path)) else {
-        return Ok("taken for the database file of an etcd that was stopped in order; --wal-dir checks that".into());
-    };
-    let lack = match file.first_missing_request(&RealFs, &wal) {
-        Ok(None) => return Ok(format!("it is a database file of etcd, and has all writes of {}", wal.display())),
-        Ok(Some(index)) => format!("it lacks the writes from raft index {index} on, which only {} has", wal.display()),
-        Err(error) => format!("it may lack writes, and etcd's write-ahead log cannot tell ({error})"),
+    let lack = match flags.wal_dir.clone().or_else(|| wal_beside(path)) {
+        None => "it may be a database file whose last writes are only in etcd's WAL, which --wal-dir checks".to_owned(),
+        Some(wal) => match file.first_missing_request(&RealFs, &wal) {
+            Ok(None) => return Ok(format!("it is a database file of etcd, and has all writes of {}", wal.display())),
+            Ok(Some(index)) => {
+                format!("it lacks the writes from raft index {index} on, which only {} has", wal.display())
+            }
+            Err(error) => format!("it may lack writes, and etcd's write-ahead log cannot tell ({error})"),
+        },
     };
     if flags.accept_lost_writes {
         return Ok(lack);

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use cluster::StoppedLog;
 use storage::{Environment, Error, SnapshotInfo, SnapshotStream, StoppedMember};
 
+use crate::console::summarize;
 use crate::error::CommandError;
 use crate::{snapshot, snapshot_file, verify};
 
@@ -28,7 +29,8 @@ pub(super) enum ExportCommand {
 /// Exports and returns the summary line.
 pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir }: &ExportCommand) -> Result<String, CommandError> {
     let begun = Instant::now();
-    let (mut stream, member_log) = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
+    let Export { mut stream, member_log, lost_end } =
+        begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
     let info = snapshot_file::write(file, move |append| {
         while let Some(chunk) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
             append(&chunk, stream.remaining_bytes())?;
@@ -41,7 +43,13 @@ pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir }: &ExportCommand) -
     name_quota_for(&info);
     let end_of_log =
         member_log.map_or(String::new(), |log| format!(" raft_term={} raft_index={}", log.term, log.index));
-    Ok(format!("exported {}{end_of_log} seconds={:.1}", snapshot::line(&info), begun.elapsed().as_secs_f64()))
+    let summary =
+        format!("exported {}{end_of_log} seconds={:.1}", snapshot::line(&info), begun.elapsed().as_secs_f64());
+
+    // As after a salvage with losses, the file stays: it may be the best copy that is left.
+    let Some(loss) = lost_end else { return Ok(summary) };
+    summarize(summary);
+    Err(format!("{loss}; the file is written, but may lack the last writes: prefer another member's export").into())
 }
 
 /// etcd stores values uncompressed, so the quota that served here may be too small for it.
@@ -54,18 +62,28 @@ pub(super) fn name_quota_for(info: &SnapshotInfo) {
     }
 }
 
-/// Begins the snapshot. For a member, also tells how far its log goes.
-fn begin(dir: &Path) -> Result<(SnapshotStream, Option<StoppedLog>), Error> {
+/// A snapshot that has begun.
+struct Export {
+    stream: SnapshotStream,
+    /// How far a member's log goes.
+    member_log: Option<StoppedLog>,
+    /// Set if the record of the WAL's end is lost, so that nothing proves the log whole.
+    lost_end: Option<Error>,
+}
+
+fn begin(dir: &Path) -> Result<Export, Error> {
     let environment = Environment::system();
     let Some(mut member) = StoppedMember::lock(dir, &environment)? else {
-        return Ok((SnapshotStream::of_directory(dir, &environment)?, None));
+        return Ok(Export {
+            stream: SnapshotStream::of_directory(dir, &environment)?,
+            member_log: None,
+            lost_end: None,
+        });
     };
-    if let Some(loss) = member.overlook_lost_end() {
-        eprintln!("sternpost: warning: {loss}, and the export may lack the last writes");
-    }
 
-    let log = StoppedLog::apply_to(&mut member)?;
-    Ok((member.snapshot(), Some(log)))
+    let lost_end = member.overlook_lost_end();
+    let member_log = Some(StoppedLog::apply_to(&mut member)?);
+    Ok(Export { stream: member.snapshot(), member_log, lost_end })
 }
 
 /// How the export of one member may differ from what the clients of its cluster were told.

@@ -15,7 +15,7 @@ use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
 use storage::shell::quoted_path;
-use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
+use storage::{Environment, Error, Options, SnapshotFile, SnapshotInfo, SnapshotStream, StoppedMember};
 use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 
 use super::{export, import, verify};
@@ -41,6 +41,9 @@ pub(super) struct HandBackArgs {
     /// Take the data from this snapshot, and only the members from DIR
     #[arg(long, value_name = "FILE")]
     snapshot: Option<PathBuf>,
+    /// Accept a snapshot that lacks writes which DIR has
+    #[arg(long, requires = "snapshot")]
+    accept_lost_writes: bool,
     /// etcd's --wal-dir, if it has one; the WAL in that directory is set aside
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
@@ -70,7 +73,7 @@ pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
     let _locked = RealFs.lock(&Entry::Lock.path(&source), "");
 
     hand_back.clear().map_err(failure)?;
-    let summary = own.write(&hand_back.workshop(), args.snapshot.as_ref());
+    let summary = own.write(&hand_back.workshop(), args);
     let summary = summary.inspect_err(|_| drop(hand_back.clear()))?;
     let new_folder = Entry::EtcdMember.path(&hand_back.workshop());
     if let Some(wal_dir) = wal_dir {
@@ -171,10 +174,16 @@ impl OwnData {
     }
 
     /// Writes etcd's folder into the staging directory, and returns the figures for the summary.
-    fn write(self, staging_dir: &Path, snapshot: Option<&PathBuf>) -> Result<String, CommandError> {
+    fn write(self, staging_dir: &Path, args: &HandBackArgs) -> Result<String, CommandError> {
         let OwnData { state: own_state, bootstrap, log } = self;
-        let state = match snapshot {
-            Some(file) => state_of_snapshot(file, &staging_dir.join("snapshot"), own_state.revision().0)?,
+        let state = match &args.snapshot {
+            Some(path) => {
+                let file = SnapshotFile::open(&RealFs, path, false)?;
+                if !args.accept_lost_writes {
+                    check_covers(&file, &own_state)?;
+                }
+                state_of_snapshot(&file, &staging_dir.join("snapshot"))?
+            }
             None => own_state,
         };
         check_space(staging_dir, state.remaining_bytes())?;
@@ -184,7 +193,7 @@ impl OwnData {
         let (info, cluster) = bootstrap.write(&Entry::EtcdMember.path(staging_dir), state, show)?;
         export::name_quota_for(&info);
         let members = bootstrap.table.members.len();
-        if members > 1 && snapshot.is_none() {
+        if members > 1 && args.snapshot.is_none() {
             eprintln!(
                 "sternpost: before etcd starts, make sure that all {members} members have printed the same cluster="
             );
@@ -215,15 +224,30 @@ fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
     }
 }
 
+/// Refuses a snapshot that lacks a write of the directory. That includes the writes that a member does not know to be
+/// committed: it does not record each commit, so they may have been acknowledged.
+fn check_covers(file: &SnapshotFile, own: &SnapshotStream) -> Result<(), CommandError> {
+    let SnapshotInfo { revision, cluster, .. } = *file.info();
+    let lack = if revision < own.revision() {
+        format!("has revision {revision}, and this directory has {}", own.revision())
+    } else if cluster != own.ids().0 {
+        "is not of this directory's cluster".to_owned()
+    } else if file.access().revision() < own.access_revision() {
+        "lacks changes of users or roles".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "the snapshot {lack}, so etcd would lack writes; give the export with the highest raft_term, then raft_index; \
+         --accept-lost-writes takes the file as it is"
+    )
+    .into())
+}
+
 /// Restores a snapshot into a scratch directory, from which etcd's file is written.
-fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, CommandError> {
-    let file = SnapshotFile::open(&RealFs, path, false)?;
-    let revision = file.info().revision.0;
-    if revision < own_revision {
-        eprintln!("sternpost: warning: the snapshot has revision {revision}, and this directory has {own_revision}");
-    }
+fn state_of_snapshot(file: &SnapshotFile, scratch: &Path) -> Result<SnapshotStream, CommandError> {
     check_space(scratch, file.info().size_bytes)?;
-    import::restore(&file, scratch, 0, &Options::for_directory(&RealFs, scratch))?;
+    import::restore(file, scratch, 0, &Options::for_directory(&RealFs, scratch))?;
     Ok(SnapshotStream::of_directory(scratch, &Environment::system())?)
 }
 

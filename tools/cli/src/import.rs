@@ -19,7 +19,7 @@ const RECENT_CHANGES: usize = 800_000;
 const CACHE_BYTES: usize = 192 << 20;
 
 const AFTER_HELP: &str =
-    "FILE is a snapshot from `etcdctl snapshot save`, or member/snap/db of an etcd that was shut down cleanly.
+    "FILE is a snapshot from `etcdctl snapshot save`, or member/snap/db of a stopped etcd, with its WAL.
 Keys, history, revisions, leases, users and roles are imported; members and alarms are not.";
 
 #[derive(Subcommand)]

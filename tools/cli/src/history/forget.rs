@@ -27,7 +27,7 @@ pub(crate) struct ForgetArgs {
     /// All keys that begin with PREFIX, or with KEY
     #[arg(long, conflicts_with_all = ["name", "namespace"])]
     prefix: Option<Option<String>>,
-    /// Do not ask at a terminal if the prefix is empty, which means all keys
+    /// Accept an empty prefix, which means all keys
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -37,8 +37,13 @@ pub(crate) struct ForgetArgs {
 pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
     let keys = KeyChoice { may_have_vanished: true, ..args.keys.choice() }.with_prefix(args.prefix.as_ref())?;
     HistoryRequest::new(keys, &args.server, None).run(async |inquiry| {
-        // An unset shell variable makes an empty prefix. A script is not asked: it may mean all keys.
-        if inquiry.selection.is_whole_store() && stdin().is_terminal() && !args.yes {
+        // An unset shell variable makes an empty prefix.
+        if inquiry.selection.is_whole_store() && !args.yes {
+            if !stdin().is_terminal() {
+                return Err(
+                    "the prefix is empty, so nothing was forgotten; --yes forgets all keys' old versions".into()
+                );
+            }
             confirm("The prefix is empty. Forget the old versions of all keys?", "nothing was forgotten").await?;
         }
         let pb::Keys { key, range_end, .. } = inquiry.selection.keys.clone();

@@ -41,7 +41,10 @@ impl EtcdMember {
         let database = folder.join(DATABASE_FILE);
         let applied = EntryId { term: file.applied_term.unwrap_or(0), index: file.members.applied_index };
         let wal_dir = wal_dir.map_or_else(|| folder.join(WAL_FOLDER), Path::to_owned);
-        let without_log = format!("`sternpost import etcd {}` can do without the log", quoted_path(&database));
+        let without_log = format!(
+            "`sternpost import etcd {} --data-dir NEW --accept-lost-writes` can do without the log",
+            quoted_path(&database)
+        );
         let log = WalEnding::read(&wal_dir, applied).map_err(|error| {
             StartError::Refused(format!("{error}; keep etcd's --wal-dir if it had one; {without_log}"))
         })?;
