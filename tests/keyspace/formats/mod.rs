@@ -464,3 +464,23 @@ fn a_directory_whose_clock_was_late_opens_with_its_doubts() {
     drop(view);
     keyspace.verify().unwrap();
 }
+
+/// A forced survivor wrote `file7_pending_raise`. Its database file has `colour` at revision 2, and the mark of the
+/// recovery. The log alone has the raise, and a second put.
+#[test]
+fn a_raise_that_only_the_log_has_is_replayed_and_not_repeated() {
+    const RAISED: i64 = 670_306_754_901;
+
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_pending_raise"), &dir);
+    let report = storage::verify(&dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(2), vec![]));
+
+    let keyspace = open(&dir);
+    assert!(keyspace.server().raise_revision().is_none());
+    assert_eq!((keyspace.revision(), keyspace.status().compacted), (Revision(RAISED + 1), Revision(RAISED)));
+    assert_eq!(at(&keyspace, RAISED).unwrap(), [("colour".to_owned(), "red".to_owned())]);
+    assert!(matches!(at(&keyspace, 2), Err(Error::Compacted { .. })));
+    keyspace.verify().unwrap();
+}
