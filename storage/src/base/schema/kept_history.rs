@@ -11,9 +11,13 @@
 //! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show
 //! those deletions.
 //!
+//! The Kubernetes clusters come last. Each has the form of a gap that begins at the third lowest number, with its prefix
+//! as the start and the revision of its deletion as the end. Earlier releases drop these too.
+//!
 //! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
 //! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +27,7 @@ use super::features::Feature;
 use super::meta::Meta;
 use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::META;
+use crate::api::clusters::{ClusterSkips, KnownClusters};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::history::{HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
@@ -30,12 +35,14 @@ use crate::api::request::{Key, KeyRange, RangeEnd};
 use crate::api::types::Revision;
 use crate::base::Base;
 use crate::base::file::errors::InTable;
+use crate::recent::PartData;
 
 const NAME: &str = "kept";
-/// A flush compares each key with every gap. Beyond this number, all keys lose their history up to the oldest one.
+/// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
 const GAPS_MAX: usize = 256;
 const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
+const CLUSTER: Revision = Revision(i64::MIN + 2);
 
 /// The versions that base keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,41 +55,71 @@ pub(crate) struct KeptHistory {
     pub(crate) gaps_swept: Revision,
     /// Busy ranges; then forgotten ranges and prefixes that are skipped no longer, oldest first.
     gaps: Vec<HistoryGap>,
+    pub(crate) clusters: KnownClusters,
 }
 
 impl KeptHistory {
     /// The row after a change of the policy. No version comes back: each key keeps its oldest retained revision.
     pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
-        let OldestRetained { of_all_keys: oldest_retained, mut gaps } =
+        let OldestRetained { of_all_keys: oldest_retained, mut gaps, clusters: were_skipped } =
             old.map_or(OldestRetained::even(compacted), |old| old.oldest_retained_by_key(compacted));
+        let clusters = old.map(|old| old.clusters.clone()).unwrap_or_default();
+        let are_skipped = ClusterSkips::new(&clusters, &policy.skip, compacted);
+        let resumed = were_skipped.folders().filter(|folder| are_skipped.folder_of(folder.bytes()).is_none());
+        gaps.extend(resumed.map(|folder| HistoryGap::new(KeyRange::prefix(folder), compacted)));
+
         let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
         gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
-        KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps }
+        KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps, clusters }
     }
 
     pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
         self.oldest_retained = self.oldest_retained.max(to);
         self.gaps.retain(|gap| gap.begins > self.oldest_retained);
+        self.clusters.drop_deleted(self.oldest_retained);
     }
 
-    /// Adds gaps, and sends the second cursor back to sweep them. Each replaces the older gap of its range.
+    /// Adds gaps, and sends the second cursor back to sweep them.
     pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
-        for gap in gaps {
-            if gap.range == KeyRange::all() {
-                self.raise_oldest_retained(gap.begins);
-            } else if gap.begins > self.forgotten_below(&gap.range) {
-                self.gaps_swept = self.gaps_swept.min(self.forgotten_below(&gap.range));
-                self.gaps.retain(|old| old.is_busy || old.range != gap.range);
-                self.gaps.push(gap.clone());
-            }
+        gaps.iter().for_each(|gap| self.add_forgotten(gap));
+
+        // A gap that was merely dropped would pass for keys that never existed.
+        while self.gaps.len() > GAPS_MAX
+            && let Some(joined) = self.narrowest_join()
+        {
+            self.add_forgotten(&joined);
+        }
+    }
+
+    /// Adds a gap, in place of the forgotten ones that it covers.
+    fn add_forgotten(&mut self, new: &HistoryGap) {
+        if new.range == KeyRange::all() {
+            return self.raise_oldest_retained(new.begins);
         }
 
-        // A gap that is merely dropped would pass for keys that never existed.
-        while self.gaps.len() > GAPS_MAX
-            && let Some(oldest) = self.gaps.iter().map(|gap| gap.begins).min()
-        {
-            self.raise_oldest_retained(oldest);
+        let swept = self.forgotten_below(&new.range);
+        let begins = new.begins.max(swept);
+        let is_prefix = new.range == KeyRange::prefix(new.range.start.clone());
+        self.gaps.retain(|gap| {
+            let is_within = is_prefix && stem(&gap.range).starts_with(new.range.start.bytes());
+            gap.is_busy || gap.begins > begins || !(is_within || gap.range == new.range)
+        });
+        if begins > self.oldest_retained {
+            self.gaps_swept = self.gaps_swept.min(swept);
+            self.gaps.push(HistoryGap::new(new.range.clone(), begins));
         }
+    }
+
+    /// One gap for the two forgotten ranges with the longest common prefix.
+    fn narrowest_join(&self) -> Option<HistoryGap> {
+        let forgotten = self.gaps.iter().filter(|gap| !gap.is_busy);
+        let mut stems: Vec<(Bytes, Revision)> = forgotten.map(|gap| (stem(&gap.range), gap.begins)).collect();
+        stems.sort_unstable();
+
+        let joins = stems.iter().zip(stems.iter().skip(1));
+        let joins = joins.map(|(one, next)| (common_prefix(&one.0, &next.0), one.1.max(next.1)));
+        let (prefix, begins) = joins.max_by_key(|(prefix, _)| prefix.len())?;
+        Some(HistoryGap::new(Key::new(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix), begins))
     }
 
     /// The revision below which exactly this range is forgotten already, or else the oldest retained revision.
@@ -126,7 +163,8 @@ impl KeptHistory {
     pub(crate) fn oldest_retained_by_key(&self, compacted: Revision) -> OldestRetained {
         let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
-        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect() }
+        let clusters = ClusterSkips::new(&self.clusters, &self.policy.skip, compacted);
+        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect(), clusters }
     }
 
     pub(crate) fn read(
@@ -140,15 +178,21 @@ impl KeptHistory {
         KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
     }
 
-    /// Reads the row, if base keeps history, and stores a gap for each of the `forgotten` ranges in it.
-    pub(crate) fn store_forgotten(
-        txn: &WriteTransaction,
-        meta: &Meta,
-        forgotten: &[HistoryGap],
-    ) -> Result<Option<KeptHistory>, Error> {
+    /// Reads the row, if base keeps history, and stores the forgotten ranges and the clusters of a memtable in it.
+    pub(crate) fn store_part(txn: &WriteTransaction, meta: &Meta, part: &PartData) -> Result<Option<KeptHistory>, Error> {
         let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
-        if !forgotten.is_empty() {
-            kept.forget(forgotten);
+        let known = kept.clusters.0.len();
+        let mut has_changed = !part.forgotten.is_empty();
+        for change in &part.changes {
+            has_changed |= kept.clusters.learn(change);
+        }
+        if kept.clusters.0.len() > known {
+            // The second cursor may have passed leases and events of the new cluster.
+            kept.gaps_swept = kept.gaps_swept.min(kept.oldest_retained);
+        }
+
+        if has_changed {
+            kept.forget(&part.forgotten);
             kept.write(txn)?;
         }
         Ok(Some(kept))
@@ -181,6 +225,11 @@ impl KeptHistory {
                 RangeEnd::Before(end) => push_bytes(out, end),
             }
         }
+        for (prefix, deleted) in self.clusters.0.iter() {
+            out.extend(CLUSTER.0.to_be_bytes());
+            push_bytes(out, prefix);
+            push_bytes(out, &deleted.0.to_be_bytes());
+        }
     }
 
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
@@ -190,8 +239,16 @@ impl KeptHistory {
         let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
         let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;
         let mut gaps: Vec<HistoryGap> = Vec::new();
+        let mut clusters = BTreeMap::new();
         while !fields.is_empty() {
             let begins = Revision(fields.i64()?);
+            if begins == CLUSTER {
+                let prefix = read_bytes(fields)?;
+                let _length_of_end = fields.u64()?;
+                clusters.insert(prefix, Revision(fields.i64()?));
+                continue;
+            }
+
             let range = KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?);
             match begins {
                 END_OF_GAPS_WITH_DELETIONS => gaps.iter_mut().for_each(|gap| gap.keeps_deletions = true),
@@ -199,7 +256,8 @@ impl KeptHistory {
                 _ => gaps.push(HistoryGap::new(range, begins)),
             }
         }
-        Ok(KeptHistory { policy: HistoryPolicy { retention, bytes_max, skip }, oldest_retained, gaps_swept, gaps })
+        let policy = HistoryPolicy { retention, bytes_max, skip };
+        Ok(KeptHistory { policy, oldest_retained, gaps_swept, gaps, clusters: KnownClusters(clusters.into()) })
     }
 }
 
@@ -207,6 +265,21 @@ impl KeptHistory {
 fn covers(outer: &KeyRange, inner: &KeyRange) -> bool {
     let is_below = outer.end != RangeEnd::SingleKey && inner.start.bytes().starts_with(outer.start.bytes());
     outer == inner || *outer == KeyRange::all() || (is_below && *inner != KeyRange::all())
+}
+
+/// A prefix of all keys in the range.
+fn stem(range: &KeyRange) -> Bytes {
+    let start = range.start.bytes();
+    match &range.end {
+        RangeEnd::SingleKey => start.clone(),
+        _ if *range == KeyRange::prefix(range.start.clone()) => start.clone(),
+        RangeEnd::Before(end) => common_prefix(start, end),
+        RangeEnd::Open => Bytes::new(),
+    }
+}
+
+fn common_prefix(one: &Bytes, other: &[u8]) -> Bytes {
+    one.slice(..one.iter().zip(other).take_while(|(one, other)| one == other).count())
 }
 
 fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

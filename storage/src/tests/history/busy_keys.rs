@@ -92,6 +92,11 @@ fn the_gap_of_a_busy_key_stays_named_among_any_number_of_forgotten_keys() {
         keyspace.wait_swept(keyspace.revision()).unwrap();
     }
     assert_eq!(keyspace.uneven_history().floor_of(b"/busy"), begins);
+
+    let view = keyspace.uneven_history();
+    let compacted = keyspace.status().compacted;
+    assert!(view.gaps(&KeyRange::all()).count() <= 256 && view.floor() < begins);
+    assert!((0..450).all(|nth| view.floor_of(format!("{} {}", nth / 150, nth % 150).as_bytes()) == compacted));
 }
 
 #[test]
