@@ -26,7 +26,9 @@ impl Keyspace {
     /// `Corrupt` or `LogMismatch` if its data is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
-        Ok(Keyspace::new(opened, &environment))
+        let keyspace = Keyspace::new(opened, &environment);
+        keyspace.server().finish_recovery()?;
+        Ok(keyspace)
     }
 
     /// True if `open` would create a keyspace in `dir`: the directory is missing, contains no store's data, or has an
