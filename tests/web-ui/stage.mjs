@@ -31,7 +31,7 @@ export const deployment = (manager, replicas, image, more = {}) => JSON.stringif
 
 // Ten keys up to revision 11, a change, a deletion, and a compaction.
 export async function filledServer(flags = []) {
-  const filled = await new Server(flags).start();
+  const filled = await new Server(["--history-retention=24h", ...flags]).start();
   for (const [key, value] of [
     ["/app/colour", "red"], ["/app/motd", "closed\non\nSundays\n"], ["/app/web", deployment("kubectl-create", 2, "nginx:1.25")], ["/app/limits/cpu", "2"],
     ["/app/limits/memory", "1Gi"], ["/jobs/backup", "hourly"], ["/jobs/report", "daily"], ["/registry/secrets/shop/db", "hunter2"],

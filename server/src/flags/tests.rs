@@ -150,6 +150,8 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--audit-log-skip-users=a,b --audit-log=/a", "skipped_users: [\"a\", \"b\"]"),
     ("--history-retention=2h", "retention: 7200s, bytes_max: None"),
     ("--history-retention=0", "history: None"),
+    ("--history-retention=24h", "always_keeps_history: true"),
+    ("--history-plaintext-secrets", "always_keeps_history: false, keeps_plaintext_secrets: true"),
     ("--history-max-bytes=9 --history-skip=", "bytes_max: Some(9), skip: []"),
     ("--history-skip=a,b", "skip: [Key(b\"a\"), Key(b\"b\")]"),
     ("--listen-ui-urls=http://127.0.0.2:9 --ui-write", "\"127.0.0.2\"], may_write: true"),

@@ -8,7 +8,7 @@ use kit::support::program::{Run, program};
 use kit::support::server::Server;
 
 use super::connected;
-use super::history::{object, write, write_and_compact};
+use super::history::{keeping_history, object, write, write_and_compact};
 
 const OF_CONTROLLER: &str = r#","ownerReferences":[{"kind":"K","name":"web","uid":"web","controller":true}]"#;
 
@@ -209,7 +209,7 @@ async fn an_undo_restores_the_other_keys_and_names_a_lost_one() {
 
 #[tokio::test]
 async fn an_undo_restores_the_other_keys_and_names_a_corrupt_one() {
-    let (mut server, mut client) = connected().await;
+    let (mut server, mut client) = keeping_history().await;
     let mark = "q7Zp2Lx9Vb4Nw8Kd";
     write_and_compact(&mut client, &["/a/1=one", &format!("/a/2={mark:>70}"), "/a/3=three", "/a/", "/b=1"]).await;
     client.defragment().await.unwrap();
@@ -251,7 +251,7 @@ async fn a_search_beyond_the_history_does_not_claim_that_nothing_was_deleted() {
 
 #[tokio::test]
 async fn the_suggested_undos_bring_back_the_last_value_of_every_compacted_key() {
-    let (server, mut client) = connected().await;
+    let (server, mut client) = keeping_history().await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
     client.put("/locks/x/a", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
     client.lease_revoke(lease).await.unwrap();

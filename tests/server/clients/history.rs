@@ -10,6 +10,15 @@ use kit::support::server::Server;
 use super::users::guarded;
 use super::{connected, refused};
 
+const KEEPS_HISTORY: &str = "--history-retention=24h";
+
+/// A server whose every compaction keeps history.
+pub(super) async fn keeping_history() -> (Server, Client) {
+    let server = Server::start(&[KEEPS_HISTORY]).await;
+    let client = Client::connect([server.url()], None).await.unwrap();
+    (server, client)
+}
+
 /// Puts each `key=value`, and deletes each prefix without a value. Returns the last revision.
 pub(super) async fn write(client: &mut Client, changes: &[&str]) -> i64 {
     for change in changes {
@@ -50,7 +59,7 @@ pub(super) fn object(key: &str, metadata: &str, rest: &str) -> String {
 
 #[tokio::test]
 async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
-    let (mut server, mut client) = connected().await;
+    let (mut server, mut client) = keeping_history().await;
     write_and_compact(&mut client, &["/a/x=red", "/a/y=\x1b[2J", "/a/x=blue", "/a/y", "/b=1"]).await;
     assert!(refused(client.get("/a/x", Some(GetOptions::new().with_revision(2))).await).1.ends_with("compacted"));
     server.kill();
@@ -89,7 +98,7 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
 
 #[tokio::test]
 async fn a_version_that_is_no_longer_kept_does_not_read_as_no_value() {
-    let (mut server, mut client) = connected().await;
+    let (mut server, mut client) = keeping_history().await;
     write_and_compact(&mut client, &["/a=x", "/a=y", "/b=x", "/b=1\n2", "/secrets/c=x", "/secrets/c=y", "/d=x"]).await;
     server.kill();
     server.give(&["--history-retention=0"]);
@@ -251,7 +260,7 @@ async fn a_terminating_namespace_comes_back_with_its_defaults_and_before_its_oth
 
 #[tokio::test]
 async fn a_forgotten_value_is_gone_for_every_reader_and_from_the_file() {
-    let (server, mut client) = connected().await;
+    let (server, mut client) = keeping_history().await;
     write_and_compact(&mut client, &["/secret=hunter1", "/other=1", "/registry/leases/a=1", "/secret=hunter2"]).await;
     write(&mut client, &["/other=2", "/registry/leases/a=2", "/secret"]).await;
     let is_stored =
@@ -269,7 +278,7 @@ async fn a_forgotten_value_is_gone_for_every_reader_and_from_the_file() {
 
 #[tokio::test]
 async fn users_read_and_undo_only_their_own_history() {
-    let (server, mut root, _) = guarded(&[]).await;
+    let (server, mut root, _) = guarded(&[KEEPS_HISTORY]).await;
     write_and_compact(&mut root, &["/ann/a=1", "/bob/a=1", "/"]).await;
     check_fails(&server, "history /ann/a", "user name is empty");
     for line in
@@ -411,7 +420,8 @@ async fn text_has_the_values_of_secrets_only_on_request() {
         let shown = told(&server, &format!("{line} --show-secrets"));
         assert_eq!(shown.matches("1 -> hunter2").count() + shown.matches("2 -> hunter1").count(), 3, "{shown}");
     }
-    assert!(server.run("history -n a secret/db -o json").unwrap().contains("hunter1"));
+    assert!(!server.run("history -n a secret/db -o json").unwrap().contains("hunter1"));
+    assert!(server.run("history -n a secret/db -o json --show-secrets").unwrap().contains("hunter1"));
 }
 
 #[tokio::test]

@@ -212,6 +212,8 @@ impl Server {
         if kind.is_sternpost() {
             let address = metrics_address.insert(free_address()?);
             command.push(format!("--listen-metrics-urls=http://{address}"));
+            // The load announces no compaction as an apiserver does, but must pay for kept history as if it did.
+            command.push("--history-retention=24h".to_owned());
             command.extend(flags.iter().map(|&flag| flag.to_owned()));
         }
 
