@@ -26,7 +26,7 @@ use crate::context::Answered;
 const DIRECTORY_MOVED: &str =
     "the data directory of this server was moved; move it back, or restart the server on the new path";
 const DIRECTORY_LOST: &str = "the data directory of this server was deleted, moved or replaced; run \
-    `sternpost snapshot save FILE` before the server ends";
+    `sternpost snapshot save FILE --consistency=s` before the server ends";
 
 impl Call {
     /// Commits a put, a deletion or a transaction.
