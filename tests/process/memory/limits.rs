@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kit::support::bulk::MIB;
 use kit::support::client::{raw, unary};
-use kit::support::page::ask_with;
-use kit::support::server::Server;
+use kit::support::page::{Metrics, ask_with};
+use kit::support::server::{Server, free_port};
 use kit::wire::*;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -202,4 +203,27 @@ async fn long_headers_and_many_headers_are_refused() {
         };
         assert_eq!(&cheaply(&server, exchange).await, b"HTTP/1.1 431");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_beyond_the_queue_are_refused_at_once() {
+    let peer_url = format!("http://127.0.0.1:{}", free_port());
+    let peer_flags = ["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url];
+    let server = capped(&[&["--replicated", "--election-timeout=50000"], peer_flags.as_slice()].concat()).await;
+    // The leader goes on for its election timeout, and commits nothing without the new voter.
+    server.run(&format!("member add absent --peer-urls http://127.0.0.1:{}", free_port())).unwrap();
+
+    // Each write has 1 MiB. They arrive one by one, so that the queue is full before the memory for requests.
+    let json = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "AAAA".repeat((1 << 20) / 3));
+    let started = r#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
+    let mut writes = JoinSet::new();
+    for count in 1..=70 {
+        let (url, json) = (server.url(), json.clone());
+        writes.spawn(async move { ask_with(&url, "POST /v3/kv/put HTTP/1.0\r\nhost: localhost", &json).await });
+        Metrics::reach(&server.url(), started, count.into()).await;
+    }
+
+    let (_, first) = timeout(DEADLINE, writes.join_next()).await.expect("a quick refusal").unwrap().unwrap();
+    assert!(first.contains("etcdserver: too many requests"), "{first}");
+    server.run("get a --consistency=s").unwrap();
 }
