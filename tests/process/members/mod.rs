@@ -13,6 +13,7 @@ mod fleet;
 mod forgetting;
 mod harmless;
 mod healing;
+mod insisting;
 mod last_copy;
 mod leases;
 mod lost_files;
