@@ -45,11 +45,14 @@ async fn the_alarm_of_a_dead_or_removed_member_ends_and_that_of_a_live_one_or_an
     eventually(async || fleet.client(0).await.member_remove(removed).await).await;
     let silent = fleet.add_silent_member().await;
 
-    // Nobody can call this member, and it takes part over its own connections.
     fleet.stop(2).await;
-    let elsewhere = format!("--listen-peer-urls=http://127.0.0.1:{}", free_port());
-    fleet.servers[2].give(&[&elsewhere, "--quota-backend-bytes=1048576", "--compress-values=false"]);
+    fleet.servers[2].give(&["--quota-backend-bytes=1048576", "--compress-values=false"]);
     fleet.start(&[2]).await;
+
+    // Nobody can call this member, and it takes part over its own connections.
+    let elsewhere = format!("http://127.0.0.1:{}", free_port());
+    eventually(async || fleet.client(0).await.member_update(full, [elsewhere.clone()]).await).await;
+    fleet.servers[2].await_line("sends over the connections from here").await;
     let mut keys = (0..).map(|number| format!("key {number}"));
     eventually(async || {
         let put = fleet.client(2).await.put(keys.next().unwrap(), vec![7; 20_000], None).await;
