@@ -180,7 +180,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(HISTORY, "history-plaintext-secrets", Kind::Switch, "BOOL", "false", "Keep compacted Secrets also if they are not encrypted at rest"),
     flag(HISTORY, "history-max-bytes", Kind::Size, "BYTES", "", "Size of kept history above which the busiest keys lose theirs [default: 3/4 of the quota minus other data; at least 1/8]"),
     flag(HISTORY, "history-skip", Kind::Text, "PREFIXES", "/registry/leases/,/registry/masterleases/,/registry/events/",
-        "Keys that keep no compacted versions, comma-separated"),
+        "Keys that keep no compacted versions, comma-separated. Each of the three defaults applies to every Kubernetes cluster in the store"),
     flag(WEB_UI, "listen-ui-urls", Kind::Text, "URLS", "", "Addresses for the web UI, such as http://127.0.0.1:2378 [default: no web UI]"),
     flag(WEB_UI, "ui-write", Kind::Switch, "BOOL", "false", "Let the web UI restore versions and namespaces"),
     flag(BACKUP, "backup-to", Kind::Text, "URL", "",

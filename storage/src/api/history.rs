@@ -5,6 +5,7 @@ use std::time::Duration;
 pub use compaction::history::LossCause;
 pub(crate) use compaction::history::{KeptBytes, OldVersions};
 
+use crate::api::clusters::ClusterSkips;
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 
@@ -18,7 +19,8 @@ pub struct HistoryPolicy {
     /// compressed values it means more, as long as current values and kept history fill at most three quarters of the
     /// limit.
     pub bytes_max: Option<u64>,
-    /// Keys with these prefixes have no kept history.
+    /// Keys with these prefixes have no kept history. `/registry/leases/`, `/registry/masterleases/` and
+    /// `/registry/events/` also stand for these folders of every other Kubernetes cluster in the keyspace.
     pub skip: Vec<Key>,
 }
 
@@ -62,18 +64,27 @@ impl HistoryGap {
 pub(crate) struct OldestRetained {
     pub(crate) of_all_keys: Revision,
     pub(crate) gaps: Vec<HistoryGap>,
+    pub(crate) clusters: ClusterSkips,
 }
 
 impl OldestRetained {
     /// The same revision for all keys.
     pub(crate) fn even(oldest_retained: Revision) -> OldestRetained {
-        OldestRetained { of_all_keys: oldest_retained, gaps: Vec::new() }
+        OldestRetained { of_all_keys: oldest_retained, ..OldestRetained::default() }
+    }
+
+    /// The lowest readable revision of a key that is in none of `gaps`.
+    fn without_gaps(&self, key: &[u8]) -> Revision {
+        match self.clusters.folder_of(key) {
+            Some(_) => self.of_all_keys.max(self.clusters.begins),
+            None => self.of_all_keys,
+        }
     }
 
     /// The revision below which the key has no kept history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
         let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
-        gaps.map(|gap| gap.begins).fold(self.of_all_keys, Revision::max)
+        gaps.map(|gap| gap.begins).fold(self.without_gaps(key), Revision::max)
     }
 
     /// The revision from which on the key has all its versions.
@@ -82,7 +93,7 @@ impl OldestRetained {
             .iter()
             .filter(|gap| gap.range.contains(key))
             .map(|gap| gap.begins)
-            .fold(self.of_all_keys, Revision::max)
+            .fold(self.without_gaps(key), Revision::max)
     }
 }
 

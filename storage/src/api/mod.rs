@@ -3,6 +3,7 @@
 //! `env.rs` defines the clock and the source of random numbers. No other file of the crate reads the system's clock.
 
 pub(crate) mod change;
+pub(crate) mod clusters;
 mod constructors;
 pub(crate) mod env;
 pub(crate) mod error;

@@ -179,7 +179,11 @@ impl KeptHistory {
     }
 
     /// Reads the row, if base keeps history, and stores the forgotten ranges and the clusters of a memtable in it.
-    pub(crate) fn store_part(txn: &WriteTransaction, meta: &Meta, part: &PartData) -> Result<Option<KeptHistory>, Error> {
+    pub(crate) fn store_part(
+        txn: &WriteTransaction,
+        meta: &Meta,
+        part: &PartData,
+    ) -> Result<Option<KeptHistory>, Error> {
         let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
         let known = kept.clusters.0.len();
         let mut has_changed = !part.forgotten.is_empty();

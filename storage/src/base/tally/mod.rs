@@ -88,7 +88,7 @@ impl KeptHistoryTally {
         let (Some(old), Some(kept)) = (&before.kept, &after.kept) else { return self.stretches.clear() };
         let setting = |Compression { is_on, backlog_from, backlog_end, .. }| (is_on, backlog_from, backlog_end);
         let [was, is] = [before, after].map(|basis| basis.meta.compression);
-        if setting(was) != setting(is) || old.policy != kept.policy {
+        if setting(was) != setting(is) || old.policy != kept.policy || old.clusters != kept.clusters {
             return self.stretches.clear();
         }
 

@@ -26,8 +26,8 @@ impl Base {
             let visited = i64::from(keeps_deletions);
             let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + visited), sub: 0 };
 
-            let oldest_retained =
-                OldestRetained { of_all_keys: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
+            let gaps = vec![HistoryGap::new(range.clone(), target)];
+            let oldest_retained = OldestRetained { gaps, ..OldestRetained::even(Revision(-1)) };
             let Advanced { meta: swept, report, .. } =
                 sweep::advance(txn, &Meta { cursor, ..*before }, &oldest_retained, versions, target, rows_max)?;
             let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };

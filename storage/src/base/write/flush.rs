@@ -78,7 +78,7 @@ pub(crate) fn write(
         meta.features = meta.features.with(Feature::PendingRaise, *row != RAISED);
     }
 
-    let kept = KeptHistory::store_forgotten(txn.redb, before, &part.forgotten)?;
+    let kept = KeptHistory::store_part(txn.redb, before, part)?;
     let oldest_retained = match (garbage, &kept) {
         (Garbage::Leave, _) => OldestRetained::even(RETAIN_ALL),
         (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),

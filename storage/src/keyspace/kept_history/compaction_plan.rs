@@ -11,6 +11,7 @@
 use bytes::Bytes;
 
 use crate::access::{Caller, Judged};
+use crate::api::clusters::SYSTEM_NAMESPACE;
 use crate::api::error::Error;
 use crate::api::history::{HistoryLoss, LossCause};
 use crate::api::permit::ReadPermit;
@@ -28,8 +29,6 @@ use crate::locks::lock;
 const ANNOUNCEMENTS_MAX: usize = 16;
 /// The top-level folders in which a cluster is looked for.
 const FOLDERS_MAX: usize = 1000;
-/// Every cluster has this key below its prefix.
-const SYSTEM_NAMESPACE: &[u8] = b"namespaces/kube-system";
 
 /// What the compactions of a server keep, within the `HistoryPolicy`. A keyspace without a rule keeps all of that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::history::{HistoryGap, OldestRetained};
 use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
-use crate::api::request::{At, KeyRange, RangeEnd};
+use crate::api::request::{At, Key, KeyRange, RangeEnd};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::time::StoreTime;
 use crate::apply::txn::check_at;
@@ -140,6 +140,14 @@ impl HistoryView {
     /// The bytes of old versions in the database file, and the limit for the compacted ones among them.
     pub fn bytes(&self) -> (u64, u64) {
         (self.sources.base.old_bytes(), self.bytes_max)
+    }
+
+    /// The gap of a key among the leases or events of a cluster beside `/registry/`. `gaps` lacks these routine ones.
+    #[doc(hidden)]
+    pub fn cluster_gap(&self, key: &[u8]) -> Option<HistoryGap> {
+        let skips = &self.retained.clusters;
+        let folder = KeyRange::prefix(Key::copy_of(skips.folder_of(key)?).ok()?);
+        (skips.begins > self.floor()).then(|| HistoryGap::new(folder, skips.begins))
     }
 
     /// The gaps that meet a range.
