@@ -55,7 +55,7 @@ pub use api::request::{
     Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
 };
 pub use api::types::{LeaseId, Revision, RevisionPair, WatchId};
-pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
+pub use apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use engine::watchdog::DiskWait;
 pub use keyspace::Keyspace;
 pub use keyspace::kept_history::history_view::{HistoryView, PastVersion};

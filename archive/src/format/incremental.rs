@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use storage::access::Access;
-use storage::{Change, LeaseId, Revision};
+use storage::{BUMP_UNIT, Change, LeaseId, Revision};
 
 use super::name::{ObjectKind, ObjectName};
 use super::timeline::{RevisionTag, TimelineId, TimelineSecret};
@@ -78,16 +78,19 @@ impl Incremental {
         ObjectName { line: timeline, end: self.end, kind: ObjectKind::Piece { from: self.from }, tag, is_encrypted }
     }
 
-    /// The first revision that has no change although it should. Every revision of a store has one.
+    /// The first revision that has no change although it should. Every revision of a store has one, except those that a
+    /// bump has skipped.
     pub(crate) fn first_missing_revision(&self) -> Option<Revision> {
+        let changed = self.changes.chunk_by(|one, other| one.at.main == other.at.main).filter_map(<[_]>::first);
         let mut next = self.from;
-        for revision in self.changes.chunk_by(|one, other| one.at.main == other.at.main) {
-            if revision.first().is_some_and(|change| change.at.main != next) {
+        for revision in changed.map(|change| change.at.main).chain([self.end.revision.next()]) {
+            let follows_bump = revision > next && revision.0 % BUMP_UNIT == 1;
+            if revision != next && !follows_bump {
                 return Some(next);
             }
-            next = next.next();
+            next = revision.next();
         }
-        (next != self.end.revision.next()).then_some(next)
+        None
     }
 
     /// The revisions around a time for which the store has found its clock wrong.

@@ -92,7 +92,8 @@ impl IncrementalCutter {
         }
         let from = self.cut.revision.next();
         let changes = self.read(from, round.end.revision, bytes_max)?;
-        let last = changes.last().map_or(self.cut.revision, |change| change.at.main);
+        // A round that ends with a bump has revisions without a change.
+        let last = changes.last().map_or(self.cut.revision.max(round.end.revision), |change| change.at.main);
         let marks = if changes.is_empty() { Vec::new() } else { self.pin.marks(from, last)? };
         let ends_round = changes.is_empty() || last == round.end.revision;
         let reached_ms = marks.last().filter(|_| !ends_round).map(|(time_ms, _)| time_ms + MARK_SPAN_MS);

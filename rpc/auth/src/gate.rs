@@ -54,7 +54,7 @@ fn rule(path: &str) -> Option<GateRule> {
         ("v3lockpb.Lock", "Lock" | "Unlock") => GateRule::Named,
         ("v3electionpb.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign") => GateRule::Named,
         ("sternpost.v1.History", "Resolve" | "Versions" | "Range" | "Differences" | "Level") => GateRule::Named,
-        ("sternpost.v1.History", "Forget") => GateRule::Root,
+        ("sternpost.v1.History", "Forget" | "Bump") => GateRule::Root,
         ("sternpost.v1.Backup", "UploadNow") => GateRule::Root,
         ("sternpost.v1.Activity", "Top" | "Overview") => GateRule::Named,
         ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::NoLoginCheck,

@@ -33,6 +33,9 @@ pub(crate) enum Command {
         compacted: i64,
         to: i64,
     },
+    /// Raises the revision of a running store to this one, and compacts nothing. Releases up to 0.8.0 cannot apply it,
+    /// so its writer first asks every member.
+    Bump(i64),
     /// A lease and its TTL in seconds.
     LeaseGrant(LeaseId, i64),
     LeaseRevoke(LeaseId),
@@ -67,6 +70,7 @@ mod kind {
     pub(super) const ON_BEHALF: u8 = 13;
     pub(super) const FORGET: u8 = 14;
     pub(super) const RAISE: u8 = 15;
+    pub(super) const BUMP: u8 = 16;
 }
 
 /// The variant numbers of `Op::Put` and `Op::Txn`. `write_txn` writes them by hand, so they must match the derived
@@ -94,6 +98,7 @@ impl Command {
             Command::Compact(_) => kind::COMPACT,
             Command::Forget(..) => kind::FORGET,
             Command::Raise { .. } => kind::RAISE,
+            Command::Bump(_) => kind::BUMP,
             Command::LeaseGrant(..) => kind::LEASE_GRANT,
             Command::LeaseRevoke(_) => kind::LEASE_REVOKE,
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
@@ -139,7 +144,7 @@ impl Command {
                 encode(branches, out);
                 write_txn(txn, out, values);
             }
-            Command::Compact(revision) => encode(revision, out),
+            Command::Compact(revision) | Command::Bump(revision) => encode(revision, out),
             Command::Forget(range, upto) => encode(&(range, upto), out),
             Command::Raise { compacted, to } => encode(&(compacted, to), out),
             Command::LeaseGrant(id, ttl) => encode(&(id, ttl), out),
@@ -166,6 +171,7 @@ impl Command {
             kind::COMPACT => Command::Compact(from_bytes(kind, payload)?),
             kind::FORGET => from_bytes(kind, payload).map(|(range, upto)| Command::Forget(range, upto))?,
             kind::RAISE => from_bytes(kind, payload).map(|(compacted, to)| Command::Raise { compacted, to })?,
+            kind::BUMP => Command::Bump(from_bytes(kind, payload)?),
             kind::LEASE_GRANT => from_bytes(kind, payload).map(|(id, ttl)| Command::LeaseGrant(id, ttl))?,
             kind::LEASE_REVOKE => Command::LeaseRevoke(from_bytes(kind, payload)?),
             kind::LEASE_RENEW => Command::LeaseRenew(from_bytes(kind, payload)?),
@@ -208,6 +214,10 @@ impl Command {
         }
     }
 }
+
+/// A bump raises the revision to a multiple of this. So a backup can tell the skipped revisions from lost ones.
+#[doc(hidden)]
+pub const BUMP_UNIT: i64 = 1_000_000;
 
 /// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the log.
 pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
@@ -364,6 +374,7 @@ mod tests {
             Command::OnBehalf(Caller::LoggedIn("ann".into(), 300), Box::new(decided(txn(Vec::new())))),
             Command::Forget(KeyRange::all(), 7),
             Command::Raise { compacted: -1, to: 1 << 40 },
+            Command::Bump(1 << 40),
         ] {
             let mut written = Vec::new();
             command.write(&mut written, usize::MAX);
@@ -371,7 +382,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=15).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=16).collect::<Vec<u8>>());
     }
 
     #[test]

@@ -211,6 +211,10 @@ impl State {
             Command::Compact(revision) => self.compact(*revision),
             Command::Forget(range, upto) => self.forget(sources, range, *upto),
             Command::Raise { compacted, to } => Ok(self.raise(sources, *compacted, *to)),
+            Command::Bump(to) => {
+                self.applied.revision = self.applied.revision.max(Revision(*to));
+                Ok(Reply::Done(self.applied.revision, true))
+            }
             Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
             Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
             Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),

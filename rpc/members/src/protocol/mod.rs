@@ -92,6 +92,8 @@ pub enum PeerQuestion {
     Health,
     /// Like `RenewFor`, after the receiver has caught up, and with its revision.
     RenewWithRevision(Caller, LeaseId),
+    /// Like `Applied`. A release that knows this question can apply a bump of the revision.
+    MayBump,
 }
 
 /// One of the two connections that transport raft's messages to a member.

@@ -18,7 +18,7 @@ use super::growth::Growth;
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
 use super::single::SingleNode;
-use crate::protocol::PeerQuestion;
+use crate::protocol::{PeerAnswer, PeerQuestion};
 use crate::start_error::StartError;
 use rpc_auth::{AccessGate, Tokens};
 use rpc_state::errors::RequestErrors;
@@ -169,6 +169,18 @@ impl Node {
             }
             Node::Member(member) => member.erase_everywhere().await,
         }
+    }
+
+    /// The ids of the members that do not confirm that they can apply a bump of the revision. It would stop them.
+    pub async fn members_without_bump(&self) -> Vec<u64> {
+        let Node::Member(member) = self else { return Vec::new() };
+        let mut unready = Vec::new();
+        for id in member.handle.store().table().members.keys() {
+            if !matches!(member.in_time(member.ask(*id, PeerQuestion::MayBump)).await, Ok(PeerAnswer::Applied(_))) {
+                unready.push(id.0);
+            }
+        }
+        unready
     }
 
     /// Resolves with the error that ends a stream, so that its client tries another member; `None` if that cannot

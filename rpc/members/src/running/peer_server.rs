@@ -209,7 +209,7 @@ impl Membership {
                 self.catch_up_and_renew_for(caller, id).await.map(PeerAnswer::Renewed)
             }
             PeerQuestion::Tokens(tokens) => self.keep_tokens(tokens).await.map(|()| PeerAnswer::TokensKept),
-            PeerQuestion::Applied => Some(PeerAnswer::Applied(keyspace.status().applied)),
+            PeerQuestion::Applied | PeerQuestion::MayBump => Some(PeerAnswer::Applied(keyspace.status().applied)),
             PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),

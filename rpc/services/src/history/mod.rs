@@ -25,6 +25,9 @@ use values::OnCorruption;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
+/// No store reaches this revision. A slip in a file must not use up the numbers that JSON can carry exactly.
+const BUMP_REVISION_END: i64 = 1_000_000_000_000_000;
+
 /// Reads and forgets old versions.
 #[derive(Clone, Debug)]
 pub struct HistoryService(pub Arc<Context>);
@@ -107,6 +110,22 @@ impl History for HistoryService {
         }
         let is_backed_up = self.0.config.state.backup.status().is_some();
         Ok(Response::new(pb::ForgetResponse { had_versions: last.is_some(), compacted, erased: true, is_backed_up }))
+    }
+
+    async fn bump(&self, request: Request<pb::BumpRequest>) -> Answered<pb::BumpResponse> {
+        let (call, (seen, _)) = self.0.begin(request).await?;
+        let from = self.0.keyspace.revision();
+        let mut reply = pb::BumpResponse { revision: from.0, unready_members: Vec::new() };
+        if !(from.0..BUMP_REVISION_END).contains(&seen.0) {
+            return Ok(Response::new(reply));
+        }
+
+        reply.unready_members = self.0.config.node.members_without_bump().await;
+        if reply.unready_members.is_empty() {
+            reply.revision = call.write(|keyspace| keyspace.bump_revision(seen)).await?.0;
+            info!(%from, to = reply.revision, "raised the revision for keys from another store");
+        }
+        Ok(Response::new(reply))
     }
 }
 
@@ -193,7 +212,7 @@ fn resolve(
     view.check(Revision(asked.revision))?;
     // A gap may begin at a key that the caller must not see.
     let gaps = range.into_iter().flat_map(|range| {
-        view.gaps(range).map(|gap| {
+        view.gaps(range).cloned().chain(view.cluster_gap(range.start.bytes())).map(|gap| {
             Ok(pb::Gap {
                 key: gap.range.start.bytes().max(range.start.bytes()).clone(),
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,

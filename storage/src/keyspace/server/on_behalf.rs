@@ -12,7 +12,7 @@ use crate::api::permit::ToTheEnd;
 use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::{LeaseId, Revision};
-use crate::apply::command::Command;
+use crate::apply::command::{BUMP_UNIT, Command};
 use crate::apply::deferred_reads::Settled;
 use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
@@ -21,6 +21,7 @@ use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
+use crate::offline::recovery::RecoveredState;
 
 /// One write for a caller. Each method does the same as its namesake of [`Keyspace`]. The inner result, `Judged`, is an
 /// error if the caller lacks the permission.
@@ -78,6 +79,13 @@ impl OnBehalf<'_> {
     /// Compacts or forgets, as planned. Needs the role `root`. Begins when it is polled.
     pub fn compact(self, plan: CompactionPlan) -> Pending<Judged<Revision>> {
         Pending::new(plan.run(self.keyspace.unowned(), Some(self.caller)))
+    }
+
+    /// Raises the revision to that of a recovery from `seen`, which also covers what another store has written since
+    /// `seen`. It compacts nothing. All members must know `Command::Bump`. Needs the role `root`.
+    pub fn bump_revision(self, seen: Revision) -> Pending<Judged<Revision>> {
+        let to = RecoveredState { revision: seen, time_ms: 0 }.raised(self.keyspace.wall_ms());
+        self.send(Command::Bump((to.0 / BUMP_UNIT + 1).saturating_mul(BUMP_UNIT)), revision)
     }
 
     /// Needs the role `root`.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rpc_net::audit::CallFacts;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::status;
-use storage::{Key, KeyRange};
+use storage::{Key, KeyRange, Revision};
 use tonic::{Request, Status};
 
 use crate::call::counting::CallCounter;
@@ -41,6 +41,7 @@ history_request!(pb::RangeRequest, KeyFilter, |request| filter(request.keys.as_r
 history_request!(pb::DifferencesRequest, KeyFilter, |request| filter(request.keys.as_ref()));
 // `Forget` reads before it writes. Its handler describes it to the audit log.
 history_request!(pb::ForgetRequest, KeyRange, |request| range(request.key.clone(), request.range_end.clone()));
+history_request!(pb::BumpRequest, Revision, |request| Ok::<_, Status>(Revision(request.seen)));
 
 fn filter(keys: Option<&pb::Keys>) -> Result<KeyFilter, Status> {
     let pb::Keys { key, range_end, contains } = keys.cloned().unwrap_or_default();

@@ -40,7 +40,9 @@ impl Footprint {
             Command::DeleteRange(delete) => footprint.add_range(&delete.range),
             Command::Txn(txn, _) => txn.with_nested().for_each(|txn| footprint.add_txn(txn)),
             Command::LeaseGrant(id, _) | Command::LeaseRevoke(id) => footprint.leases_changed.extend([*id]),
-            Command::Compact(_) | Command::Forget(..) | Command::Raise { .. } => footprint.compacts = true,
+            Command::Compact(_) | Command::Forget(..) | Command::Raise { .. } | Command::Bump(_) => {
+                footprint.compacts = true;
+            }
             Command::LeaseRenew(_)
             | Command::LeaseExpire(..)
             | Command::SetAlarm(..)
