@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
 /// A larger file is taken for a wrong path and refused.
 const BYTES_MAX: u64 = 16 << 20;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -20,7 +22,8 @@ pub enum TypedFileError {
     Io(io::Error),
     /// It is above 16 MiB.
     TooLarge,
-    /// It is in UTF-16, as PowerShell's `>` writes it.
+    /// Never returned, because UTF-16 is decoded.
+    #[doc(hidden)]
     Utf16,
     /// It is in another encoding, or binary.
     NotUtf8,
@@ -43,21 +46,21 @@ impl TypedFile {
         Ok(TypedFile(bytes))
     }
 
+    /// Reads any typed input without its byte order mark, and in UTF-8 if that mark says UTF-16.
+    pub fn decoded(input: impl Read) -> impl Read {
+        DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
+    }
+
     /// The bytes as they are, for binary content.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
     /// The content with LF line ends and without byte order marks. Files that were joined with `cat` may have a mark
-    /// on any line. Text around a PEM block may be in any 8-bit encoding. Errors: `Utf16`.
+    /// on any line. Text around a PEM block may be in any 8-bit encoding.
     pub fn plain_bytes(&self) -> Result<Vec<u8>, TypedFileError> {
-        if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] =
-            self.0.as_slice()
-        {
-            return Err(TypedFileError::Utf16);
-        }
-
-        let mut bytes = self.0.clone();
+        let mut bytes = Vec::new();
+        TypedFile::decoded(self.0.as_slice()).read_to_end(&mut bytes).map_err(TypedFileError::Io)?;
         bytes.dedup_by(|byte, before| {
             let is_crlf = [*before, *byte] == *b"\r\n";
             if is_crlf {
@@ -71,7 +74,7 @@ impl TypedFile {
         Ok(lines.join(&b'\n'))
     }
 
-    /// The same for a file with PEM blocks. Errors: `Utf16`, `IndentedPem`.
+    /// The same for a file with PEM blocks. Errors: `IndentedPem`.
     pub fn pem(&self) -> Result<Vec<u8>, TypedFileError> {
         let bytes = self.plain_bytes()?;
         let lines = || bytes.split(|byte| *byte == b'\n');
@@ -83,7 +86,7 @@ impl TypedFile {
         Ok(bytes)
     }
 
-    /// The same as text. Errors: `Utf16`, `NotUtf8`.
+    /// The same as text. Errors: `NotUtf8`.
     pub fn text(&self) -> Result<String, TypedFileError> {
         String::from_utf8(self.plain_bytes()?).map_err(|_| TypedFileError::NotUtf8)
     }
@@ -120,8 +123,7 @@ impl fmt::Display for TypedFileError {
         match self {
             TypedFileError::Io(error) => error.fmt(f),
             TypedFileError::TooLarge => write!(f, "above {BYTES_MAX} bytes"),
-            TypedFileError::Utf16 => f.write_str("the file is in UTF-16; save it as UTF-8"),
-            TypedFileError::NotUtf8 => f.write_str("the file is not text in UTF-8"),
+            TypedFileError::Utf16 | TypedFileError::NotUtf8 => f.write_str("the file is not text in UTF-8"),
             TypedFileError::SeveralLines => f.write_str("the file has several lines; keep only the password"),
             TypedFileError::InvisibleEdge => {
                 f.write_str("the password begins or ends with white space or an invisible character; remove it")
@@ -150,8 +152,11 @@ mod tests {
         for text in ["ab \n", " ab", "ab\t\r\n", "ab\u{a0}", "ab\u{200b}", "ab\0"] {
             assert!(matches!(password(text.as_bytes()), Err(TypedFileError::InvisibleEdge)), "{text:?}");
         }
-        for bytes in [&b"\xff\xfea\0b\0"[..], b"\xfe\xff\0a\0b", b"a\0b\0", b"\0a\0b"] {
-            assert!(matches!(password(bytes), Err(TypedFileError::Utf16)), "{bytes:?}");
+        for bytes in [b"\xff\xfea\0b\0\r\0\n\0", b"\xfe\xff\0a\0b\0\r\0\n"] {
+            assert_eq!(password(bytes).unwrap(), "ab", "{bytes:?}");
+        }
+        for without_mark in [b"a\0b\0", b"\0a\0b"] {
+            assert!(matches!(password(without_mark), Err(TypedFileError::InvisibleEdge)), "{without_mark:?}");
         }
         assert!(matches!(password(b"a\nb\n"), Err(TypedFileError::SeveralLines)));
         assert!(matches!(password(b"caf\xe9"), Err(TypedFileError::NotUtf8)));

@@ -1,5 +1,6 @@
 //! Fetches a snapshot from a running server.
 
+use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,19 +11,23 @@ use tonic::Status;
 
 use crate::client::{self, Client, Connection};
 use crate::error::CommandError;
-use crate::snapshot_file;
+use crate::{console, snapshot_file};
 
 #[derive(Args)]
 pub(super) struct SaveArgs {
-    /// Snapshot to write; replaces a file of this name once it is complete
+    /// Snapshot to write; replaces a file of this name once it is complete; - is standard output
     file: PathBuf,
     /// Linearizable, or serializable without a quorum: the file may then lack the newest writes
     #[arg(long, value_name = "LEVEL", value_parser = ["l", "s"], default_value = "l")]
     consistency: String,
 }
 
-/// Saves the snapshot of the server that the flags name.
-pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<SnapshotInfo, CommandError> {
+/// Saves the snapshot of the server that the flags name. `None` for standard output, which cannot be read back.
+pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<Option<SnapshotInfo>, CommandError> {
+    let is_piped = args.file.as_os_str() == "-";
+    if is_piped && stdout().is_terminal() {
+        return Err(CommandError::Usage("a snapshot is binary: redirect standard output, or name a file".into()));
+    }
     let runtime = client::runtime()?;
     let client = runtime.block_on(Client::connect(connection))?;
     if args.consistency == "l" {
@@ -30,7 +35,7 @@ pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<Snaps
     }
 
     let refused = |refusal: Status| client.explain(refusal);
-    snapshot_file::write(&args.file, |append| {
+    let fetch = |append: snapshot_file::AppendBytes<'_>| {
         runtime.block_on(async {
             let mut messages =
                 client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
@@ -40,7 +45,11 @@ pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<Snaps
             }
             Ok(())
         })
-    })
+    };
+    if is_piped {
+        return fetch(&mut |bytes, _| console::write(bytes)).map(|()| None);
+    }
+    snapshot_file::write(&args.file, fetch).map(Some)
 }
 
 /// A member serves a snapshot of whatever it has, even if it lags or is cut off. After a linearizable call, it has

@@ -46,6 +46,13 @@ pub(crate) enum CommandError {
     ValueTooLong(u64),
     #[error("cannot read standard input: {0}")]
     Input(io::Error),
+    #[error("{0}")]
+    Spool(io::Error),
+    #[error(
+        "the kept history of {keys} begins only at revision {begins}, so the dump could lack keys; read a backup with \
+         --backup or --snapshot, or choose a later moment or another prefix"
+    )]
+    HistoryGap { keys: String, begins: i64 },
     #[error("cannot print: {0}")]
     Output(io::Error),
     #[error(
@@ -59,7 +66,9 @@ pub(crate) enum CommandError {
     DeletionLacksSpace(Box<CommandError>),
     #[error("{cause}; earlier pieces deleted {deleted} keys: run the command again for the rest")]
     PartlyDeleted { cause: Box<CommandError>, deleted: i64 },
-    #[error("revision {0} has been compacted; if Sternpost has kept its history, `sternpost show KEY --at {0}` reads it")]
+    #[error(
+        "revision {0} has been compacted; if Sternpost has kept its history, `sternpost show KEY --at {0}` reads it"
+    )]
     Compacted(i64),
     #[error("revision {0} was compacted during the list, so the output is incomplete: run the command again")]
     ListCompacted(i64),

@@ -180,7 +180,7 @@ impl ParsedCommand {
             ParsedCommand::Diff(args) => history::listing::diff(args),
             ParsedCommand::Undo(args) => history::undo::run(args),
             ParsedCommand::Forget(args) => history::forget::run(args),
-            ParsedCommand::Snapshot(args) => snapshot::run(args).map(summarize),
+            ParsedCommand::Snapshot(args) => snapshot::run(args),
             ParsedCommand::Backup(command) => backup::run(command).map(summarize),
             ParsedCommand::Import(command) => import::run(command).map(summarize),
             ParsedCommand::Export(command) => export::run(command).map(summarize),

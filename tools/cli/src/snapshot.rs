@@ -13,6 +13,7 @@ use crate::backup::age;
 use crate::backup::bump::Bump;
 use crate::backup::restore::RESTART_CONTROLLERS;
 use crate::client::Connection;
+use crate::console::summarize;
 use crate::download;
 use crate::error::CommandError;
 use crate::etcd_wal::{self, WalFlags};
@@ -75,22 +76,25 @@ struct RestoreArgs {
     wal: WalFlags,
 }
 
-/// Runs the subcommand and returns its summary line.
-pub(super) fn run(args: &SnapshotArgs) -> Result<String, CommandError> {
+/// Runs the subcommand and prints its summary line.
+pub(super) fn run(args: &SnapshotArgs) -> Result<(), CommandError> {
     match &args.command {
         SnapshotCommand::Save(save_args) => save(save_args, &args.connection),
-        SnapshotCommand::Status { file, write_out } => status(file, write_out == "json"),
+        SnapshotCommand::Status { file, write_out } => status(file, write_out == "json").map(summarize),
         SnapshotCommand::Restore(args) => {
             let named = || PathBuf::from(format!("{}.sternpost", args.member.name));
             restore(&args.file, &crate::new_directory::target_dir(&args.data_dir.clone().unwrap_or_else(named)), args)
+                .map(summarize)
         }
     }
 }
 
-fn save(args: &download::SaveArgs, connection: &Connection) -> Result<String, CommandError> {
+fn save(args: &download::SaveArgs, connection: &Connection) -> Result<(), CommandError> {
     let begun = Instant::now();
-    let info = download::snapshot(connection, args)?;
-    Ok(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()))
+    if let Some(info) = download::snapshot(connection, args)? {
+        summarize(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()));
+    }
+    Ok(())
 }
 
 fn status(file: &Path, json: bool) -> Result<String, CommandError> {

@@ -1,8 +1,11 @@
-//! `--backup` of `history`, `show`, `diff` and `undo`: takes the past from a backup, restored into a temporary directory.
+//! Takes the past for `history`, `show`, `diff`, `undo` and `dump` from a backup or a snapshot, in a temporary directory.
+
+use std::path::Path;
 
 use archive::{ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TimelineId, TimelinePart};
 use clap::Args;
-use storage::{Environment, Keyspace, Options};
+use storage::fs::RealFs;
+use storage::{Environment, Import, Keyspace, Options, SnapshotFile};
 use tools_history_client::when::{self, When};
 use tools_history_client::{ApiClient, KubeRegistry, Splice, pb};
 
@@ -69,6 +72,47 @@ pub(crate) async fn join(flags: &PastFlags, need: PastNeed, live: ApiClient) -> 
     Ok(JoinedPast { client: Splice::client(client, end, live, present_ms), hole_end })
 }
 
+/// The keys of a prefix in a backup, without a server. Also returns their last revision, and `at` as a fixed moment.
+pub(crate) fn of_backup(
+    url: &str,
+    flags: &PastFlags,
+    prefix: &str,
+    at: Option<When>,
+) -> Result<(ApiClient, i64, Option<When>), CommandError> {
+    let present_ms = now_ms();
+    let at =
+        at.map(|at| if let When::AgoMs(ago_ms) = at { When::TimeMs(present_ms.saturating_sub(ago_ms)) } else { at });
+    let need = PastNeed {
+        key: None,
+        prefix: Some(prefix.to_owned()),
+        namespace: None,
+        etcd_prefix: KubeRegistry::STANDARD.to_owned(),
+        since: None,
+        moments: vec![at.unwrap_or(When::AgoMs(0))],
+        is_undo: false,
+    };
+    let restored = open(&BackupSource::open(url, &flags.source)?, &need, flags.line, None, present_ms)?;
+    Ok((restored.client, restored.end.revision, at))
+}
+
+/// The keys of a prefix in a snapshot, and its revision.
+pub(crate) fn of_snapshot(file: &Path, prefix: &str) -> Result<(ApiClient, i64), CommandError> {
+    let snapshot = SnapshotFile::open_database(&RealFs, file, false)?;
+    let info = snapshot.info();
+    let temp_dir = tempfile::tempdir().map_err(|error| format!("cannot make a directory in TMPDIR: {error}"))?;
+
+    let client = open_temporary(temp_dir.path(), |dir, options, environment| {
+        let mut import = Import::begin(dir, info.compacted, options, environment)?;
+        snapshot.each_change(
+            |change| if change.key.starts_with(prefix.as_bytes()) { import.add(change) } else { Ok(()) },
+        )?;
+        snapshot.each_mark(|(time_ms, revision)| import.add_mark(time_ms, revision))?;
+        // An import dates its own revision with the present time.
+        import.finish(info.revision.next(), &[]).map(drop)
+    })?;
+    Ok((client, info.revision.0))
+}
+
 /// The old versions in a backup.
 struct RestoredPast {
     client: ApiClient,
@@ -133,12 +177,22 @@ fn check_owner(
 
 fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
     let temp_dir = reader.temporary_directory()?;
-    let dir = temp_dir.path().join("data");
+    open_temporary(temp_dir.path(), |dir, options, environment| {
+        download.restore_history(dir, &|key| is_wanted(need, key), options, environment)
+    })
+}
+
+/// Lets `fill` make a data directory in `temp_dir`, and opens it.
+fn open_temporary<E: From<storage::Error>>(
+    temp_dir: &Path,
+    fill: impl FnOnce(&Path, &Options, &Environment) -> Result<(), E>,
+) -> Result<ApiClient, E> {
+    let dir = temp_dir.join("data");
     let environment = Environment::system();
     let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
     options.ballast_bytes = 0;
     options.quota_bytes = None;
-    download.restore_history(&dir, &|key| is_wanted(need, key), &options, &environment)?;
+    fill(&dir, &options, &environment)?;
 
     // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
     // Maintenance would fail without it, so its thread gets a single turn, which shows that it has started.

@@ -5,10 +5,10 @@
 //! 1. Read the file, and check it.
 //! 2. Compare it with the store, and print the changes.
 //! 3. Rehearse each transaction with a condition that fails. The server still checks its size and the user's rights.
-//! 4. Write. Each put is guarded by the `mod_revision` of step 2.
+//! 4. Raise the revision for a Kubernetes cluster, and write. Each put is guarded by the `mod_revision` of step 2.
 
 use std::fs::File;
-use std::io::{self, BufReader, IsTerminal, stdin};
+use std::io::{self, IsTerminal, stdin};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -21,6 +21,7 @@ use rpc_wire::status;
 use serde_json::error::Category;
 use tonic::Status;
 
+use super::bump::{self, BumpRefusal, SYSTEM_NAMESPACE};
 use super::output::KeyPrinter;
 use super::pages::PAGE_BYTES_MAX;
 use super::put::revision_is;
@@ -37,9 +38,12 @@ const TXN_KEYS: usize = 128;
 const TXN_BYTES: usize = 1 << 20;
 /// No key has this `mod_revision`.
 const NO_REVISION: i64 = -1;
+/// The providers of Kubernetes whose values can be decrypted under any key.
+const MOVABLE_ENCRYPTION: [&[u8]; 2] = [b"aescbc:", b"secretbox:"];
 
 const HELP: &str = "Checks the whole file and the user's rights, and prints each key that it creates or overwrites.
 If a key has another value, it asks at a terminal, and otherwise writes nothing. It deletes no key.
+It leaves out keys that have or had a lease. For a Kubernetes cluster, it raises the revision above that of the dump.
 A large file takes several transactions. After a failure, the same command writes the rest.";
 
 #[derive(Args)]
@@ -59,6 +63,12 @@ pub(crate) struct LoadArgs {
     /// Keep keys that have another value, and create only the missing ones
     #[arg(long, conflicts_with = "overwrite")]
     skip_existing: bool,
+    /// Also write keys that have or had a lease; a created one never expires
+    #[arg(long)]
+    leased: bool,
+    /// Leave the store's revision as it is; then restart the controllers and kubelets of a loaded cluster
+    #[arg(long)]
+    no_bump: bool,
     /// Only print the changes; needs no right to write
     #[arg(long)]
     dry_run: bool,
@@ -71,7 +81,7 @@ pub(crate) struct LoadArgs {
 enum LoadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("it is not plain JSON, without comments, in UTF-8 or UTF-16: {0}")]
+    #[error("it is not plain JSON, without comments, in UTF-8, or in UTF-16 with a byte order mark: {0}")]
     Syntax(serde_json::Error),
     #[error("it is empty or cut off: {0}")]
     Cut(serde_json::Error),
@@ -85,10 +95,18 @@ enum LoadError {
     Outside { key: String, prefix: String },
     #[error("it names no prefix that --prefix could replace; add --old-prefix, which may be empty")]
     NoPrefix,
+    #[error("only one of the prefixes '{old}' and '{new}' ends with a slash; give --old-prefix and --prefix alike")]
+    OneSlash { old: String, new: String },
     #[error(
-        "its prefix '{0}' ends with a slash, and --prefix does not; add the slash, or repeat that prefix as --old-prefix"
+        "the value of {0} is encrypted for its key, so no apiserver could read it under another; keep the prefix, or \
+         remove such keys from the file and copy their objects with kubectl"
     )]
-    LostSlash(String),
+    Encrypted(String),
+    #[error(
+        "its Kubernetes cluster was at revision {seen}, and would miss changes at the store's revision {current}: \
+         {cause}; or give --no-bump, and restart the cluster's controllers and kubelets"
+    )]
+    LowerRevision { seen: i64, current: i64, cause: BumpRefusal },
     #[error("the key {0} would become empty")]
     Emptied(String),
     #[error("{0} would be overwritten: give --overwrite, or --skip-existing to create only the missing keys")]
@@ -129,6 +147,18 @@ impl From<serde_json::Error> for LoadError {
 struct WantedKeys {
     keys: KeySpool,
     lack_values: bool,
+    has_cluster: bool,
+    revision: Option<i64>,
+}
+
+/// What differs between the file and the store.
+struct Comparison {
+    /// The keys to write, each with the `mod_revision` and lease that it has now.
+    changes: KeySpool,
+    overwrites: u64,
+    creates_cluster: bool,
+    /// The store's revision.
+    revision: i64,
 }
 
 /// What the transactions of a step do with their keys.
@@ -165,7 +195,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     let facts = if args.file.as_os_str() == "-" {
         file::read(stdin().lock(), sink)?
     } else {
-        file::read(BufReader::new(File::open(&args.file)?), sink)?
+        file::read(File::open(&args.file)?, sink)?
     };
     if let Some(key) = given.repeated_key()? {
         return Err(LoadError::Repeated(escaped_line(key)));
@@ -174,6 +204,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     let old_prefix = old_prefix(args, facts.prefix)?;
     let new_prefix = args.prefix.as_ref().unwrap_or(&old_prefix);
     let mut moved = KeySpool::new()?;
+    let mut has_cluster = false;
     for stored in given.keys()? {
         let stored = stored?;
         let key = match stored.key.strip_prefix(old_prefix.as_bytes()) {
@@ -181,39 +212,42 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
             Some([]) if new_prefix.is_empty() => return Err(LoadError::Emptied(escaped_line(stored.key))),
             Some(rest) => [new_prefix.as_bytes(), rest].concat(),
         };
+        if *new_prefix != old_prefix && is_encrypted_for_key(&stored.value) {
+            return Err(LoadError::Encrypted(escaped_line(stored.key)));
+        }
+        has_cluster |= key.ends_with(SYSTEM_NAMESPACE);
         moved.push(&KeyValue { key: key.into(), ..stored })?;
     }
 
-    if facts.leased_keys > 0 {
-        note(format_args!(
-            "{} had a lease; a created key has none, and never expires",
-            counted(facts.leased_keys, "key")
-        ));
-    }
     if facts.is_partial {
         note("the file has only a part of its range: etcdctl ran with --limit");
     }
     if facts.lacks_values {
         note("all values in the file are empty, as after etcdctl's --keys-only");
     }
-    Ok(WantedKeys { keys: moved, lack_values: facts.lacks_values })
+    Ok(WantedKeys { keys: moved, lack_values: facts.lacks_values, has_cluster, revision: facts.revision })
+}
+
+fn is_encrypted_for_key(value: &[u8]) -> bool {
+    let provider = value.strip_prefix(b"k8s:enc:");
+    provider.is_some_and(|provider| !MOVABLE_ENCRYPTION.iter().any(|movable| provider.starts_with(movable)))
 }
 
 /// Refuses the usual slips with `--prefix`, since `load` creates keys without asking.
 fn old_prefix(args: &LoadArgs, of_file: Option<String>) -> Result<String, LoadError> {
-    match (&args.old_prefix, &args.prefix, of_file) {
-        (Some(given), ..) => Ok(given.clone()),
-        (None, Some(_), None) => Err(LoadError::NoPrefix),
-        (None, Some(new), Some(old)) if old.ends_with('/') && !new.is_empty() && !new.ends_with('/') => {
-            Err(LoadError::LostSlash(escaped_line(old)))
-        }
-        (None, _, of_file) => Ok(of_file.unwrap_or_default()),
+    let old = args.old_prefix.clone().or(of_file);
+    let Some(new) = &args.prefix else { return Ok(old.unwrap_or_default()) };
+    let old = old.ok_or(LoadError::NoPrefix)?;
+    if !old.is_empty() && !new.is_empty() && old.ends_with('/') != new.ends_with('/') {
+        return Err(LoadError::OneSlash { old: escaped_line(old), new: escaped_line(new) });
     }
+    Ok(old)
 }
 
 async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written: &mut u64) -> Result<(), LoadError> {
-    let WantedKeys { mut keys, lack_values } = wanted;
-    let (mut changes, overwrites) = compare(client, &mut keys, args).await?;
+    let WantedKeys { mut keys, lack_values, has_cluster, revision: seen } = wanted;
+    let Comparison { mut changes, overwrites, creates_cluster, revision: current } =
+        compare(client, &mut keys, args).await?;
     let creations = changes.count - overwrites;
     let kept = keys.count - changes.count;
     print(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"))?;
@@ -234,6 +268,15 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
         confirm(&format!("Overwrite {}?", counted(overwrites, "key")), "nothing was written").await?;
     }
 
+    match seen {
+        _ if args.no_bump || !has_cluster => {}
+        Some(seen) if current < seen => {
+            bump::raise_above(client, seen).await.map_err(|cause| LoadError::LowerRevision { seen, current, cause })?;
+        }
+        None if creates_cluster => bump::raise_blindly(client, current).await,
+        Some(_) | None => {}
+    }
+
     let mut signals = CaughtSignals::catch()?;
     let writing = in_transactions(client, &mut changes, LoadStep::Write, |batch, reply| {
         if !reply.succeeded {
@@ -247,36 +290,39 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
     Ok(())
 }
 
-/// The keys to write, each with the `mod_revision` and lease that it has now, and the number of those that exist.
-async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<(KeySpool, u64), LoadError> {
-    let mut changes = KeySpool::new()?;
-    let mut overwrites = 0;
+async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<Comparison, LoadError> {
+    let mut compared = Comparison { changes: KeySpool::new()?, overwrites: 0, creates_cluster: false, revision: 0 };
     let mut printer = KeyPrinter::new();
 
     in_transactions(client, keys, LoadStep::Compare, |batch, reply| {
+        compared.revision = reply.header.map_or(0, |header| header.revision);
         for (wanted, found) in batch.iter().zip(reply.responses) {
             let Some(Response::ResponseRange(mut found)) = found.response else {
                 return Err(CommandError::from("the server's reply lacks a result").into());
             };
             let found = found.kvs.pop();
-            let verb = match &found {
-                None => "create",
-                Some(stored) if stored.value == wanted.value => continue,
-                Some(_) if args.skip_existing => "skip",
-                Some(_) => "overwrite",
-            };
-            printer.line(format!("{verb:<10}{}", escaped_line(&wanted.key)))?;
+            if found.as_ref().is_some_and(|stored| stored.value == wanted.value) {
+                continue;
+            }
 
-            if found.is_none() || !args.skip_existing {
-                overwrites += u64::from(found.is_some());
-                let KeyValue { mod_revision, lease, .. } = found.unwrap_or_default();
-                changes.push(&KeyValue { mod_revision, lease, ..wanted.clone() })?;
+            let key = escaped_line(&wanted.key);
+            let exists = found.is_some();
+            let KeyValue { mod_revision, lease, .. } = found.unwrap_or_default();
+            if exists && args.skip_existing {
+                printer.line(format!("skip      {key}"))?;
+            } else if let Some(objection) = (!args.leased && (wanted.lease != 0 || lease != 0)).then_some("lease") {
+                printer.line(format!("skip      {key}: {objection}"))?;
+            } else {
+                printer.line(format!("{:<10}{key}", if exists { "overwrite" } else { "create" }))?;
+                compared.overwrites += u64::from(exists);
+                compared.creates_cluster |= !exists && wanted.key.ends_with(SYSTEM_NAMESPACE);
+                compared.changes.push(&KeyValue { mod_revision, lease, ..wanted.clone() })?;
             }
         }
         Ok(printer.flush()?)
     })
     .await?;
-    Ok((changes, overwrites))
+    Ok(compared)
 }
 
 /// Sends the keys in transactions that the server accepts, and gives each with its reply to `answered`.

@@ -1,14 +1,17 @@
 //! The commands that write, read, delete, watch, list, dump and load keys, on Sternpost or etcd.
 
+mod bump;
 pub(super) mod del;
 pub(super) mod dump;
 mod file;
 pub(super) mod get;
 mod json;
+mod live_keys;
 pub(super) mod load;
 pub(super) mod ls;
 mod output;
 mod pages;
+mod past_keys;
 mod program;
 pub(super) mod put;
 mod range;

@@ -39,6 +39,11 @@ impl RangePages {
         self.rest.revision
     }
 
+    /// The same, and the next page is read at the newest revision.
+    pub(super) fn release_revision(&mut self) -> i64 {
+        std::mem::take(&mut self.rest.revision)
+    }
+
     pub(super) async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, CommandError> {
         if self.keys_left <= 0 {
             return Ok(None);

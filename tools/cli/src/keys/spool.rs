@@ -1,4 +1,4 @@
-//! A list of keys in a temporary file, so that `load` needs constant memory and reads its input only once.
+//! A list of keys in a temporary file, so that `dump` and `load` need constant memory and read their input only once.
 
 use std::collections::HashSet;
 use std::fs::File;

@@ -3,6 +3,7 @@
 //! ```json
 //! {
 //!   "prefix": "app/",
+//!   "revision": 7,
 //!   "keys": [
 //!     {"key": "app/colour", "value": "blue"},
 //!     {"key": "app/lock", "value_base64": "AAE=", "leased": true}
@@ -12,23 +13,29 @@
 //!
 //! `etcdctl get -w json` has the list `kvs` instead, with all keys and values in base64. Both are read as a stream.
 
-mod encoding;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::fmt;
-use std::io::{self, BufRead};
+use std::io::{self, BufReader, Read};
 
+use archive::TypedFile;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::escaped_json_text;
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+/// The text of one key with its value. A usual server accepts 1.5 MiB.
+const ENTRY_BYTES_MAX: usize = 64 << 20;
+/// The lease of each key that has one in the file. Its id means nothing in another store.
+const SOME_LEASE: i64 = 1;
+
 pub(super) const CLOSING: &str = "  ]\n}";
 
-pub(super) fn opening(prefix: &str) -> String {
-    format!("{{\n  {},\n  \"keys\": [", text_member("prefix", prefix))
+pub(super) fn opening(prefix: &str, revision: i64) -> String {
+    format!("{{\n  {},\n  \"revision\": {revision},\n  \"keys\": [", text_member("prefix", prefix))
 }
 
 pub(super) fn line(stored: &KeyValue) -> String {
@@ -53,7 +60,8 @@ fn text_member(name: &str, text: &str) -> String {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct FileFacts {
     pub(super) prefix: Option<String>,
-    pub(super) leased_keys: u64,
+    /// The revision of the store that the keys were read from. Releases up to 0.8.0 write none.
+    pub(super) revision: Option<i64>,
     /// etcdctl has left keys out, because of `--limit`.
     pub(super) is_partial: bool,
     /// etcdctl has printed keys and no value: all are empty, or it ran with `--keys-only`.
@@ -61,10 +69,34 @@ pub(super) struct FileFacts {
 }
 
 /// Gives each key with its value to `sink`, in the order of the file. An error names its line and column.
-pub(super) fn read(input: impl BufRead, sink: &mut KeySink<'_>) -> serde_json::Result<FileFacts> {
-    let mut json = serde_json::Deserializer::from_reader(encoding::as_utf8(input).map_err(serde_json::Error::io)?);
-    let facts = json.deserialize_map(FileVisitor(sink))?;
+pub(super) fn read(input: impl Read, sink: &mut KeySink<'_>) -> serde_json::Result<FileFacts> {
+    let entry_bytes = Cell::new(0);
+    let text = EntryLimit { input: TypedFile::decoded(input), entry_bytes: &entry_bytes };
+    let mut json = serde_json::Deserializer::from_reader(BufReader::new(text));
+
+    let facts = json.deserialize_map(FileVisitor(&mut |stored| {
+        entry_bytes.set(0);
+        sink(stored)
+    }))?;
     json.end().map(|()| facts)
+}
+
+/// Fails once an entry is too long, before the parser has all of it in memory.
+struct EntryLimit<'a, R> {
+    input: R,
+    /// The bytes that were read since the last entry.
+    entry_bytes: &'a Cell<usize>,
+}
+
+impl<R: Read> Read for EntryLimit<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        self.entry_bytes.set(self.entry_bytes.get() + count);
+        if self.entry_bytes.get() > ENTRY_BYTES_MAX {
+            return Err(io::Error::other(format!("an entry is too large: above {ENTRY_BYTES_MAX} bytes")));
+        }
+        Ok(count)
+    }
 }
 
 type KeySink<'a> = dyn FnMut(KeyValue) -> io::Result<()> + 'a;
@@ -73,6 +105,7 @@ type KeySink<'a> = dyn FnMut(KeyValue) -> io::Result<()> + 'a;
 #[serde(field_identifier, rename_all = "lowercase")]
 enum FileMember {
     Prefix,
+    Revision,
     Keys,
     Header,
     Kvs,
@@ -103,6 +136,12 @@ struct EtcdctlKey {
     _modified: Option<IgnoredAny>,
     #[serde(rename = "version")]
     _version: Option<IgnoredAny>,
+}
+
+/// etcdctl prints a number, and the JSON gateway a string.
+#[derive(Deserialize)]
+struct EtcdctlHeader {
+    revision: Option<serde_json::Value>,
 }
 
 /// The bytes of a key or value, which the file must give in exactly one form.
@@ -137,7 +176,12 @@ impl<'de> Visitor<'de> for FileVisitor<'_, '_> {
             match member {
                 FileMember::Prefix => facts.prefix = Some(members.next_value()?),
                 FileMember::More => facts.is_partial = members.next_value()?,
-                FileMember::Header | FileMember::Count => members.next_value().map(|IgnoredAny| ())?,
+                FileMember::Revision => facts.revision = Some(members.next_value()?),
+                FileMember::Header => {
+                    let EtcdctlHeader { revision } = members.next_value()?;
+                    facts.revision = revision.and_then(|given| given.as_i64().or_else(|| given.as_str()?.parse().ok()));
+                }
+                FileMember::Count => members.next_value().map(|IgnoredAny| ())?,
                 FileMember::Keys | FileMember::Kvs => {
                     members.next_value_seed(ListVisitor { member, sink: self.0, facts: &mut facts })?;
                 }
@@ -164,8 +208,8 @@ impl ListVisitor<'_, '_> {
             return Err(E::custom("a key is empty"));
         }
 
-        self.facts.leased_keys += u64::from(entry.leased);
-        (self.sink)(KeyValue { key: key.into(), value: value.into(), ..KeyValue::default() }).map_err(E::custom)
+        let lease = if entry.leased { SOME_LEASE } else { 0 };
+        (self.sink)(KeyValue { key: key.into(), value: value.into(), lease, ..KeyValue::default() }).map_err(E::custom)
     }
 }
 

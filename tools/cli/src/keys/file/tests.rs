@@ -18,17 +18,14 @@ fn parsed(file: &[u8]) -> serde_json::Result<(Vec<KeyValue>, FileFacts)> {
 }
 
 fn dumped(keys: &[KeyValue]) -> String {
-    format!("{}\n{}\n{CLOSING}\n", opening(""), keys.iter().map(line).collect::<Vec<_>>().join(",\n"))
+    format!("{}\n{}\n{CLOSING}\n", opening("", 7), keys.iter().map(line).collect::<Vec<_>>().join(",\n"))
 }
 
-/// The text in each encoding, with and without a mark and CRLF.
+/// The text as it is, and in each encoding with a mark and CRLF.
 fn as_saved(text: &str) -> Vec<Vec<u8>> {
-    let texts = [text.to_owned(), format!("\u{feff}{}", text.replace('\n', "\r\n"))];
-    let encoded = |text: String| {
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-        [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), text.clone().into_bytes()]
-    };
-    texts.into_iter().flat_map(encoded).collect()
+    let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    vec![text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), marked.clone().into_bytes()]
 }
 
 fn random_keys(rng: &mut Rng) -> Vec<KeyValue> {
@@ -62,7 +59,7 @@ fn a_cut_file_is_refused_and_a_mutated_one_is_read_only_if_it_is_json() {
             let mutated = rng.mutated(&file);
             let Ok((keys, _)) = parsed(&mutated) else { continue };
             let json: serde_json::Value =
-                serde_json::from_reader(encoding::as_utf8(&mutated[..]).expect("text")).expect("JSON");
+                serde_json::from_reader(BufReader::new(TypedFile::decoded(&mutated[..]))).expect("JSON");
             assert_eq!(json.get("keys").and_then(|list| list.as_array()).map(Vec::len), Some(keys.len()));
         }
     }
@@ -73,11 +70,13 @@ fn the_output_of_etcdctl_is_read_with_its_leases_and_gaps() {
     let whole = br#"{"header":{"cluster_id":14841639068965178418,"revision":3},"kvs":[
         {"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"/wA=","lease":7587869165910281987},
         {"key":"Yg==","create_revision":3,"mod_revision":3,"version":1}],"more":true,"count":3}"#;
-    let facts = FileFacts { leased_keys: 1, is_partial: true, ..FileFacts::default() };
-    assert_eq!(parsed(whole).expect("a valid file"), (vec![pair("a", b"\xff\0"), pair("b", "")], facts));
+    let facts = FileFacts { revision: Some(3), is_partial: true, ..FileFacts::default() };
+    let leased = KeyValue { lease: SOME_LEASE, ..pair("a", b"\xff\0") };
+    assert_eq!(parsed(whole).expect("a valid file"), (vec![leased, pair("b", "")], facts));
 
     assert!(parsed(br#"{"kvs":[{"key":"YQ=="}]}"#).expect("a valid file").1.lacks_values);
-    assert_eq!(parsed(br#"{"header":{"revision":1}}"#).expect("a valid file"), (Vec::new(), FileFacts::default()));
+    let of_gateway = FileFacts { revision: Some(1), ..FileFacts::default() };
+    assert_eq!(parsed(br#"{"header":{"revision":"1"}}"#).expect("a valid file"), (Vec::new(), of_gateway));
 }
 
 #[test]
@@ -97,7 +96,13 @@ fn a_slip_of_the_editor_is_named_with_its_line() {
         let error = parsed(format!("{{\"keys\": [\n{entry}]}}").as_bytes()).expect_err(entry);
         assert!(error.to_string().contains(cause) && error.line() == 2, "{error}");
     }
-    for (file, cause) in [(&b"{}"[..], "`keys`"), (&b"[]"[..], "sternpost dump"), (&b"\xff\xfe\0\0"[..], "UTF-32")] {
+    for (file, cause) in [(&b"{}"[..], "`keys`"), (&b"[]"[..], "sternpost dump")] {
         assert!(parsed(file).is_err_and(|error| error.to_string().contains(cause)), "{cause}");
     }
+}
+
+#[test]
+fn an_endless_entry_is_refused() {
+    let endless = br#"{"keys": [{"key": "a", "value": ""#.chain(io::repeat(b'x'));
+    assert!(read(endless, &mut |_| Ok(())).is_err_and(|error| error.to_string().contains("an entry is too large")));
 }
