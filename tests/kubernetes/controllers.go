@@ -219,7 +219,9 @@ func (s *scene) deleteAndUndo(p *part, m *mishap) {
 	p.awaitQuiet(s.c)
 
 	m.said, m.exit = p.undo("--deleted --since 1h " + m.undo + " --endpoints " + s.c.store.url)
-	p.holds(m.exit <= 1 && strings.Contains(m.said, "\nwatching "), "the undo has not written its plan:\n%s", m.said)
+	// The plan is empty if it withholds an encrypted owner, whose deletion has no readable start.
+	isWithheld := strings.Contains(m.said, "nothing to undo") && strings.Contains(m.said, "the start of its deletion")
+	p.holds(m.exit <= 1 && (isWithheld || strings.Contains(m.said, "\nwatching ")), "the undo has not written its plan:\n%s", m.said)
 	p.sees("%d objects, exit code %d", len(m.before), m.exit)
 }
 

@@ -68,7 +68,7 @@ async fn a_deleted_namespace_is_summed_up_and_one_undo_brings_it_back() {
     let plan = summary(&server, &format!("undo -n shop --to {whole} --dry-run"));
     let left_out =
         ["left out 2 events", "left out /registry/leases/shop/l: a lease", "left out 2 pods: a controller owns them"];
-    assert_eq!(plan[..3], left_out);
+    assert!(plan.windows(3).any(|lines| lines == left_out), "{plan:?}");
     let listed = server.run(&format!("undo -n shop --to {whole} --dry-run -v")).unwrap();
     assert_eq!(listed.matches("left out  /registry/").count(), 5);
     assert_eq!(run_undos(&server, "history --since 1h --deleted"), 1);
@@ -259,9 +259,10 @@ async fn the_suggested_undos_bring_back_the_last_value_of_every_compacted_key() 
     write(&mut client, &changes).await;
     write_and_compact(&mut client, &["it's $HOME=4", "it's", "-x=5", "-x", "/b/\x1b=6", "/b/"]).await;
     assert!(summary(&server, "history --deleted").contains(&"- /locks/x/ 1 a (1 with a lease)".to_owned()));
-    for keys in ["--prefix it's", "--prefix=-", "--prefix /b/", ""] {
-        assert_eq!(run_undos(&server, format!("history --deleted {keys}").trim_end()), 1, "{keys}");
+    for keys in ["--prefix it's", "--prefix=-", "--prefix /b/", "--prefix /a/"] {
+        assert_eq!(run_undos(&server, &format!("history --deleted {keys}")), 1, "{keys}");
     }
+    assert!(server.run("undo --deleted --since 1 --yes").unwrap_err().contains("/locks/x/a: it had a lease"));
     let last =
         [("/a/x/1", "one"), ("/a/x/2", "new"), ("/a/x/3", "three"), ("it's $HOME", "4"), ("-x", "5"), ("/b/\x1b", "6")];
     for (key, expected) in last {

@@ -29,6 +29,8 @@ pub(super) async fn write_and_compact(client: &mut Client, changes: &[&str]) {
 /// The lines behind the heading, without times and indentation.
 fn told(server: &Server, line: &str) -> String {
     let output = server.run(&line.replacen("undo ", "undo --no-wait ", 1)).unwrap();
+    // A plan has its counts above the heading.
+    let output = if line.starts_with("undo ") { output.split_once('\n').unwrap().1 } else { &output };
     assert!(output.starts_with("as of "), "{output}");
     let lines =
         output.lines().skip(1).filter(|line| !line.is_empty() && (!line.starts_with("20") || line.contains(' ')));
@@ -189,14 +191,14 @@ async fn undo_follows_the_rules_of_kubernetes() {
     write(&mut client, &[&web(6), "/registry/", &before[7]]).await;
     check_fails(&server, "undo -n shop deploy/web --to 12", "it needs /registry/namespaces/shop, which is deleted");
     let plan = [
-        "left out  leases/shop/lock: a lease",
-        "left out  pods/shop/pod: K web controls it",
-        "left out  configmaps/shop/orphan: its owner is gone: K nobody",
         "restore   namespaces/shop (skips 1 write of its deletion)",
         "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/tenant",
         "restore   deployments/shop/web",
         "restore   configmaps/shop/child",
+        "left out  leases/shop/lock: a lease",
+        "left out  pods/shop/pod: K web controls it",
+        "left out  configmaps/shop/orphan: its owner is gone: K nobody",
         "warning: persistentvolumeclaims/shop/data: the volume disk had the reclaim policy Delete: its data does not come back",
         "wrote 5 keys, revision 16",
     ];
@@ -628,11 +630,11 @@ async fn undo_brings_back_objects_that_own_each_other_before_their_dependents() 
     write(&mut client, &objects.each_ref().map(String::as_str)).await;
     write(&mut client, &["/registry/"]).await;
     let plan = [
-        "left out  b: its owner is gone: K lost",
-        "left out  c: its owner is gone: K b",
         "restore   x (gets its ownerReferences 2 s later)",
         "restore   y (gets its ownerReferences 2 s later)",
         "restore   a",
+        "left out  b: its owner is gone: K lost",
+        "left out  c: its owner is gone: K b",
         "wrote 3 keys, revision 10",
     ];
     assert_eq!(told(&server, "undo -n shop --to 6 --yes").replace("/registry/configmaps/shop/", ""), plan.join("|"));

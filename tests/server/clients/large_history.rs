@@ -57,9 +57,9 @@ async fn the_plan_of_an_undo_does_not_hold_the_changed_fields_of_all_keys() {
     }
     let line = format!("undo --prefix /app/ --changed --dry-run --to {}", 1 + KEYS);
     let mut undo = server.client_command(&line).stdout(Stdio::piped()).spawn().unwrap();
-    // The plan is complete before its heading is printed. The command then waits for this pipe.
+    // The plan is complete before its counts are printed. The command then waits for this pipe.
     let mut output = BufReader::new(undo.stdout.take().unwrap()).lines();
-    assert!(output.next().unwrap().unwrap().starts_with("as of "));
+    assert!(output.next().unwrap().unwrap().starts_with("restores 0, overwrites 40,"));
     let status = std::fs::read_to_string(format!("/proc/{}/status", undo.id())).unwrap();
     undo.kill().unwrap();
     undo.wait().unwrap();

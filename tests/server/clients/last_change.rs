@@ -441,7 +441,7 @@ async fn an_empty_undo_names_the_deleted_definition() {
 async fn the_plan_says_what_it_cannot_do_for_encrypted_services_and_workloads() {
     let (server, mut client) = connected().await;
     write_all(&mut client, &[opaque("services/specs/a/web"), opaque("statefulsets/a/web"), deleted("")]).await;
-    let notes = ["Services that cannot be read are not checked", "the garbage collector may delete it again"];
+    let notes = ["Services that cannot be read are not checked", "2 values cannot be read"];
     check(&server, "--deleted --since 1 -n a", 0, &notes);
 }
 

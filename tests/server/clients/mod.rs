@@ -22,6 +22,8 @@ mod running_deletions;
 mod top;
 mod undo_early_end;
 mod undo_safety;
+mod undo_size;
+mod undo_withholding;
 mod users;
 mod watches;
 

@@ -61,7 +61,7 @@ async fn a_creation_goes_back_to_the_earlier_life_or_is_deleted() {
 }
 
 #[tokio::test]
-async fn a_claim_returns_with_its_owner_or_is_named() {
+async fn a_claim_returns_with_its_owner() {
     let (server, mut client) = connected().await;
     let claim = object("persistentvolumeclaims/a/data", &controlled_by("web"), "");
     write_all(&mut client, &[web("good", 2), claim, deleted("statefulsets"), deleted("persistent")]).await;
@@ -69,9 +69,6 @@ async fn a_claim_returns_with_its_owner_or_is_named() {
     assert!(told.contains("hidden: 1 write") && server.run("history -n a --since 3 --all").unwrap().contains("a/data"));
     assert_eq!(follow_advice(&server, &told), ["4..4 -n a"]);
     assert_ne!(text(&mut client, "persistentvolumeclaims/a/data").await, "");
-
-    write_all(&mut client, &[web("good", 1), deleted("persistent")]).await;
-    check(&server, "-n a sts/web", 0, &["a/data: this volume claim was deleted since, and does not return"]);
 }
 
 #[tokio::test]
@@ -103,7 +100,7 @@ async fn a_shell_passes_the_stored_text_of_a_patch_on_as_text() {
 }
 
 #[tokio::test]
-async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_by_name() {
+async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_on_request() {
     let (server, mut client) = connected().await;
     let cluster = |prefix: &str| {
         [object("namespaces/kube-system", "", ""), object("events/a/e", "", ""), web("good", 1), web("bad", 1)]
@@ -117,8 +114,8 @@ async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_by_name
     let lease = client.lease_grant(600, None).await.unwrap().id();
     client.put("/two/lock", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
     write(&mut client, &["/two/"]).await;
-    check(&server, "--prefix /two/ --to 10", 0, &["a/e: an event", "left out  /two/lock: it had a lease"]);
-    check(&server, "/two/lock", 0, &["restore   /two/lock"]);
+    check(&server, "--prefix /two/ --to 10", 1, &["a/e: an event", "withheld  /two/lock: it had a lease"]);
+    check(&server, "/two/lock --leased", 0, &["restore   /two/lock"]);
 }
 
 #[tokio::test]
@@ -140,7 +137,7 @@ async fn no_deletion_takes_a_claim_a_namespace_or_a_lock_along() {
 
     let lease = client.lease_grant(600, None).await.unwrap().id();
     client.put("lock", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
-    check(&server, "8..9", 0, &["left out  lock: it had a lease", "wrote 1 key"]);
+    check(&server, "8..9", 1, &["withheld  lock: it has a lease", "wrote 1 key"]);
 }
 
 #[tokio::test]

@@ -93,19 +93,19 @@ async fn only_objects_are_watched() {
 
 #[tokio::test]
 async fn the_writes_of_a_deletion_are_skipped_and_an_edit_is_kept() {
+    const RECORD: &str = "secrets/a/sh.helm.release.v1.web.v1";
     let (server, mut client) = connected().await;
-    let record = |state: &str| object("secrets/a/release", &format!(r#","labels":{{"status":"{state}"}}"#), "");
-    let conf = |data: &str| object("configmaps/a/conf", "", &format!(r#","data":"{data}""#));
-    let changes = [record("pending"), conf("first"), record("deployed"), conf("edited"), record("leaving")];
+    let record = |state: &str| object(RECORD, &format!(r#","labels":{{"status":"{state}"}}"#), "");
+    let conf = |label: &str| object("configmaps/a/conf", &format!(r#","labels":{{"a":"{label}"}}"#), "");
+    let changes =
+        [record("pending"), conf("first"), record("deployed"), conf("second"), record("leaving"), conf("edited")];
     write_all(&mut client, &changes).await;
     write(&mut client, &["/registry/configmaps/", "/registry/secrets/"]).await;
 
-    let said = [
-        "secrets/a/release (skips 1 write of its deletion)",
-        "of revision 4; if they were edits, undo this key with --to 6",
-    ];
+    let said =
+        ["web.v1 (skips 1 write of its deletion)", "of revision 4; if they were edits, undo this key with --to 6"];
     check(&server, "--deleted --since 1", 0, &said);
-    assert!(text(&mut client, "secrets/a/release").await.contains("deployed"));
+    assert!(text(&mut client, RECORD).await.contains("deployed"));
     assert!(text(&mut client, "configmaps/a/conf").await.contains("edited"));
 }
 
@@ -115,7 +115,7 @@ async fn no_write_is_skipped_before_the_period_or_before_the_deletion_of_the_nam
     let secret = |namespace: &str, content| encrypted(&format!("secrets/{namespace}/db"), "one", content);
     let edited = write_all(&mut client, &[secret("a", "first"), secret("a", "last")]).await;
     write(&mut client, &["/registry/"]).await;
-    check(&server, "--deleted --since 1 --dry-run", 0, &["(skips 1 write"]);
+    check(&server, "--deleted --since 1 --dry-run --force", 0, &["(skips 1 write"]);
     check(&server, &format!("--deleted --since {edited}"), 0, &[]);
     assert!(text(&mut client, "secrets/a/db").await.ends_with("last"));
 

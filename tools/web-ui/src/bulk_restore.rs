@@ -6,8 +6,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, ChosenChanges, ClientError, Dependents, KeyParts, KeySelection, KubeRegistry, RevisionSet, UndoKind,
-    UndoPlan, UndoScope, UndoTarget, one_key, pb,
+    ApiClient, ChosenChanges, ClientError, Dependents, KeyParts, KeySelection, KubeRegistry, LeasedKeys, RevisionSet,
+    UndoKind, UndoPlan, UndoScope, UndoTarget, one_key, pb,
 };
 
 use super::changes::{ChangeSearch, ROWS_MAX, RowsPerKey, namespace_of};
@@ -48,6 +48,7 @@ impl NamespaceRestore {
             delete_new: false,
             dependents: Dependents::Restore,
             force: false,
+            leased: LeasedKeys::Withhold,
         };
         if scope.to == 0 {
             // Without a deletion there is no moment to go back to. The web UI then offers the namespace's changes.
@@ -114,6 +115,7 @@ impl ChangesUndo {
             delete_new: true,
             dependents: Dependents::Restore,
             force: false,
+            leased: LeasedKeys::Withhold,
         };
         plan_or_write(client, permit, scope, self.shown, forced).await
     }
@@ -274,17 +276,17 @@ pub(super) fn with_next_step(error: ClientError) -> ClientError {
 }
 
 async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection) -> Result<i64, ClientError> {
-    let keys = plan.actions.len();
+    let keys = plan.key_count();
     let error = match plan.write(client).await {
         Ok(revision) => return Ok(revision),
-        Err(error) if plan.written + plan.in_doubt == 0 => return Err(with_next_step(error)),
+        Err(error) if plan.written_count() + plan.in_doubt == 0 => return Err(with_next_step(error)),
         Err(error) => with_next_step(error),
     };
 
     let mut parts = vec![error.to_string()];
-    if plan.written + plan.made_again.len() < keys {
+    if plan.written_count() + plan.made_again.len() < keys {
         let at_least = if plan.in_doubt > 0 { "at least " } else { "" };
-        parts.push(format!("wrote {at_least}{} of {keys} keys: plan again for the rest", plan.written));
+        parts.push(format!("wrote {at_least}{} of {keys} keys: plan again for the rest", plan.written_count()));
     }
     let ownerless = plan.ownerless(selection);
     if !ownerless.is_empty() {

@@ -1,14 +1,14 @@
 //! The latest changes of people and their tools, as `sternpost history` lists them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{ReadableValue, escaped_line};
 use rpc_net::memory::MemoryAccount;
 use serde_json::{Value, json};
 use tools_history_client::{
-    ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry, is_secret,
-    is_undone, one_key, pb,
+    ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry, NearbyChanges,
+    is_secret, is_undone, one_key, pb,
 };
 
 use super::json_forms::moment;
@@ -89,15 +89,20 @@ impl<'a> ChangeSearch<'a> {
                 continue;
             }
 
-            let (story, _reserved) = self.story(change)?;
-            if story.is_by_user(self.client, part).await? {
-                self.reserved.push(self.permit.reserve(ENTRY_BYTES + NAME_COPIES * story.change.key.len())?);
-                self.entries.push(BatchEntry::of(&story, part));
-            }
+            self.add(change, part).await?;
         }
 
         self.entries.split_at_mut(earlier_entries).1.reverse();
         Ok(is_cut)
+    }
+
+    async fn add(&mut self, change: pb::Change, part: &KeySelection) -> Result<(), ClientError> {
+        let (story, _reserved) = self.story(change)?;
+        if story.is_by_user(self.client, part).await? {
+            self.reserved.push(self.permit.reserve(ENTRY_BYTES + NAME_COPIES * story.change.key.len())?);
+            self.entries.push(BatchEntry::of(&story, part));
+        }
+        Ok(())
     }
 
     fn story(&self, mut change: pb::Change) -> Result<(ChangeStory, MemoryAccount), ClientError> {
@@ -129,7 +134,7 @@ impl<'a> ChangeSearch<'a> {
         }))
     }
 
-    async fn are_undone(&self, entries: &[&BatchEntry]) -> Result<bool, ClientError> {
+    async fn are_undone(&self, entries: &[BatchEntry]) -> Result<bool, ClientError> {
         let mut by_key = BTreeMap::<_, Vec<&BatchEntry>>::new();
         entries.iter().for_each(|entry| by_key.entry(&entry.key).or_default().push(entry));
         for (key, entries) in by_key {
@@ -178,10 +183,9 @@ pub(super) async fn latest(
             let request = pb::VersionsRequest { from, in_order: part.is_whole_store(), ..Default::default() };
             is_cut |= search.read(part, request, |_| true).await?;
 
-            let Some(widened) = part.widened() else { continue };
-            let requests = ChangeList::of(&search.entries, &selection).surroundings(&widened, from, now);
-            for request in requests {
-                is_cut |= search.read(&widened, request, |change| !selection.has(&change.key)).await?;
+            let mut nearby = NearbyChanges::new(&client, part, &search.entries, from, now);
+            while let Some(change) = nearby.next().await? {
+                search.add(change, part).await?;
             }
         }
         listing(&search, &selection, is_cut).await
@@ -191,10 +195,15 @@ pub(super) async fn latest(
 
 async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, is_cut: bool) -> Result<Value, ClientError> {
     let registry = selection.kube_registry();
-    let list = ChangeList::of(&search.entries, selection);
+    let mut list = ChangeList::new(selection, 0, usize::MAX);
+    if is_cut && let Some(oldest) = search.entries.first() {
+        list.cut_at(oldest.moment);
+    }
+    list.add(search.entries.clone());
+    let list = list.finish();
     let mut batches = Vec::new();
     let mut room = search.rows;
-    for batch in list.batches.iter().rev() {
+    for batch in list.iter().rev() {
         if room == 0 {
             break;
         }
@@ -205,19 +214,23 @@ async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, is_cut: bo
         room -= rows.len();
 
         let main = batch.main_entry();
-        let keys: HashSet<_> = batch.entries.iter().map(|entry| &entry.key).collect();
         let is_checked = search.per_key == RowsPerKey::All && batch.entries.len() <= CHECKED_CHANGES_MAX;
         let is_undone = is_checked && search.are_undone(&batch.entries).await?;
         let is_replaced = batch.entries.iter().any(|entry| entry.key == main.key && entry.verb() == "created");
         batches.push(json!({
             "verb": if main.verb() == "deleted" && is_replaced { "changed" } else { main.verb() },
             "name": shortened(&KeyParts::object_name(registry, &main.key)), "namespace": namespace_of(registry, &main.key),
-            "otherKeys": keys.len() - 1, "count": batch.entries.len(), "tool": shortened(batch.tool), "changes": rows,
-            "revisions": list.revisions(&batch.entries).map(|revisions| revisions.to_string()),
-            "isWider": list.is_wider(&batch.entries), "isUndone": is_undone,
+            "otherKeys": batch.key_count() - 1, "count": batch.entries.len(), "tool": shortened(batch.tool()), "changes": rows,
+            "revisions": batch.revisions().map(|revisions| revisions.to_string()),
+            "isWider": batch.is_wider, "isUndone": is_undone,
         }));
     }
 
-    let folded: Value = list.chatter_lines().iter().take(ROWS_MAX).map(|line| shortened(line)).collect();
-    Ok(json!({"isCut": is_cut || batches.len() < list.batches.len(), "batches": batches, "folded": folded}))
+    let folded: Value = list
+        .iter()
+        .filter(|batch| batch.folded > 0)
+        .take(ROWS_MAX)
+        .map(|batch| format!("{} recurring changes", batch.folded))
+        .collect();
+    Ok(json!({"isCut": is_cut || batches.len() < list.len(), "batches": batches, "folded": folded}))
 }

@@ -7,8 +7,8 @@ use objects::{ReadableValue, escaped_line};
 use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
-    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, UndoKind, UndoPlan, UndoScope,
-    UndoTarget, one_key, pb,
+    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, LeasedKeys, UndoKind, UndoPlan,
+    UndoScope, UndoTarget, one_key, pb,
 };
 
 use super::bulk_restore::with_next_step;
@@ -68,6 +68,7 @@ pub(super) async fn restore(
         delete_new: false,
         dependents,
         force: false,
+        leased: LeasedKeys::Withhold,
     };
     let selection = scope.selection.clone();
     let planning = async move {

@@ -40,7 +40,7 @@ pub(super) async fn outcome(
             .steps_after_stop(&selection)
             .map(|(opening, rest)| [vec![opening.to_owned()], commands(&rest)].concat());
         let failures = [relapses, shortfalls(&plan), steps.unwrap_or_default()].concat();
-        json!({"written": revision, "keys": plan.actions.len(), "lost": plan.lost.len(), "failures": failures})
+        json!({"written": revision, "keys": plan.key_count(), "lost": plan.lost.len(), "failures": failures})
     };
     Ok(permit.run_waiting(checking).await?)
 }

@@ -23,7 +23,8 @@ pub(super) fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Resul
         note("kubectl will own the patched fields, so the next server-side apply may need --force-conflicts");
     }
 
-    let mut missing = 0;
+    // The keys beyond the actions are plain.
+    let mut missing = (plan.key_count() - plan.actions.len()) as u64;
     for action in &plan.actions {
         match action.kubectl_command(inquiry.selection.kube_registry()) {
             Ok(command) => print(command)?,

@@ -6,8 +6,8 @@ use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
-    ClientError, Dependents, HistoryExtent, KeySelection, LastChangeKind, Relapse, RevisionSet, SuggestedRetry,
-    UndoCheck, UndoKind, UndoPlan, UndoScope, pb,
+    ClientError, Dependents, HistoryExtent, KeySelection, LastChangeKind, LeasedKeys, Relapse, RevisionSet,
+    SuggestedRetry, UndoCheck, UndoKind, UndoPlan, UndoScope, pb,
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
@@ -26,14 +26,14 @@ Only the fields of an edit go back. An object is withheld if a later write has c
 The status of an object and the bookkeeping of controllers are no edits. A second undo of an edit reverses the first.
 
 --deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
-It leaves out what was removed while its owner lived, finished Jobs and keys with a lease, unless named.
+It leaves out what was removed while its owner lived, and finished Jobs, unless named.
 A Kubernetes object returns as it was before its deletion began; the plan says when it skips a write.
 --to WHEN restores the values of one moment.
 
 ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
 If a namespace is still being deleted, the command waits for the end. If a finalizer or a volume's data forbid that, it
 stops the deletion, prints the further steps, and exits with 1.
-Events, leases and the pods of a controller are left out, unless named. The plan counts them.
+Events, leases and the pods of a controller are left out, unless named. A key that has or had a lease needs --leased.
 The writes are ordinary transactions. If a planned field was edited since the plan, the rest is not written.
 Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if some are encrypted.
 
@@ -56,6 +56,9 @@ pub(crate) struct UndoArgs {
     /// With --deleted, only later deletions [default for one key or namespace: its last deletion]
     #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "deleted", conflicts_with = "to")]
     since: Option<When>,
+    /// With --since, no deletion that began after this moment
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "since")]
+    until: Option<When>,
     /// The moment to go back to [default for one key: before its last change]
     #[arg(long, value_name = "WHEN", value_parser = when::parse)]
     to: Option<When>,
@@ -68,6 +71,9 @@ pub(crate) struct UndoArgs {
     /// Also write what is withheld: conflicts, opaque values, and what may harm a running cluster
     #[arg(long)]
     force: bool,
+    /// Also write keys that have or had a lease, such as locks
+    #[arg(long)]
+    leased: bool,
     /// Do not watch the Kubernetes objects after writing them, nor wait for a running deletion to end
     #[arg(long)]
     no_wait: bool,
@@ -99,6 +105,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     let revisions = if has_moment || args.deleted { None } else { chosen.take_revisions()? };
     let question = HistoryRequest {
         since: args.since.or(revisions.as_ref().map(|set| When::Revision(set.first() - 1))),
+        until: args.until,
         moments: Vec::from_iter(args.to),
         is_undo: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
@@ -113,6 +120,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         let mut implied = None;
         if has_moment {
             inquiry.include_contents();
+            inquiry.spare_later_deletions().await?;
         } else {
             implied = Some(imply(&mut inquiry, args, revisions.as_ref()).await?);
         }
@@ -126,7 +134,8 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             UndoKind::Moment => inquiry.resolve("to", asked).await?,
             UndoKind::Deletions | UndoKind::Changes => inquiry.resolve_bounded("since", asked, true).await?,
         };
-        if kind == UndoKind::Moment || !inquiry.selection.is_whole_store() {
+        let has_changes = implied.as_ref().is_some_and(|implied| implied.changes.count() > 0);
+        if kind == UndoKind::Moment || !(has_changes || inquiry.selection.is_whole_store()) {
             inquiry.check_known(&resolved).await?;
         }
 
@@ -152,6 +161,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
                 Dependents::Warn
             },
             force: args.force,
+            leased: if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold },
         };
 
         let mut plan = make_plan(&inquiry, &scope).await?;
@@ -173,7 +183,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         let notes = [Vec::from_iter(oldest_retained_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
         let moment = format!("{} {}", if kind == UndoKind::Moment { "as of" } else { "since" }, when::moment(to));
 
-        if plan.actions.is_empty() {
+        if plan.key_count() == 0 {
             // The error has the first key of each kind, with its reason.
             let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
             if args.output == Format::Text && has_further_keys {
@@ -190,8 +200,8 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             (None, _) => moment,
         };
         if args.output == Format::Text {
-            print([vec![heading], notes].concat().join("\n"))?;
-            print_plan(&inquiry, &plan)?;
+            print([vec![plan.counts(), heading], notes].concat().join("\n"))?;
+            print_plan(&inquiry, &plan).await?;
         } else {
             notes.iter().for_each(note);
         }
@@ -200,7 +210,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         if args.output == Format::Patch {
             failures.extend(patch::print_commands(&inquiry, &plan)?);
         } else if args.dry_run {
-            print(format_args!("dry run: would write {}", keys(plan.actions.len())))?;
+            print(format_args!("dry run: would write {}", keys(plan.key_count())))?;
         } else {
             failures.extend(execute(&inquiry, args, implied.as_ref(), &mut plan).await?);
             if let Some((opening, commands)) = plan.steps_after_stop(&scope.selection) {
@@ -255,7 +265,9 @@ async fn execute(
     plan: &mut UndoPlan,
 ) -> Result<Option<String>, CommandError> {
     if !args.yes {
-        confirm(&format!("Write {}?", keys(plan.actions.len())), "nothing was written").await?;
+        // The beginning of a long plan has scrolled away.
+        let question = format!("This {}. Write {}?", plan.counts(), keys(plan.key_count()));
+        confirm(&question, "nothing was written").await?;
     }
 
     let mut signals = CaughtSignals::catch()?;
@@ -314,7 +326,7 @@ fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[Suggested
     }
 
     summarize(opening.to_owned());
-    let flags = inquiry.question.repeated_flags();
+    let flags = inquiry.exact_flags();
     for command in commands {
         summarize(format!("  {}", command.command_line_with(&flags)));
     }
@@ -333,7 +345,7 @@ async fn write(
     plan: &mut UndoPlan,
     signals: &mut CaughtSignals,
 ) -> Result<(), CommandError> {
-    let count = plan.actions.len();
+    let count = plan.key_count();
     let all = keys(count);
     let mut progress = ProgressLine::new("wrote", "keys");
     let writing = plan.write_with_progress(inquiry.client, move |done| progress.show(done, Some(count)));
@@ -344,7 +356,7 @@ async fn write(
 
     let error = match outcome {
         Some(Ok(revision)) => {
-            summarize(format!("wrote {}, revision {revision}", keys(plan.written)));
+            summarize(format!("wrote {}, revision {revision}", keys(plan.written_count())));
             return Ok(());
         }
         Some(Err(error)) => error,
@@ -360,20 +372,21 @@ async fn write(
         }
     };
 
-    for action in plan.actions.iter().take(plan.written) {
-        summarize(format!("written   {}", escaped_line(&action.key)));
+    for key in plan.written_keys() {
+        summarize(format!("written   {}", escaped_line(key)));
     }
     print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection));
 
     // The last change may be this undo now.
     let moment = implied.map(|implied| implied.flags.as_str()).unwrap_or_default();
-    let next_step = if plan.too_large.is_empty() && plan.written < plan.actions.len() {
+    let next_step = if plan.too_large.is_empty() && plan.written_count() < plan.key_count() {
         format!(": {}{moment}", error.remedy().unwrap_or("run the command again"))
     } else {
         String::new()
     };
     let at_least = if plan.in_doubt > 0 { "at least " } else { "" };
-    let failure = format!("{}; wrote {at_least}{} of {all}{next_step}", inquiry.client.explain(error), plan.written);
+    let failure =
+        format!("{}; wrote {at_least}{} of {all}{next_step}", inquiry.client.explain(error), plan.written_count());
     Err(plan.with_restart_advice(&inquiry.selection, failure).into())
 }
 
@@ -454,18 +467,20 @@ async fn why_nothing(
     Ok(reasons)
 }
 
-/// The writes and warnings come last, next to the question.
-fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
+/// The warnings come last, next to the question.
+async fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
+    plan.each_step(inquiry.client, |action| {
+        print(action.line())?;
+        inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print)
+    })
+    .await?;
+
     let left_out = if inquiry.question.view.verbose {
         plan.left_out_keys().collect()
     } else {
         plan.left_out_lines(&inquiry.selection)
     };
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
-    for action in &plan.actions {
-        print(action.line())?;
-        inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print)?;
-    }
     print_losses(plan)?;
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     plan.notes.iter().try_for_each(|note| print(format_args!("warning: {note}")))?;

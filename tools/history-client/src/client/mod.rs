@@ -5,6 +5,7 @@ pub(crate) mod splice;
 pub(crate) mod top;
 pub mod when;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -36,6 +37,9 @@ const LOGINS_MAX: usize = 3;
 pub(crate) const READS_AT_ONCE: usize = 16;
 /// The most versions that one call of a backward walk asks for.
 const PAGE_VERSIONS_MAX: u64 = 256;
+
+/// Up to this many revisions, passing their changes is cheaper than passing the keys of a large store.
+const IN_ORDER_REVISIONS_MAX: i64 = 20_000;
 
 /// Why a request has no answer. It prints as one escaped line.
 #[derive(Debug)]
@@ -89,6 +93,11 @@ pub fn one_key(key: impl Into<Bytes>) -> pb::Keys {
 /// Copies the bytes, because a key from a reply keeps its whole message in memory.
 pub(crate) fn detached(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
+}
+
+/// The `in_order` of a request for the changes between two revisions.
+pub(crate) fn is_cheaper_in_order(keys: &pb::Keys, from: i64, upto: i64) -> bool {
+    !keys.range_end.is_empty() && upto > 0 && upto - from < IN_ORDER_REVISIONS_MAX
 }
 
 /// `None` if the user lacks the permission.
@@ -265,10 +274,28 @@ impl ApiClient {
 
     /// The deletions between two revisions, both included. A corrupt version is marked. An older server sends puts too.
     pub async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
-        let keys = Some(keys.clone());
-        let request =
-            pb::VersionsRequest { keys, from, upto, deletions_only: true, marks_corrupt: true, ..Default::default() };
-        self.versions(request).await
+        let in_order = is_cheaper_in_order(keys, from, upto);
+        let request = pb::VersionsRequest { keys: Some(keys.clone()), from, upto, in_order, ..Default::default() };
+        self.versions(pb::VersionsRequest { deletions_only: true, marks_corrupt: true, ..request }).await
+    }
+
+    /// Like `living` at `now`, but it may leave out the keys that were not written after `since`.
+    pub(crate) async fn written_since(&self, keys: pb::Keys, since: i64, now: i64) -> Result<ChangeReader, Status> {
+        if !is_cheaper_in_order(&keys, since, now) {
+            return self.living(keys, now).await;
+        }
+
+        let request = pb::VersionsRequest { keys: Some(keys), from: since + 1, upto: now, ..Default::default() };
+        let mut changes = self.versions(pb::VersionsRequest { keys_only: true, in_order: true, ..request }).await?;
+        let mut living = BTreeMap::new();
+        while let Some(change) = changes.next().await? {
+            match change.after {
+                Some(_) => living.insert(change.key.clone(), change),
+                None => living.remove(&change.key),
+            };
+        }
+        // The stream has ended, so the reader yields only these.
+        Ok(ChangeReader { chunk: Vec::from_iter(living.into_values()).into_iter(), ..changes })
     }
 
     /// The keys at a revision, without values.

@@ -1,5 +1,8 @@
 //! The keys that a user means: one key, a prefix, or a namespace or definition with its objects.
 
+use std::collections::HashSet;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
@@ -15,6 +18,12 @@ pub struct KeySelection {
     pub(crate) registry: KubeRegistry,
     /// The key of a namespace or a definition that is selected with all its objects.
     pub(crate) container: Option<Bytes>,
+    /// The clusters of the store, as far as they are known.
+    pub(super) clusters: Arc<[KubeRegistry]>,
+    /// A command for these keys has to name its cluster.
+    pub(super) names_cluster: bool,
+    /// Exceptions from the set.
+    pub(super) spared: Arc<HashSet<Bytes>>,
 }
 
 pub(crate) fn with_prefix(prefix: Bytes) -> pb::Keys {
@@ -29,17 +38,34 @@ pub(crate) fn containing(registry: &KubeRegistry, text: &str) -> pb::Keys {
 }
 
 impl KeySelection {
+    fn new(registry: KubeRegistry, keys: pb::Keys) -> KeySelection {
+        KeySelection {
+            keys,
+            registry,
+            container: None,
+            clusters: Arc::default(),
+            names_cluster: false,
+            spared: Arc::default(),
+        }
+    }
+
     pub fn key(registry: KubeRegistry, key: Bytes) -> KeySelection {
-        KeySelection { keys: one_key(key), registry, container: None }
+        KeySelection::new(registry, one_key(key))
     }
 
     pub fn prefix(registry: KubeRegistry, prefix: &str) -> KeySelection {
-        KeySelection { keys: with_prefix(prefix.to_owned().into()), registry, container: None }
+        KeySelection::new(registry, with_prefix(prefix.to_owned().into()))
     }
 
     /// All objects.
     pub fn registry(registry: KubeRegistry) -> KeySelection {
-        KeySelection { keys: containing(&registry, ""), registry, container: None }
+        KeySelection::containing(registry, "")
+    }
+
+    /// The objects whose keys contain a text.
+    pub(crate) fn containing(registry: KubeRegistry, text: &str) -> KeySelection {
+        let keys = containing(&registry, text);
+        KeySelection::new(registry, keys)
     }
 
     pub fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
@@ -60,12 +86,20 @@ impl KeySelection {
     pub fn widened(&self) -> Option<KeySelection> {
         let keys = pb::Keys { contains: Bytes::new(), ..self.keys.clone() };
         let is_namespace = self.registry.folder(self.container.as_ref()?) == NAMESPACES;
-        is_namespace.then(|| KeySelection { keys, registry: self.registry.clone(), container: None })
+        is_namespace.then(|| KeySelection { keys, container: None, ..self.clone() })
+    }
+
+    /// The part of the selection that lies in a cluster; `None` if there is none.
+    pub fn within(self, cluster: &KubeRegistry) -> Option<KeySelection> {
+        if self.includes_prefix(cluster.prefix()) {
+            return Some(KeySelection { keys: containing(cluster, ""), registry: cluster.clone(), ..self });
+        }
+        self.keys.key.starts_with(cluster.prefix().as_bytes()).then_some(self)
     }
 
     /// True for the key of a namespace or a definition.
     pub fn is_container(&self, key: &[u8]) -> bool {
-        [NAMESPACES, DEFINITIONS].contains(&self.registry.folder(key))
+        [NAMESPACES, DEFINITIONS].contains(&self.registry_of(key).folder(key))
     }
 
     pub fn kube_registry(&self) -> &KubeRegistry {
@@ -109,23 +143,32 @@ impl KeySelection {
     }
 
     pub fn has(&self, key: &[u8]) -> bool {
-        self.container.as_ref().is_none_or(|container| container == key || self.containers_of(key).contains(container))
+        let is_in = |container: &Bytes| container == key || self.containers_of(key).contains(container);
+        self.container.as_ref().is_none_or(is_in) && !self.spared.contains(key)
     }
 
     /// True for an event or a lease of Kubernetes.
     pub fn is_ephemeral(&self, key: &[u8]) -> bool {
-        Ephemeral::in_folder(self.registry.folder(key)).is_some()
+        Ephemeral::in_folder(self.registry_of(key).folder(key)).is_some()
     }
 
     /// The keys of an object's namespace and definition.
     pub(crate) fn containers_of(&self, key: &[u8]) -> Vec<Bytes> {
-        let Some(object) = self.registry.parse(key) else { return Vec::new() };
-        let namespace = object.namespace.map(|name| self.registry.key(NAMESPACES, name));
-        namespace.into_iter().chain(object.definition().map(|name| self.registry.key(DEFINITIONS, &name))).collect()
+        let registry = self.registry_of(key);
+        let Some(object) = registry.parse(key) else { return Vec::new() };
+        let namespace = object.namespace.map(|name| registry.key(NAMESPACES, name));
+        namespace.into_iter().chain(object.definition().map(|name| registry.key(DEFINITIONS, &name))).collect()
     }
 
     /// True if any of the keys has a history.
     pub async fn is_known(&self, client: &ApiClient) -> Result<bool, ClientError> {
+        // The search for its objects may pass all others.
+        if let Some(container) = &self.container
+            && client.first_known(one_key(container.clone())).await?.is_some()
+        {
+            return Ok(true);
+        }
+
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
             if self.has(&found.key) {

@@ -1,81 +1,186 @@
-//! Warns of the data of volumes that an undo does not bring back.
+//! Keeps a workload from starting without the data of its volume claims.
+//!
+//! A StatefulSet makes a new, empty claim in place of a missing one. So the claims that a scale-down has deleted return
+//! with the replicas, and any other workload is withheld while one of its claims is gone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
+use tonic::Status;
 
+use super::families::WORKLOADS;
 use super::key_action::KeyAction;
-use crate::client::detached;
+use super::left_out::LeftOutReason;
+use super::owners::last_change;
+use super::references::named_by;
+use crate::client::{detached, if_permitted};
 use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
-use crate::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
+use crate::{ApiClient, Dependents, KubeRegistry, UndoKind, UndoPlan, UndoScope, pb};
 
-/// The claims in the namespaces of the workloads and custom resources among some actions.
-fn nearby<'a>(scope: &UndoScope, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<pb::Keys> {
-    let registry = &scope.selection.registry;
-    let namespaces: BTreeSet<&str> = actions
-        .filter_map(|action| registry.parse(&action.key))
-        .filter(|object| {
-            ["statefulsets", "deployments", "pods"].contains(&object.folder) || object.definition().is_some()
-        })
-        .filter_map(|object| object.namespace)
-        .collect();
-    namespaces.into_iter().map(|name| with_prefix(registry.key(CLAIMS, &format!("{name}/")))).collect()
+/// A claim that a workload needs after its action, and that is deleted, terminating or made anew.
+pub(super) struct GoneClaim {
+    pub(super) workload: Bytes,
+    /// `before` is the claim as the workload knew it, if that is kept. `after` is the living one.
+    pub(super) claim: pb::Change,
+    /// Its last version belonged to a pod, as after a scale-down with `whenScaled: Delete`.
+    pub(super) went_with_pod: bool,
 }
 
-/// Warns of the claims that were deleted since the undone change, as a StatefulSet may do when it scales down.
-pub(super) async fn name_missing(
+pub(super) async fn read_gone(
     client: &ApiClient,
     scope: &UndoScope,
-    plan: &mut UndoPlan,
-) -> Result<(), ClientError> {
-    let mut named = plan.keys();
-    named.extend(plan.warnings.iter().map(|(key, _)| key.clone()));
-    named.extend(plan.left_out.iter().map(|(key, _)| key.clone()));
+    actions: &[KeyAction],
+) -> Result<Vec<GoneClaim>, Status> {
+    let registry = &scope.selection.registry;
+    let mut by_namespace = BTreeMap::<&str, Vec<&KeyAction>>::new();
+    for action in actions.iter().filter(|action| !action.deletes()) {
+        if let Some(object) = registry.parse(&action.key)
+            && let Some(namespace) = object.namespace
+            && (WORKLOADS.contains(&object.folder) || object.definition().is_some())
+        {
+            by_namespace.entry(namespace).or_default().push(action);
+        }
+    }
 
-    for keys in nearby(scope, plan.actions.iter().filter(|action| action.value.is_some())) {
-        let mut claims = match client.differences_past_corruption(&keys, scope.to, scope.now).await {
-            Err(refusal) if status::denies_permission(&refusal) || status::oldest_retained_in(&refusal).is_some() => {
-                continue;
+    let mut gone = Vec::new();
+    for (namespace, workloads) in by_namespace {
+        let known = client.known(with_prefix(registry.key(CLAIMS, &format!("{namespace}/")))).await;
+        let Some(known) = if_permitted(known)? else { continue };
+        let claims: Vec<Bytes> = known.all().await?.iter().map(|claim| detached(&claim.key)).collect();
+        if claims.is_empty() {
+            continue;
+        }
+        for workload in workloads {
+            for claim in gained_claims(registry, workload, &claims) {
+                gone.extend(read_if_gone(client, scope, workload, claim).await?);
             }
-            claims => claims?,
-        };
-        while let Some(pb::Change { key, before, after, .. }) = claims.next().await? {
-            let [old, new] = [before, after].map(|side| side.map(|version| ObjectFacts::of(&version.value)));
-            let is_gone = old.is_some_and(|old| new.is_none_or(|new| new.is_terminating || new.uid != old.uid));
-            if is_gone && !named.contains(&key) {
-                let warning =
-                    "this volume claim was deleted since, and does not return; undo it first if a pod needs its data";
-                plan.warnings.push((detached(&key), warning.to_owned()));
-            }
+        }
+    }
+    Ok(gone)
+}
+
+/// True if nothing shows which claims the workload uses.
+fn hides_claims(registry: &KubeRegistry, workload: &KeyAction) -> bool {
+    workload.facts.is_opaque || !WORKLOADS.contains(&registry.folder(&workload.key))
+}
+
+/// Those that the workload does not use already. One that hides its claims may use all that contain its name.
+fn gained_claims<'a>(registry: &KubeRegistry, workload: &KeyAction, claims: &'a [Bytes]) -> Vec<&'a Bytes> {
+    if hides_claims(registry, workload) {
+        let name_of = |key| format!("-{}-", registry.parse(key).map_or("", |object| object.name));
+        let name = name_of(&workload.key);
+        return claims.iter().filter(|claim| name_of(claim).contains(&name)).collect();
+    }
+
+    let named = |value: Option<&Bytes>| value.map(|it| named_by(registry, &workload.key, it)).unwrap_or_default();
+    let wanted = named(workload.value.as_ref());
+    let present = if workload.revives.is_some() { HashSet::new() } else { named(workload.replaced.as_ref()) };
+    claims.iter().filter(|claim| wanted.contains(*claim) && !present.contains(*claim)).collect()
+}
+
+async fn read_if_gone(
+    client: &ApiClient,
+    scope: &UndoScope,
+    workload: &KeyAction,
+    key: &Bytes,
+) -> Result<Option<GoneClaim>, Status> {
+    let Some(last) = last_change(client, key, scope.now).await? else { return Ok(None) };
+    let before = match client.get(key.clone(), workload.valid_at).await {
+        Err(refusal) if status::oldest_retained_in(&refusal).is_some() => None,
+        found => found?,
+    };
+    if before.is_none() && hides_claims(&scope.selection.registry, workload) {
+        return Ok(None);
+    }
+
+    let facts_of = |version: &KeyValue| ObjectFacts::in_folder(CLAIMS, &version.value);
+    let newest = last.after.as_ref().or(last.before.as_ref()).map(facts_of).unwrap_or_default();
+    let is_anew = before.as_ref().is_some_and(|before| facts_of(before).uid != newest.uid);
+    if last.after.is_some() && !newest.is_terminating && !is_anew {
+        return Ok(None);
+    }
+
+    let moment = Some(pb::Moment { revision: workload.valid_at + 1, time_ms: 0 });
+    Ok(Some(GoneClaim {
+        workload: workload.key.clone(),
+        claim: pb::Change { key: key.clone(), before, after: last.after, moment, ..Default::default() },
+        went_with_pod: !is_anew && newest.owner_links().iter().any(|owner| owner.kind == "Pod"),
+    }))
+}
+
+/// Adds the claims that Kubernetes has deleted because of a chosen change.
+pub(super) async fn add_scaled_down(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), Status> {
+    let is_set = |key: &Bytes| scope.selection.registry.folder(key) == "statefulsets";
+    let has_set = plan.actions.iter().any(|action| action.replaces_object() && is_set(&action.key));
+    if scope.kind != UndoKind::Changes || scope.dependents != Dependents::Restore || !has_set {
+        return Ok(());
+    }
+
+    let mut planned = plan.keys();
+    for GoneClaim { workload, claim, went_with_pod } in read_gone(client, scope, &plan.actions).await? {
+        if went_with_pod && is_set(&workload) && claim.before.is_some() && planned.insert(claim.key.clone()) {
+            plan.add(scope, claim);
         }
     }
     Ok(())
 }
 
-/// Warns of each volume, restored or claimed again, that was to be deleted with its claim.
-pub(super) async fn warn_of_volumes(
+pub(super) fn withhold_workloads(plan: &mut UndoPlan, gone: &[GoneClaim]) {
+    let planned = plan.keys();
+    let missing = gone.iter().filter(|gone| !planned.contains(&gone.claim.key));
+    let claims: HashMap<&Bytes, &Bytes> = missing.map(|gone| (&gone.workload, &gone.claim.key)).collect();
+    plan.leave_out(|action| claims.get(&action.key).map(|claim| LeftOutReason::ClaimGone((*claim).clone())));
+}
+
+/// A volume, restored or claimed again, that was to be deleted with its claim.
+pub(super) struct DoomedVolume {
+    /// The key of the action: the claim's, or the volume's own.
+    pub(super) key: Bytes,
+    pub(super) name: String,
+    /// Both the claim and the volume are gone, so the provisioner has deleted the data.
+    pub(super) is_reclaimed: bool,
+}
+
+pub(super) async fn read_doomed(
     client: &ApiClient,
     scope: &UndoScope,
-    plan: &mut UndoPlan,
-) -> Result<(), ClientError> {
-    let restored = plan.actions.iter().filter(|action| !action.replaces_object());
+    actions: &[KeyAction],
+) -> Result<Vec<DoomedVolume>, Status> {
+    let registry = &scope.selection.registry;
+    let restored = actions.iter().filter(|action| !action.replaces_object());
     let volumes: Vec<(&KeyAction, &String)> =
         restored.filter_map(|action| Some((action, action.facts.volume.as_ref()?))).collect();
-    let keys: Vec<_> =
-        volumes.iter().map(|(action, name)| (scope.selection.registry.key(VOLUMES, name), action.as_of)).collect();
+    let keys: Vec<_> = volumes.iter().map(|(action, name)| (registry.key(VOLUMES, name), action.as_of)).collect();
     let is_deleted = |volume: &KeyValue| {
         text(&ReadableValue::of(&volume.value).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete"
     };
     let verdicts = client.read_each(&keys, is_deleted).await?;
-    for ((action, name), is_deleted) in volumes.into_iter().zip(verdicts) {
-        if is_deleted {
-            let warning =
-                format!("the volume {} had the reclaim policy Delete: its data does not come back", escaped_line(name));
-            plan.warnings.push((action.key.clone(), warning));
+
+    let claimed = volumes.iter().filter(|(action, _)| registry.folder(&action.key) == CLAIMS);
+    let claimed: HashSet<&String> = claimed.map(|(_, name)| *name).collect();
+    let mut doomed = Vec::new();
+    for ((action, name), _) in volumes.iter().zip(verdicts).filter(|(_, is_deleted)| *is_deleted) {
+        let is_reclaimed =
+            claimed.contains(name) && client.get(registry.key(VOLUMES, name), scope.now).await?.is_none();
+        doomed.push(DoomedVolume { key: action.key.clone(), name: escaped_line(name), is_reclaimed });
+    }
+    Ok(doomed)
+}
+
+/// A claim without its data would stay `Lost`: the provisioner deletes the restored volume again.
+pub(super) fn withhold_reclaimed(scope: &UndoScope, plan: &mut UndoPlan, doomed: Vec<DoomedVolume>) {
+    let mut reclaimed = HashMap::new();
+    for DoomedVolume { key, name, is_reclaimed } in doomed {
+        if is_reclaimed && !scope.force {
+            reclaimed.insert(key, name);
+        } else {
+            let warning = format!("the volume {name} had the reclaim policy Delete: its data does not come back");
+            plan.warnings.push((key, warning));
         }
     }
-    Ok(())
+    plan.leave_out(|action| reclaimed.get(&action.key).cloned().map(LeftOutReason::Reclaimed));
 }

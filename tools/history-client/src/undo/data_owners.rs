@@ -10,7 +10,7 @@ use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use crate::client::{detached, if_permitted};
 use crate::history::facts::{CLAIMS, ObjectFacts, OwnerLink, VOLUMES};
-use crate::history::selection::containing;
+use crate::history::selection::{containing, with_prefix};
 use crate::{ApiClient, KubeRegistry, UndoScope};
 
 /// Other people's data may depend on objects of these types.
@@ -34,7 +34,17 @@ impl DataOwners {
         // An owner in a namespace has dependents only there.
         let common = match Vec::from_iter(&namespaces).as_slice() {
             [] => return Ok(DataOwners::default()),
-            [Some(namespace)] => format!("/{namespace}/"),
+            [Some(namespace)] => {
+                // Within a namespace only claims are protected.
+                let claims =
+                    client.living(with_prefix(registry.key(CLAIMS, &format!("{namespace}/"))), scope.now).await;
+                if let Some(claims) = if_permitted(claims)?
+                    && claims.all().await?.is_empty()
+                {
+                    return Ok(DataOwners::default());
+                }
+                format!("/{namespace}/")
+            }
             _ => String::new(),
         };
         let found = if_permitted(DataOwners::find(client, scope, &common).await)?;

@@ -1,13 +1,16 @@
 //! Finds the version that an object had before its deletion began.
 //!
 //! A deletion writes before it deletes: an apiserver sets a `deletionTimestamp`, and a tool may label its own record.
-//! An undo skips these writes. It always skips a write with a readable timestamp. `--deleted` also skips a write that
-//! is opaque, or changes a label but not the generation, if all of this holds:
+//! An undo skips these writes. It always skips a write with a readable timestamp. `--deleted` also suspects a write that
+//! is opaque, or changes a label of Helm's record, if all of this holds:
 //!
 //! - One of the deletions to undo, in the same namespace, followed within `LEAD_MS`. Earlier writes count with that
 //!   write, back to a pause longer than `PAUSE_MS`, or `LEAD_MS` for kinds without a status, such as Secrets.
 //! - The object itself was deleted within `SPAN_MS`. Namespaces and definitions have no such limit.
 //! - The write came after `--since`, and after the deletion of its namespace or definition began.
+//!
+//! The deletion of a namespace, a definition or Helm's record always begins with a write, so there the suspects are
+//! skipped. For any other object that would be a guess: it is withheld, unless the undo is forced.
 //!
 //! An opaque object skips every write since the deletion of its namespace or definition began.
 
@@ -20,9 +23,11 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::key_action::KeyAction;
+use super::left_out::LeftOutReason;
 use crate::client::{READS_AT_ONCE, detached};
 use crate::history::facts::{ObjectFacts, has_status};
-use crate::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
+use crate::history::helm_records::release_of;
+use crate::{ApiClient, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
@@ -51,8 +56,8 @@ struct PastVersion {
 enum Finding {
     /// The action's own version is the one to restore, or no earlier one is kept.
     Sound,
-    /// The action keeps its version too, but gets this warning.
-    Doubtful(String),
+    /// Its last writes may be edits, or the start of its deletion. With the revision of the first of them.
+    Doubtful(i64),
     Earlier(DeletionStart),
 }
 
@@ -68,12 +73,23 @@ struct PlannedDeletions(HashMap<Bytes, Vec<pb::Moment>>);
 /// Gives each object that comes back its version from before the deletion.
 pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     let deletions = PlannedDeletions::of(scope, &plan.actions);
-    let revived = plan.actions.iter_mut().filter(|action| action.revives.is_some());
+    // Helm marks only the newest record of a release.
+    let mut newest_records = HashMap::<String, u64>::new();
+    for (release, number) in plan.actions.iter().filter_map(|action| release_of(&action.key)) {
+        let newest = newest_records.entry(release.to_owned()).or_default();
+        *newest = number.max(*newest);
+    }
+    let may_be_marked = |action: &&mut KeyAction| {
+        let is_superseded = release_of(&action.key).is_some_and(|(it, number)| newest_records.get(it) != Some(&number));
+        action.revives.is_some() && (action.facts.is_terminating || !is_superseded)
+    };
+    let revived = plan.actions.iter_mut().filter(may_be_marked);
     let (mut containers, mut contents): (Vec<_>, Vec<_>) =
         revived.partition(|action| scope.selection.is_container(&action.key));
 
     // The deletion of an object in a namespace or of a definition cannot have begun before theirs.
     let mut began = HashMap::new();
+    let mut doubts = HashMap::new();
     for actions in [&mut containers, &mut contents] {
         for some in actions.chunks_mut(READS_AT_ONCE) {
             let searches: Vec<_> = some
@@ -87,8 +103,8 @@ pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut Und
             for (action, start) in some.iter_mut().zip(found) {
                 let start = match start {
                     Finding::Sound => continue,
-                    Finding::Doubtful(text) => {
-                        plan.warnings.push((action.key.clone(), text));
+                    Finding::Doubtful(first) => {
+                        doubts.insert(action.key.clone(), unknown_start(scope, &action.key, first, action.as_of));
                         continue;
                     }
                     Finding::Earlier(start) => start,
@@ -101,7 +117,14 @@ pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut Und
             }
         }
     }
+    plan.leave_out(|action| doubts.get(&action.key).cloned());
     Ok(())
+}
+
+/// For the doubtful writes between two revisions, both included.
+pub(super) fn unknown_start(scope: &UndoScope, key: &[u8], first: i64, last: i64) -> LeftOutReason {
+    let name_helps = scope.kind == UndoKind::Changes && scope.selection.is_container(key);
+    LeftOutReason::UnknownStart(if name_helps { None } else { Some(RevisionSet::span(first, last)) })
 }
 
 /// The revision at which the deletion of the object's namespace or definition began.
@@ -144,7 +167,8 @@ async fn find(
     deletions: &[pb::Moment],
     teardown: Option<i64>,
 ) -> Result<Finding, ClientError> {
-    let kept_upto = scope.to.max(teardown.unwrap_or(0));
+    let is_chosen = scope.kind == UndoKind::Changes && action.reverses.is_some();
+    let kept_upto = if is_chosen { 0 } else { scope.to.max(teardown.unwrap_or(0)) };
     let is_recent =
         action.deleted.is_some() && action.mod_revision > kept_upto && Some(action.mod_revision) != action.revives;
     if !(action.facts.is_terminating || (is_recent && action.facts.is_of_apiserver())) {
@@ -159,27 +183,25 @@ async fn find(
         _ => writes_of_deletion(&versions, deletions, has_status(folder)),
     };
     let Some(sound) = versions.get(count).filter(|_| count > 0) else {
-        return Ok(doubt_about(action, &versions).map_or(Finding::Sound, Finding::Doubtful));
+        return Ok(match versions.as_slice() {
+            // An opaque write between a long pause and the deletion may be an edit, or the start of a slow deletion.
+            [last, replaced, ..] if last.is_opaque && last.follows_pause(replaced) && !scope.force => {
+                Finding::Doubtful(last.moment.revision)
+            }
+            _ => Finding::Sound,
+        });
     };
+    // A chosen deletion lacks those of its objects, which show when it began.
+    let is_whole_teardown = !is_chosen && (teardown.is_some() || scope.selection.is_container(&action.key));
+    let is_known = is_whole_teardown || release_of(&action.key).is_some();
+    if let Some(first) = versions.get(count - 1).filter(|first| first.is_opaque && !is_known && !scope.force) {
+        return Ok(Finding::Doubtful(first.moment.revision));
+    }
 
     let version = client.back_from(action.key.clone(), sound.moment.revision).next().await?;
     versions.truncate(count);
     let earlier = |version| Finding::Earlier(DeletionStart { version, skipped: versions });
     Ok(version.and_then(|change| change.after).map_or(Finding::Sound, earlier))
-}
-
-/// An opaque write between a long pause and the deletion may be an edit, or the start of a slow deletion.
-fn doubt_about(action: &KeyAction, versions: &[PastVersion]) -> Option<String> {
-    let [last, replaced, ..] = versions else { return None };
-    let seconds = action.deleted?.time_ms.saturating_sub(last.moment.time_ms) / 1000;
-
-    (last.is_opaque && last.moment.time_ms.saturating_sub(replaced.moment.time_ms) > PAUSE_MS).then(|| {
-        format!(
-            "it was written {seconds} s before its deletion; if a finalizer held it since, it returns terminating: \
-             then undo this key with --to {} --changed --force",
-            replaced.moment.revision
-        )
-    })
 }
 
 /// The versions of the action's life, newest first, down to one that cannot belong to its deletion.
@@ -200,7 +222,10 @@ async fn last_versions(
         let is_usable =
             |version: &KeyValue| Some(version.create_revision) == action.revives && !change.after_is_corrupt;
         let Some(stored) = change.after.as_ref().filter(|version| is_usable(version)) else { break };
-        let version = PastVersion::of(folder, stored, change.moment.unwrap_or_default());
+        let mut version = PastVersion::of(folder, stored, change.moment.unwrap_or_default());
+        if release_of(&action.key).is_none() {
+            version.labels = Value::Null;
+        }
 
         // A time of 0 is unknown.
         let is_recent = earliest_ms.is_some_and(|earliest_ms| version.moment.time_ms > earliest_ms);
@@ -215,6 +240,10 @@ async fn last_versions(
 }
 
 impl PastVersion {
+    fn follows_pause(&self, replaced: &PastVersion) -> bool {
+        self.moment.time_ms.saturating_sub(replaced.moment.time_ms) > PAUSE_MS
+    }
+
     fn of(folder: &str, stored: &KeyValue, moment: pb::Moment) -> PastVersion {
         let value = ReadableValue::of(&stored.value);
         let facts = ObjectFacts::of_readable(folder, &stored.value, &value);

@@ -10,7 +10,6 @@ use super::left_out::LeftOutReason;
 use super::opaque;
 use super::scope::Dependents;
 use crate::history::facts::{ActionKind, ObjectFacts, OwnerLink, contains_data};
-use crate::history::selection::containing;
 use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope, one_key, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
@@ -121,7 +120,7 @@ async fn add_unselected(
         [Some(namespace)] => format!("/{namespace}/"),
         _ => String::new(),
     };
-    let nearby = KeySelection { keys: containing(registry, &common), registry: registry.clone(), container: None };
+    let nearby = KeySelection::containing(registry.clone(), &common);
     let LostObjects { mut by_owner, links, opaque: mut unreadable } =
         match lost_objects(client, scope, &nearby, plan).await {
             Err(ClientError::Refused(refusal)) if status::denies_permission(&refusal) => {

@@ -12,9 +12,12 @@ use tonic::Status;
 
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
-use crate::client::if_permitted;
+use crate::client::{if_permitted, is_cheaper_in_order};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KubeRegistry, UndoScope, pb};
+
+/// The changes of a resource among which its newest write is looked for.
+const LATEST_CHANGES: u64 = 64;
 
 /// The key of a value; `None` for plaintext.
 type Encryption = Option<EncryptionKey>;
@@ -76,46 +79,32 @@ impl ResourceKeys {
         }
     }
 
-    /// Reads the newest living value, and the others only if it leaves a planned key unconfirmed.
+    /// Reads the latest changes, and living values only until they confirm every planned key.
     async fn read_living(&mut self, client: &ApiClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
-        let now = scope.now;
-        let mut newest = None;
-        let mut listing = client.living(keys.clone(), now).await?;
-        while let Some(pb::Change { key, after, .. }) = listing.next().await? {
-            newest = newest.max(after.map(|version| (version.mod_revision, key)));
-        }
-        let Some((revision, key)) = newest else { return self.read_last_deleted(client, &keys, scope).await };
-
-        let encryption = EncryptionKey::of(&client.get(key, now).await?.unwrap_or_default().value);
-        self.living.insert(encryption.clone());
-        self.record_write(revision, encryption);
-        if self.planned.iter().all(|planned| planned.is_none() || self.living.contains(planned)) {
-            return Ok(());
-        }
-
-        let mut values = client.range(keys, now).await?;
-        while let Some(change) = values.next().await? {
-            self.living.extend(change.after.map(|version| EncryptionKey::of(&version.value)));
-        }
-        Ok(())
-    }
-
-    /// Without a living value, the one that was deleted last may show a rotation since the planned ones.
-    async fn read_last_deleted(
-        &mut self,
-        client: &ApiClient,
-        keys: &pb::Keys,
-        scope: &UndoScope,
-    ) -> Result<(), Status> {
-        let mut last = None;
-        let mut deletions = client.deletions(keys, scope.to + 1, scope.now).await?;
-        while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
-            last = last.max(moment.filter(|_| after.is_none()).map(|moment| (moment.revision, key)));
+        let latest = pb::VersionsRequest {
+            in_order: is_cheaper_in_order(&keys, scope.to + 1, scope.now),
+            keys: Some(keys.clone()),
+            from: scope.to + 1,
+            upto: scope.now,
+            limit: LATEST_CHANGES,
+            newest_first: true,
+            marks_corrupt: true,
+            ..Default::default()
+        };
+        let mut changes = client.versions(latest).await?;
+        while let Some(change) = changes.next().await? {
+            // A deleted value may show a rotation too.
+            if let Some(version) = change.after.or(change.before).filter(|version| !version.value.is_empty()) {
+                self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
+            }
         }
 
-        if let Some((revision, key)) = last
-            && let Some(version) = client.get(key, revision - 1).await?
+        let mut values = client.range(keys, scope.now).await?;
+        while !self.planned.is_subset(&self.living)
+            && let Some(change) = values.next().await?
         {
+            let version = change.after.unwrap_or_default();
+            self.living.insert(EncryptionKey::of(&version.value));
             self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
         }
         Ok(())

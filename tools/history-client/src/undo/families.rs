@@ -21,7 +21,7 @@ use crate::KubeRegistry;
 use crate::history::facts::contains_data;
 
 /// The objects that start pods. One that arrives before its claim or Secret would get an empty one.
-const WORKLOADS: [&str; 8] =
+pub(super) const WORKLOADS: [&str; 8] =
     ["statefulsets", "deployments", "replicasets", "daemonsets", "jobs", "cronjobs", "controllers", "pods"];
 
 /// What an owner and its dependents are, in the order of writing.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::addresses::CheckedAddressUsers;
+use super::deferred::DeferredKeys;
 use super::families::{ActionGroup, BranchRank, FamilyRank};
 use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
@@ -13,6 +14,8 @@ use crate::{KubeRegistry, RevisionSet, pb};
 #[derive(Debug, Default)]
 pub struct UndoPlan {
     pub actions: Vec<KeyAction>,
+    /// The plain keys that follow the actions.
+    pub(super) deferred: DeferredKeys,
     /// Keys, each with its reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
     /// The keys that should be written, but whose values cannot be read.
@@ -26,7 +29,7 @@ pub struct UndoPlan {
     /// The objects that differ only in the bookkeeping of controllers.
     pub same_in_substance: usize,
     /// The number of actions that are written already.
-    pub written: usize,
+    pub(super) written: usize,
     /// The number of the next actions whose transaction got no clear answer. The server may still commit it.
     pub in_doubt: usize,
     /// The keys that the server refused for their size.
@@ -40,7 +43,7 @@ pub struct UndoPlan {
 }
 
 /// One planned write: a put or a deletion of a key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct KeyAction {
     pub key: Bytes,
     /// `None` deletes the key.
@@ -52,7 +55,7 @@ pub struct KeyAction {
     pub(super) valid_at: i64,
     /// The revision that had written the value.
     pub(super) mod_revision: i64,
-    /// The deletion that the action reverses, if the undo goes by deletions.
+    /// The deletion that the action reverses, if earlier writes may belong to it.
     pub(super) deleted: Option<pb::Moment>,
     /// The changes that the action reverses, if the undo goes by changes.
     pub(super) reverses: Option<RevisionSet>,
@@ -68,6 +71,10 @@ pub struct KeyAction {
     pub(super) stops_deletion: bool,
     /// The `create_revision` of the deleted or terminating key that the action brings back.
     pub(super) revives: Option<i64>,
+    /// The action brings a RoleBinding or a ClusterRoleBinding back.
+    pub(super) returns_binding: bool,
+    /// For a deletion: the revisions whose undo gives the key its earlier life instead.
+    pub(super) with_earlier_life: Option<RevisionSet>,
     /// The uid that the object has after the action.
     pub(super) uid: String,
     pub(super) stage: UndoStage,
@@ -82,17 +89,20 @@ pub struct KeyAction {
 }
 
 /// The order of writes. Deletions come last, and their stages in reverse.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UndoStage {
     Definition,
     /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
     Namespace(String),
+    #[default]
     Content,
     /// The ReplicaSets and ControllerRevisions that wait for their opaque workloads.
     Rollout,
     ContentDeletion,
     DefinitionDeletion,
     NamespaceDeletion,
+    /// A window of the deferred keys.
+    Deferred,
 }
 
 impl KeyAction {

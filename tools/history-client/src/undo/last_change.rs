@@ -9,8 +9,8 @@ use super::reversal::is_same_object;
 use crate::client::when::When;
 use crate::history::facts::ObjectFacts;
 use crate::{
-    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, UndoKind, UndoPlan, UndoScope,
-    one_key, pb,
+    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, LeasedKeys, UndoKind, UndoPlan,
+    UndoScope, one_key, pb,
 };
 
 /// The last change of a key, apart from the status of an object and the bookkeeping of controllers.
@@ -138,6 +138,7 @@ impl LastChange {
             delete_new: false,
             dependents: Dependents::Unchecked,
             force: true,
+            leased: LeasedKeys::Write,
         };
         let plan = UndoPlan::new(client, &scope).await?;
         let Some(action) = plan.actions.iter().find(|action| action.key == self.key && action.skipped_writes > 0)

@@ -110,7 +110,6 @@ impl DeletionScan<'_> {
         let verdict = match facts.why_left_out(folder, ActionKind::Revive) {
             _ if self.scope.selection.names(key) => DeletionVerdict::Restore,
             Some(why) => DeletionVerdict::LeftOut(why),
-            None if last.lease != 0 => DeletionVerdict::LeftOut(LeftOutReason::Leased),
             None if facts.is_finished || !facts.owners.is_empty() => DeletionVerdict::Doubtful(facts.owner_links()),
             None => DeletionVerdict::Restore,
         };
@@ -133,7 +132,13 @@ impl DeletionScan<'_> {
     async fn read_present(&mut self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), ClientError> {
         let registry = &self.selection.registry;
         let mut written = Vec::new();
-        let mut living = self.client.living(self.selection.keys.clone(), self.scope.now).await?;
+        let UndoScope { to, now, .. } = *self.scope;
+        // Only the keys that were written since matter. A search for dependents must not cost a pass over the cluster.
+        let mut living = if self.selection.keys == self.scope.selection.keys {
+            self.client.living(self.selection.keys.clone(), now).await?
+        } else {
+            self.client.written_since(self.selection.keys.clone(), to, now).await?
+        };
         while let Some(pb::Change { key, after, .. }) = living.next().await? {
             let replaced = self.last.remove(&key).and_then(|deletion| deletion.data_facts);
             let may_terminate = after.is_some_and(|kv| kv.mod_revision > self.scope.to)

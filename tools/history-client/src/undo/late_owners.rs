@@ -26,8 +26,6 @@ const DELAY: Duration = Duration::from_secs(2);
 const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
 /// Controllers write the status of a restored object meanwhile.
 const ATTEMPTS_MAX: usize = 20;
-/// The workloads that `late_rollouts` does not protect.
-const WORKLOADS: [&str; 2] = ["cronjobs", "statefulsets"];
 
 /// The owners that an action adds after its first write.
 #[derive(Debug)]
@@ -65,16 +63,6 @@ pub(super) fn mark(selection: &KeySelection, actions: &mut [KeyAction]) {
 }
 
 impl UndoPlan {
-    /// Warns if a workload that operators often own cannot get its owners late, because it is opaque.
-    pub(super) fn warn_of_opaque_workloads(&mut self, selection: &KeySelection) {
-        let is_workload = |action: &KeyAction| WORKLOADS.contains(&selection.registry.folder(&action.key));
-        if self.actions.iter().any(|action| action.guard == 0 && action.facts.is_opaque && is_workload(action)) {
-            let note = "StatefulSets and CronJobs that cannot be read return in one write: if one has an owner, the \
-                        garbage collector may delete it again, unless you restart kube-controller-manager before the undo";
-            self.notes.push(note.to_owned());
-        }
-    }
-
     /// True if an object gets its owners in a second write, and does not have them yet.
     pub fn has_late_owners(&self) -> bool {
         self.actions.iter().any(|action| action.late_owners.is_some())

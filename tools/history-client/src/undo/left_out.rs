@@ -6,10 +6,11 @@ use bytes::Bytes;
 use objects::{EncryptionKey, escaped_line};
 
 use super::addresses::UniqueAddress;
+use super::leased::LeaseObjection;
 use super::validation::ApiRefusal;
 use crate::history::facts::{ActionKind, CLAIMS, ObjectFacts, Upkeep, VOLUMES};
 use crate::history::key_parts::{Ephemeral, KeyParts};
-use crate::{KeySelection, UndoPlan};
+use crate::{KeySelection, RevisionSet, UndoPlan};
 
 /// Up to this many keys are listed one by one, if the user may have expected them back.
 const LISTED_MAX: usize = 3;
@@ -20,8 +21,7 @@ pub enum LeftOutReason {
     Event,
     Lease,
     Repaired,
-    /// The key was attached to a lease.
-    Leased,
+    Leased(LeaseObjection),
     /// A Job or a pod that was cleaned up.
     Finished,
     /// With the kind and name of an owner that outlived the object.
@@ -62,6 +62,14 @@ pub enum LeftOutReason {
     UnfinishedRelease,
     /// With the key of an object whose chosen change stays.
     MayBeNeeded(Bytes),
+    /// With the key of a volume claim that the workload needs.
+    ClaimGone(Bytes),
+    /// With the name of the volume whose data were deleted with its claim.
+    Reclaimed(String),
+    /// The undo would delete an object that this workload names. With the revisions that restore its earlier life.
+    InUse(String, Option<RevisionSet>),
+    /// With the revisions of the writes that an opaque object got before its deletion, if they are known.
+    UnknownStart(Option<RevisionSet>),
 }
 
 impl ObjectFacts {
@@ -100,7 +108,7 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::Event => f.write_str("an event"),
             LeftOutReason::Lease => f.write_str("a lease"),
             LeftOutReason::Repaired => f.write_str("the apiserver repairs it"),
-            LeftOutReason::Leased => f.write_str("it had a lease"),
+            LeftOutReason::Leased(why) => why.fmt(f),
             LeftOutReason::Finished => f.write_str("it had finished"),
             LeftOutReason::OwnerLived(owner) => write!(f, "it was removed while its owner {owner} lived"),
             LeftOutReason::Controlled(owner) => write!(f, "{owner} controls it"),
@@ -148,6 +156,32 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::MayBeNeeded(key) => {
                 write!(f, "{} is not undone, and may need it; undo this key alone, or add --force", escaped_line(key))
             }
+            LeftOutReason::ClaimGone(key) => write!(
+                f,
+                "its volume claim {} is gone; undo that key first, or add --force to start without its data",
+                escaped_line(key)
+            ),
+            LeftOutReason::Reclaimed(volume) => write!(
+                f,
+                "the volume {volume} had the reclaim policy Delete, and its data is gone; make a new claim, or add --force \
+                 if the disk still exists"
+            ),
+            LeftOutReason::InUse(workload, Some(revisions)) => write!(
+                f,
+                "{workload} uses it; undo the revisions {revisions} to get its earlier life back, or add --force to delete it"
+            ),
+            LeftOutReason::InUse(workload, None) => {
+                write!(f, "{workload} uses it; undo that change first, or add --force to delete it")
+            }
+            LeftOutReason::UnknownStart(None) => {
+                f.write_str("it cannot be read, and its deletion began earlier; undo it by name, as ns/NAME or crd/NAME")
+            }
+            LeftOutReason::UnknownStart(Some(writes)) => write!(
+                f,
+                "it cannot be read, and its last writes may be edits or the start of its deletion; undo this key with \
+                 --to {} to keep them, or with --to {} to drop them",
+ writes.last(), writes.first() - 1
+            ),
             LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), address_user) => {
                 write!(f, "its {address} belongs to the Node {address_user}; restart its kubelet to register it anew")
             }
@@ -179,6 +213,7 @@ impl LeftOutReason {
             self,
             Self::Conflict(_)
                 | Self::Refused(_)
+                | Self::ClaimGone(_)
                 | Self::NewerRelease(_)
                 | Self::UnfinishedRelease
                 | Self::Unreadable
@@ -198,7 +233,6 @@ impl LeftOutReason {
             LeftOutReason::Event => "events".to_owned(),
             LeftOutReason::Lease => "leases".to_owned(),
             LeftOutReason::Repaired => format!("{kind}: the apiserver repairs them"),
-            LeftOutReason::Leased => format!("{kind}: they had a lease"),
             LeftOutReason::Finished => format!("{kind}: they had finished"),
             LeftOutReason::OwnerLived(_) => format!("{kind}: they were removed while their owners lived"),
             LeftOutReason::Controlled(_) => format!("{kind}: a controller owns them"),

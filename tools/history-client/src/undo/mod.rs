@@ -4,16 +4,18 @@
 //! 2. `findings.rs` reads the wanted and the living version of each key. To undo single edits of an object,
 //!    `merge.rs` reverses them field by field.
 //! 3. `verdict.rs` decides about one key: write it, or leave it out. Each write becomes a `KeyAction`.
+//!    In a large plan, `deferred.rs` keeps plain keys without their values.
 //! 4. `plan.rs` adds the dependents of restored objects, and finds their versions before the deletion.
 //! 5. `surroundings.rs` reads the facts around those keys once, and then withholds what could harm a cluster.
 //!    `left_out.rs` lists the reasons to leave a key out, and `tests/reasons.rs` has an example of each.
-//! 6. `writing.rs` writes the plan in transactions. Each write is guarded by the key's `mod_revision`.
+//! 6. `preview.rs` shows the plan, and `writing.rs` writes it in transactions, guarded by each key's `mod_revision`.
 //!    If the plan would stop a namespace's deletion, `running_deletions.rs` first waits for its end.
 //! 7. `verification.rs` watches whether Kubernetes deletes or changes the written objects again.
 
 mod addresses;
 mod claims;
 mod data_owners;
+mod deferred;
 mod definitions;
 mod deletion_start;
 mod dependents;
@@ -28,6 +30,7 @@ pub(crate) mod last_change;
 mod last_values;
 mod late_owners;
 mod late_rollouts;
+pub(crate) mod leased;
 mod left_out;
 mod managers;
 mod merge;
@@ -35,7 +38,9 @@ mod opaque;
 mod own_revisions;
 mod owners;
 mod plan;
+mod preview;
 mod rebase;
+mod references;
 pub(crate) mod reversal;
 mod running_deletions;
 pub(crate) mod scope;

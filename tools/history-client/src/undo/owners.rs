@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
+use tonic::Status;
 
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
@@ -10,7 +11,10 @@ use super::opaque::{OpaqueOwners, identify_owners};
 use crate::client::if_permitted;
 use crate::history::facts::{ObjectFacts, OwnerLink, contains_data, owner_name};
 use crate::history::selection::containing;
-use crate::{ApiClient, ClientError, UndoPlan, UndoScope, pb};
+use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope, pb};
+
+/// Up to this many owners are looked up one by one. More take a pass over the names of all objects.
+const LOOKUPS_MAX: usize = 32;
 
 /// Leaves out objects whose namespace, definition or owners are gone and do not come back. Orders the others behind their
 /// owners: the garbage collector deletes an object that arrives one transaction early.
@@ -139,9 +143,25 @@ pub(super) async fn gone_containers(
     Ok(gone)
 }
 
-/// The last change of a namespace or a definition. A user may lack the right to it, and still undo what it contains.
-pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, ClientError> {
+/// The last change of a key beside the planned ones. A user may lack the right to it, and still undo those.
+pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, Status> {
     Ok(if_permitted(client.back_from(key.clone(), now).next().await)?.flatten())
+}
+
+/// The key of an owner of a built-in type, if the last version of that key confirms it.
+async fn built_in_owner(
+    client: &ApiClient,
+    scope: &UndoScope,
+    dependent: &Bytes,
+    link: &OwnerLink,
+) -> Result<Option<Bytes>, Status> {
+    let registry = &scope.selection.registry;
+    let namespace = registry.parse(dependent).and_then(|object| object.namespace);
+    let Some((folder, namespace)) = KubeRegistry::folder_of(&link.kind).zip(namespace) else { return Ok(None) };
+
+    let key = registry.key(folder, &format!("{namespace}/{}", link.name));
+    let last = last_change(client, &key, scope.now).await?.and_then(|change| change.after.or(change.before));
+    Ok(last.is_some_and(|last| ObjectFacts::of(&last.value).uid == link.uid).then_some(key))
 }
 
 /// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.
@@ -151,8 +171,18 @@ pub(super) async fn living_owners(
     links: &[(Bytes, OwnerLink)],
 ) -> Result<HashMap<String, i64>, ClientError> {
     let registry = &scope.selection.registry;
-    let names: HashSet<&str> = links.iter().map(|(_, link)| link.name.as_str()).collect();
+    let by_uid: HashMap<&str, _> =
+        links.iter().map(|(dependent, link)| (link.uid.as_str(), (dependent, link))).collect();
+    let mut names = HashSet::new();
     let mut keys = Vec::new();
+    for (dependent, link) in by_uid.values() {
+        let key =
+            if by_uid.len() <= LOOKUPS_MAX { built_in_owner(client, scope, dependent, link).await? } else { None };
+        match key {
+            Some(key) => keys.push((key, scope.now)),
+            None => names.extend([link.name.as_str()]),
+        }
+    }
     if !names.is_empty() {
         let mut known = client.known(containing(registry, "")).await?;
         while let Some(found) = known.next().await? {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 
-use super::families::{self, ActionGroup};
 use super::findings::{self, KeyFinding};
 use super::key_action::{KeyAction, UndoPlan, UndoStage};
 use super::left_out::LeftOutReason;
@@ -14,9 +13,11 @@ use super::scope::{UndoKind, UndoScope};
 use super::surroundings::Surroundings;
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
-use super::{claims, deletion_start, dependents, generations, late_owners, managers, reversal};
+use super::{claims, deletion_start, dependents, families, generations, late_owners, managers, reversal};
+use crate::client::detached;
 use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
+use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, Dependents, is_secret, pb};
 
 impl UndoStage {
@@ -56,11 +57,13 @@ impl UndoPlan {
             progress(compared);
         })
         .await?;
+        plan.deferred.waiting.make_contiguous().sort_unstable_by(|one, other| one.key.cmp(&other.key));
 
         plan.complete_revivals(client, scope).await?;
+        reversal::find_earlier_lives(client, scope, &mut plan).await?;
         let surroundings = Surroundings::read(client, scope, &plan).await?;
         plan.withhold_harm(scope, surroundings);
-        plan.warn(client, scope).await?;
+        plan.warn_of_opaque_values();
         plan.prepare_writes(scope);
         Ok(plan)
     }
@@ -68,20 +71,11 @@ impl UndoPlan {
     /// Settles which deleted objects return, and in which version. Each pass needs the one before it.
     async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         dependents::add(client, scope, self).await?;
+        claims::add_scaled_down(client, scope, self).await?;
         self.actions.sort_by(|one, other| one.key.cmp(&other.key));
         deletion_start::rewind(client, scope, self).await?;
         generations::revive(client, scope, &mut self.actions).await?;
         self.review_revived(scope);
-        Ok(())
-    }
-
-    /// Adds the warnings. It needs the final set of actions. Its passes do not need each other.
-    async fn warn(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
-        claims::warn_of_volumes(client, scope, self).await?;
-        claims::name_missing(client, scope, self).await?;
-        reversal::name_earlier_lives(client, scope, self).await?;
-        self.warn_of_opaque_values();
-        self.warn_of_opaque_workloads(&scope.selection);
         Ok(())
     }
 
@@ -172,16 +166,17 @@ impl UndoPlan {
                 self.spared_changed += usize::from(matches!(verdict, KeyVerdict::Write(_)));
                 let [was, is] = [&change.before, &change.after].map(|side| side.as_ref().map(|kv| kv.create_revision));
                 if was != is && pair.old.is_displaced_by(&pair.new, folder) {
-                    self.left_out.push((change.key.clone(), pair.old.replacement(folder)));
+                    self.left_out.push((detached(&change.key), pair.old.replacement(folder)));
                 }
             }
-            (_, KeyVerdict::LeftOut(why)) => self.left_out.push((change.key, why)),
+            (_, KeyVerdict::LeftOut(why)) => self.left_out.push((detached(&change.key), why)),
             (_, KeyVerdict::Write(value)) => self.add_action(scope, change.clone(), pair, value),
         }
     }
 
     fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
         let pb::Change { key, before, after, moment, .. } = change;
+        let key = detached(&key);
         let is_container = scope.selection.is_container(&key);
         for (applies, text) in [
             (
@@ -206,34 +201,40 @@ impl UndoPlan {
         }
 
         let before_change = moment.map_or(scope.now, |moment| moment.revision - 1);
+        let reverses = scope.changes.revisions_of(&key);
+        // Any write before an opaque object's deletion may have begun it. Helm's batch has that write.
+        let is_lone_deletion = pair.kind == ActionKind::Revive
+            && reverses.as_ref().is_some_and(|revisions| revisions.first() == revisions.last())
+            && release_of(&key).is_none();
         let (as_of, deleted) = match scope.kind {
             UndoKind::Moment => (scope.to, None),
+            UndoKind::Changes if pair.old.is_opaque && is_lone_deletion => (before_change, moment),
             UndoKind::Changes => (before_change, None),
             UndoKind::Deletions => (before_change, moment),
         };
         let VersionPair { old, new, kind, .. } = pair;
-        self.actions.push(KeyAction {
+        let folder = scope.selection.registry.folder(&key);
+        let is_plain = folder.is_empty() && !old.is_of_apiserver() && !new.is_of_apiserver();
+        let action = KeyAction {
             stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
-            family: ActionGroup::default(),
-            branch: ActionGroup::default(),
+            returns_binding: kind == ActionKind::Revive && ["rolebindings", "clusterrolebindings"].contains(&folder),
             stops_deletion: new.is_terminating || new.is_opaque,
             uid: if kind == ActionKind::Revert { new.uid } else { old.uid.clone() },
             revives: if kind == ActionKind::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
-            reverses: scope.changes.revisions_of(&key),
+            reverses,
             as_of,
             valid_at: as_of,
             mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
             deleted,
-            skipped_writes: 0,
             highest_generation: old.generation,
-            written_at: 0,
             key,
-            value,
+            value: value.as_deref().map(detached),
             facts: old,
             guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
-            replaced: after.map(|kv| kv.value),
-            late_owners: None,
-        });
+            replaced: after.map(|kv| detached(&kv.value)),
+            ..KeyAction::default()
+        };
+        self.actions.extend(if is_plain { self.deferred.unless_in_window(scope, action) } else { Some(action) });
     }
 }
 
@@ -285,8 +286,8 @@ impl KeyAction {
             None => String::new(),
         };
         match (&self.value, self.guard) {
-            (Some(_), 0) => format!("restore   {key}{skipped}{owners}"),
-            (Some(_), guard) => format!("put back  {key} (now at revision {guard}){skipped}"),
+            (Some(_), 0) => format!("restore   {key}{}{skipped}{owners}", self.grant()),
+            (Some(_), guard) => format!("put back  {key} (now at revision {guard}){}{skipped}", self.grant()),
             (None, guard) => format!("delete    {key} (now at revision {guard})"),
         }
     }

@@ -1,6 +1,7 @@
 //! Finds what each key would be without some of its changes. It reverses them one by one, newest first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -10,7 +11,8 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use super::findings::KeyFinding;
 use super::left_out::{LeftOutReason, LossReason};
 use super::merge::{Scaler, reverse_edit};
-use crate::client::{READS_AT_ONCE, detached};
+use super::verdict::lease_of;
+use crate::client::{READS_AT_ONCE, detached, is_cheaper_in_order};
 use crate::history::bookkeeping::{REPLICAS, is_bookkeeping, is_edit};
 use crate::history::facts::{ObjectFacts, text};
 use crate::history::story::compared;
@@ -22,9 +24,9 @@ use crate::{
 const CONFLICTS_MAX: usize = 5;
 const SHOWN_BYTES_MAX: usize = 160;
 
-/// The revisions to reverse, by key.
+/// The revisions to reverse, by key. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ChosenChanges(pub(super) BTreeMap<Bytes, BTreeSet<i64>>);
+pub struct ChosenChanges(pub(super) Arc<BTreeMap<Bytes, BTreeSet<i64>>>);
 
 impl ChosenChanges {
     /// The changes that `history` lists for these keys and revisions.
@@ -37,6 +39,7 @@ impl ChosenChanges {
             keys: Some(selection.keys.clone()),
             from: revisions.first(),
             upto: revisions.last(),
+            in_order: is_cheaper_in_order(&selection.keys, revisions.first(), revisions.last()),
             marks_corrupt: true,
             ..Default::default()
         };
@@ -55,7 +58,7 @@ impl ChosenChanges {
     }
 
     pub fn add(&mut self, key: &[u8], revision: i64) {
-        self.0.entry(detached(key)).or_default().insert(revision);
+        Arc::make_mut(&mut self.0).entry(detached(key)).or_default().insert(revision);
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
@@ -80,7 +83,7 @@ pub(super) async fn each(
     scope: &UndoScope,
     visit: &mut impl FnMut(KeyFinding),
 ) -> Result<(), ClientError> {
-    for some in Vec::from_iter(&scope.changes.0).chunks(READS_AT_ONCE) {
+    for some in Vec::from_iter(scope.changes.0.iter()).chunks(READS_AT_ONCE) {
         let walks: Vec<_> = some.iter().map(|(key, revisions)| reverse_key(client, scope, key, revisions)).collect();
         try_join_all(walks).await?.into_iter().for_each(&mut *visit);
     }
@@ -140,7 +143,7 @@ fn only_scales(change: &pb::Change) -> bool {
 }
 
 /// Warns of each key that the plan deletes although its earlier life is kept: the end of that life is not chosen.
-pub(super) async fn name_earlier_lives(
+pub(super) async fn find_earlier_lives(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
@@ -149,13 +152,18 @@ pub(super) async fn name_earlier_lives(
         return Ok(());
     }
 
-    for action in plan.actions.iter().filter(|action| action.deletes()) {
+    for action in plan.actions.iter_mut().filter(|action| action.deletes()) {
         if let Some(pb::Change { before: Some(_), moment: Some(deleted), .. }) =
             client.back_from(action.key.clone(), action.as_of).next().await?
         {
             let warning =
                 format!("to get its earlier life back instead, also undo its deletion, revision {}", deleted.revision);
             plan.warnings.push((action.key.clone(), warning));
+
+            let mut both = ChosenChanges::default();
+            let chosen = scope.changes.0.get(&action.key).into_iter().flatten();
+            chosen.chain([&deleted.revision]).for_each(|revision| both.add(&action.key, *revision));
+            action.with_earlier_life = both.revisions_of(&action.key);
         }
     }
     Ok(())
@@ -219,7 +227,9 @@ impl KeyReversal {
         moment: Option<pb::Moment>,
     ) -> KeyFinding {
         let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
-        if self.conflicts.is_empty() || is_undone || scope.force {
+        // The verdict names the lease, which `--force` does not override.
+        let is_leased = scope.leased.objection(lease_of(self.state.as_ref()), lease_of(living.as_ref())).is_some();
+        if self.conflicts.is_empty() || is_undone || is_leased || scope.force {
             let change = pb::Change { key, before: self.state, after: living, moment, ..Default::default() };
             return KeyFinding::Change(Box::new(change));
         }

@@ -3,7 +3,7 @@
 use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 
 use crate::history::facts::ObjectFacts;
-use crate::{ApiClient, ChosenChanges, ClientError, KeySelection};
+use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys};
 
 /// The request for an undo.
 #[derive(Clone, Debug)]
@@ -22,6 +22,7 @@ pub struct UndoScope {
     pub dependents: Dependents,
     /// Also write what may harm a running cluster, or cannot be checked.
     pub force: bool,
+    pub leased: LeasedKeys,
 }
 
 /// The values that an undo writes.

@@ -5,22 +5,27 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 
 use super::addresses::{self, AddressUsers};
+use super::claims::{self, DoomedVolume, GoneClaim};
 use super::data_owners::DataOwners;
 use super::encryption::{self, ResourceKeys};
 use super::key_action::KeyAction;
 use super::late_rollouts::{self, PossibleOwners};
 use super::left_out::LeftOutReason;
+use super::references::ObjectUsers;
 use super::{helm, opaque, owners};
 use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
 
-/// The facts beside a key's own versions. `force` needs none of the first four.
+/// The facts beside a key's own versions. `force` needs none of the first six.
 #[derive(Default)]
 pub(super) struct Surroundings {
     pub(super) encryption: BTreeMap<String, ResourceKeys>,
     pub(super) data_owners: DataOwners,
     pub(super) helm_records: Vec<Bytes>,
     pub(super) opaque_namespaces: Vec<(Bytes, u64)>,
+    pub(super) gone_claims: Vec<GoneClaim>,
+    pub(super) object_users: ObjectUsers,
+    pub(super) doomed_volumes: Vec<DoomedVolume>,
     pub(super) address_users: Vec<AddressUsers>,
     pub(super) restored: HashSet<Bytes>,
     pub(super) gone_containers: HashSet<Bytes>,
@@ -40,6 +45,9 @@ impl Surroundings {
             data_owners: DataOwners::read(client, scope, checked).await?,
             helm_records: helm::recent_records(client, scope, checked).await?,
             opaque_namespaces: opaque::rewritten_namespaces(client, scope, checked).await?,
+            gone_claims: claims::read_gone(client, scope, checked).await?,
+            object_users: ObjectUsers::read(client, scope, checked).await?,
+            doomed_volumes: claims::read_doomed(client, scope, actions).await?,
             address_users: addresses::read_users(client, scope, actions).await?,
             restored: opaque::restored(client, scope.now, plan).await?,
             gone_containers: owners::gone_containers(client, scope, actions).await?,
@@ -63,10 +71,13 @@ impl UndoPlan {
             }
         }
         addresses::withhold_clashes(scope, self, &found.address_users);
+        claims::withhold_reclaimed(scope, self, found.doomed_volumes);
+        claims::withhold_workloads(self, &found.gone_claims);
         if !scope.force {
             let planned = self.keys();
             self.leave_out(|action| helm::objection(action, &found.helm_records, &planned));
             self.keep_what_may_be_needed(scope);
+            found.object_users.withhold_deletions(registry, self);
         }
 
         // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.

@@ -65,6 +65,10 @@ impl<'a> VersionPair<'a> {
             return KeyVerdict::LeftOut(why);
         }
 
+        if let Some(why) = self.scope.leased.objection(lease_of(before.as_ref()), lease_of(after.as_ref())) {
+            return KeyVerdict::LeftOut(LeftOutReason::Leased(why));
+        }
+
         let force = self.scope.force;
         let is_change = self.scope.kind == UndoKind::Changes;
         // Neither the type nor the dependents of an object below another cluster's prefix are known.
@@ -73,17 +77,12 @@ impl<'a> VersionPair<'a> {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
                 KeyVerdict::LeftOut(LeftOutReason::ContainsData)
             }
-            // It may be a lock, whose holder would not notice.
-            (None, Some(living)) if living.lease != 0 && is_change && !is_named => {
-                KeyVerdict::LeftOut(LeftOutReason::Leased)
-            }
             // Its finalizers are at work.
             (None, _) if self.new.is_terminating && !force => KeyVerdict::Same,
             (None, _) => KeyVerdict::Write(None),
             (Some(old), Some(living)) if self.kind == ActionKind::Revert => {
                 self.reverted(old, living).unwrap_or_else(KeyVerdict::LeftOut)
             }
-            (Some(old), _) if old.lease != 0 && !is_named => KeyVerdict::LeftOut(LeftOutReason::Leased),
             _ if self.old.may_be_routine(self.folder) && !force && !is_named => {
                 KeyVerdict::LeftOut(LeftOutReason::MayBeRoutine)
             }
@@ -124,6 +123,11 @@ impl<'a> VersionPair<'a> {
             _ => Ok(KeyVerdict::Write(Some(update.value))),
         }
     }
+}
+
+/// 0 for a missing key.
+pub(super) fn lease_of(version: Option<&KeyValue>) -> i64 {
+    version.map_or(0, |version| version.lease)
 }
 
 /// The fields that a write changes; `None` if it would only raise an object's generation.

@@ -48,7 +48,7 @@ impl UndoPlan {
         let mut keys_max = TXN_KEYS;
         let mut attempts = 0;
         let mut paused_at = None;
-        while self.written < self.actions.len() {
+        while self.written < self.actions.len() || self.advance_window(client).await? {
             // A dropped action moves the later pauses. A retry does not pause again: its guards would be stale by then.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
@@ -100,7 +100,7 @@ impl UndoPlan {
             attempts = 0;
             self.actions.iter_mut().skip(self.written).take(count).for_each(|action| action.written_at = revision);
             self.written += count;
-            progress(self.written);
+            progress(self.written_count());
         }
         if self.too_large.is_empty() {
             return Ok(revision);
@@ -132,7 +132,9 @@ impl UndoPlan {
         let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
         self.too_large.push(action.key.clone());
         let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == action.uid);
-        let is_needed = is_owner || action.stage != UndoStage::Content || action.branch.rank.has_data();
+        let is_needed = is_owner
+            || ![UndoStage::Content, UndoStage::Deferred].contains(&action.stage)
+            || action.branch.rank.has_data();
         if !is_needed {
             self.actions.remove(self.written);
         }
@@ -153,7 +155,7 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
     let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
     let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
     let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
-        Some([last, next]) if last.stage == next.stage => {
+        Some([last, next]) if last.stage == next.stage && last.stage != UndoStage::Deferred => {
             !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
         }
         _ => true,

@@ -13,7 +13,7 @@ use super::update::{ObjectUpdate, TEMPLATE_GENERATION};
 use super::validation::{quantity, refusal};
 use super::verdict::VersionPair;
 use crate::tests::{change, columns, everything, object, stored, version};
-use crate::{ChosenChanges, Dependents, RevisionSet, UndoKind, UndoScope};
+use crate::{ChosenChanges, Dependents, LeasedKeys, RevisionSet, UndoKind, UndoScope};
 
 /// Puts all keys back.
 fn whole_scope() -> UndoScope {
@@ -27,6 +27,7 @@ fn whole_scope() -> UndoScope {
         delete_new: true,
         dependents: Dependents::Restore,
         force: false,
+        leased: LeasedKeys::Withhold,
     }
 }
 
@@ -119,7 +120,10 @@ fn two_versions_decide_about_a_key() {
         "plain | a | a | Same | Same",
         "plain | a | b | Write(Some | Write(Some",
         "plain | - | a | Write(None | Write(None",
-        "plain | leased | - | Leased | Leased",
+        "plain | leased | - | Leased(Had | Leased(Had",
+        "plain | leased | a | Leased(Had | Leased(Had",
+        "plain | a | leased | Leased(Has | Leased(Has",
+        "plain | - | leased | Leased(Has | Leased(Has",
         "namespaces/a | - | 'a':1 | ContainsData | Write(None",
         "persistentvolumes/a | - | opaque | ContainsData | Write(None",
         "persistentvolumeclaims/n/a | - | 'a':1 | ContainsData | Write(None",

@@ -10,12 +10,14 @@ use crate::UndoPlan;
 use crate::history::facts::OwnerLink;
 use crate::tests::{change, columns, version};
 use crate::undo::addresses::{AddressUsers, UniqueAddress};
+use crate::undo::claims::{DoomedVolume, GoneClaim};
+use crate::undo::deletion_start::unknown_start;
 use crate::undo::last_values::{OwnerFate, cleanup_objection};
 use crate::undo::reversal::KeyReversal;
 use crate::undo::surroundings::Surroundings;
 
 /// Reason, key, wanted version, living version, and a circumstance that `reasons` sets up.
-const ROWS: [&str; 27] = [
+const ROWS: [&str; 31] = [
     "Event | events/n/a | 'a':1 | - |",
     "Lease | leases/n/a | 'a':1 | - |",
     "Repaired | ipaddresses/a | 'a':1 | - |",
@@ -43,6 +45,10 @@ const ROWS: [&str; 27] = [
     "NewerRelease | secrets/n/sh.helm.release.v1.a.v1 | 'a':1 | 'a':2 | a second record stays",
     "UnfinishedRelease | secrets/n/sh.helm.release.v1.a.v1 | 'metadata':{'labels':{'status':'uninstalling'}} | 'a':2 |",
     "MayBeNeeded | configmaps/n/a | - | 'a':1 | another chosen change stays",
+    "ClaimGone | statefulsets/n/a | 'a':1 | - | its claim is deleted",
+    "Reclaimed | persistentvolumeclaims/n/a | 'a':1 | - | its volume was deleted with it",
+    "InUse | secrets/n/a | - | 'a':1 | a workload names it",
+    "UnknownStart | secrets/n/a | opaque | - | it was written before its deletion",
 ];
 
 /// The names of the reasons that a plan for one key gives.
@@ -89,6 +95,15 @@ fn reasons(key: &str, wanted: &str, living: &str, circumstance: &str) -> Vec<Str
             scope.changes.add(&in_registry("deployments/n/a"), 2);
             plan.add(&scope, change("deployments/n/a", "opaque", "other"));
         }
+        "its claim is deleted" => {
+            let claim = change("persistentvolumeclaims/n/a", "'a':1", "-");
+            found.gone_claims.push(GoneClaim { workload: key, claim, went_with_pod: false });
+        }
+        "its volume was deleted with it" => {
+            found.doomed_volumes.push(DoomedVolume { key, name: "v".to_owned(), is_reclaimed: true })
+        }
+        "a workload names it" => found.object_users.workloads.extend([(key, vec![in_registry("deployments/n/a")])]),
+        "it was written before its deletion" => plan.left_out.push((key, unknown_start(&scope, b"", 3, 3))),
         unknown => panic!("{unknown}"),
     }
 

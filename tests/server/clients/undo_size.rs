@@ -1,0 +1,76 @@
+//! The memory of a plan follows its keys, not their values.
+
+use std::io::{BufRead, BufReader};
+use std::ops::Range;
+use std::process::Stdio;
+
+use etcd_client::{Client, GetOptions, Txn, TxnOp};
+
+use super::connected;
+use super::history::write;
+use super::last_change::{answer_late, check};
+
+/// Returns the last revision.
+async fn put_many(client: &mut Client, numbers: Range<usize>, value: impl Fn(usize) -> String) -> i64 {
+    for some in Vec::from_iter(numbers).chunks(100) {
+        let puts = some.iter().map(|nth| TxnOp::put(format!("/app/{nth:05}"), value(*nth), None));
+        client.txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
+    }
+    write(client, &[]).await
+}
+
+async fn contents(client: &mut Client) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let found = client.get("/app/", Some(GetOptions::new().with_prefix())).await.unwrap();
+    found.kvs().iter().map(|kv| (kv.key().to_vec(), kv.value().to_vec())).collect()
+}
+
+#[tokio::test]
+async fn every_kind_of_undo_writes_the_keys_whose_values_its_plan_has_not_kept() {
+    let (server, mut client) = connected().await;
+    let good = put_many(&mut client, 0..2500, |nth| format!("good {nth}")).await;
+    let expected = contents(&mut client).await;
+
+    for by_revisions in [false, true] {
+        let first = write(&mut client, &["/app/01"]).await;
+        put_many(&mut client, 2000..2700, |_| "bad".to_owned()).await;
+        let last = put_many(&mut client, 2400..2500, |_| "worse".to_owned()).await;
+
+        let words = if by_revisions {
+            format!("{first}..{last}")
+        } else {
+            format!("--prefix /app/ --to {good} --changed --delete-new")
+        };
+        let said = check(&server, &words, 0, &["restores 1000, overwrites 500, deletes 200\n", "worse -> good 2499"]);
+        assert!(said.rfind("\ndelete ").max(said.rfind("\nput back ")) < said.find("\nrestore "), "{words}");
+        assert!(contents(&mut client).await == expected, "{words}");
+    }
+
+    let since = write(&mut client, &["/app/"]).await - 1;
+    let words = format!("--deleted --since {since}");
+    let (code, complaint) = answer_late(&server, &mut client, &words, &["/app/02250=mine".to_owned()]).await;
+    assert!(code == Some(1) && complaint.contains("/app/02250 has changed"), "{complaint}");
+    assert!(complaint.contains("wrote 2200 of 2500 keys"), "{complaint}");
+    write(&mut client, &["/app/02250=good 2250"]).await;
+    check(&server, &words, 0, &["wrote 299 keys"]);
+    assert!(contents(&mut client).await == expected);
+}
+
+#[tokio::test]
+async fn a_plan_does_not_hold_all_plain_values() {
+    let (server, mut client) = connected().await;
+    put_many(&mut client, 0..12_000, |nth| format!("{nth:10000}")).await;
+    let deleted = write(&mut client, &["/app/"]).await;
+
+    let line = format!("undo --prefix /app/ --dry-run --to {}", deleted - 1);
+    let mut undo = server.client_command(&line).stdout(Stdio::piped()).spawn().unwrap();
+    // The plan is complete before its counts are printed. The command then waits for this pipe.
+    let mut output = BufReader::new(undo.stdout.take().unwrap()).lines();
+    assert!(output.next().unwrap().unwrap().starts_with("restores 12000,"));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", undo.id())).unwrap();
+    undo.kill().unwrap();
+    undo.wait().unwrap();
+
+    let held = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    let held_kib: usize = held.trim_end_matches("kB").trim().parse().unwrap();
+    assert!(held_kib < 60 << 10, "{held_kib} KiB for 120 MB of values");
+}

@@ -1,0 +1,32 @@
+//! The rule of every bulk writer for a key that has or had a lease.
+//!
+//! Such a key is a lock or a sign of life, and only its holder should write it. An old value under the living lease names
+//! the wrong holder. An old value without a lease never expires. A deletion frees a lock whose holder does not notice.
+
+/// What a writer does about such keys. The flag `--leased` chooses `Write`; naming the key or `--force` does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeasedKeys {
+    Withhold,
+    Write,
+}
+
+/// Why a key is withheld. It prints as the words behind the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LeaseObjection {
+    #[error("it has a lease, so only its holder should write it; --leased writes it")]
+    Has,
+    #[error("it had a lease, and would never expire; --leased writes it")]
+    Had,
+}
+
+impl LeasedKeys {
+    /// Takes the leases of the version to write and of the living one. 0 stands for no lease, and for no version.
+    pub fn objection(self, wanted_lease: i64, living_lease: i64) -> Option<LeaseObjection> {
+        match self {
+            LeasedKeys::Write => None,
+            LeasedKeys::Withhold if living_lease != 0 => Some(LeaseObjection::Has),
+            LeasedKeys::Withhold if wanted_lease != 0 => Some(LeaseObjection::Had),
+            LeasedKeys::Withhold => None,
+        }
+    }
+}

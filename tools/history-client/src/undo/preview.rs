@@ -1,0 +1,88 @@
+//! A plan as its reader gets it: the counts, then the steps that destroy data or grant access, then the rest.
+
+use objects::{ReadableValue, escaped_line};
+
+use super::deferred::DeferredKey;
+use super::key_action::{KeyAction, UndoPlan};
+use crate::history::facts::{items, text};
+use crate::{ApiClient, ClientError};
+
+/// A binding's line names this many subjects.
+const SUBJECTS_MAX: usize = 3;
+
+impl UndoPlan {
+    /// As in `restores 299, overwrites 1, deletes 2`.
+    pub fn counts(&self) -> String {
+        let held = self.actions.iter().map(|action| (action.deletes(), action.overwrites()));
+        let steps = held.chain(self.deferred.waiting.iter().map(|key| (key.as_of.is_none(), key.guard != 0)));
+        let deletions = steps.clone().filter(|(deletes, _)| *deletes).count();
+        let overwrites = steps.filter(|(deletes, overwrites)| !deletes && *overwrites).count();
+        let restores = self.key_count() - deletions - overwrites;
+
+        let mut counts = format!("restores {restores}, overwrites {overwrites}, deletes {deletions}");
+        let bindings = self.actions.iter().filter(|action| action.returns_binding).count();
+        let withheld = self.withheld_keys().count() + self.lost.len();
+        if withheld > 0 {
+            counts += &format!(", withholds {withheld}");
+        }
+        if bindings > 0 {
+            counts +=
+                &format!("; grants access through {bindings} RBAC binding{}", if bindings > 1 { "s" } else { "" });
+        }
+        counts
+    }
+
+    /// Visits each action of a plan that is not written yet, the risky ones first.
+    pub async fn each_step<E: From<ClientError>>(
+        &self,
+        client: &ApiClient,
+        mut visit: impl FnMut(&KeyAction) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for is_risky in [true, false] {
+            self.actions.iter().filter(|action| action.is_risky() == is_risky).try_for_each(&mut visit)?;
+
+            let keys: Vec<&DeferredKey> =
+                self.deferred.waiting.iter().filter(|key| (key.guard != 0) == is_risky).collect();
+            let mut rest = keys.as_slice();
+            while !rest.is_empty() {
+                let window = self.read_window(client, rest).await?;
+                window.iter().try_for_each(&mut visit)?;
+                rest = rest.get(window.len()..).unwrap_or_default();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl KeyAction {
+    /// False for the revival of a terminating object.
+    fn overwrites(&self) -> bool {
+        self.guard != 0 && self.revives.is_none()
+    }
+
+    /// True for an overwrite, a deletion, and an RBAC binding that returns. No view of a plan may cut these off.
+    pub fn is_risky(&self) -> bool {
+        self.overwrites() || self.returns_binding
+    }
+
+    /// The end of the line of a binding that returns, as in ` (grants ClusterRole view to User ann)`.
+    pub(super) fn grant(&self) -> String {
+        if !self.returns_binding {
+            return String::new();
+        }
+        let value = ReadableValue::of(self.value.as_deref().unwrap_or_default());
+        let Some(binding) = value.object() else { return " (grants access again)".to_owned() };
+
+        let name = |part| format!("{} {}", text(part, "/kind"), text(part, "/name"));
+        let role = binding.get("roleRef").map(name).unwrap_or_default();
+        let subjects = items(binding, "/subjects");
+        let mut names: Vec<String> = subjects.iter().take(SUBJECTS_MAX).map(name).collect();
+        if subjects.len() > SUBJECTS_MAX {
+            names.push(format!("{} more", subjects.len() - SUBJECTS_MAX));
+        }
+        escaped_line(format!(
+            " (grants {role} to {})",
+            if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
+        ))
+    }
+}
