@@ -24,11 +24,7 @@ func badBatches(t *test) {
 		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/"} {
 			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
 		}
-		// The add-on's ConfigMap goes and returns with its namespace. No other change of it is a person's.
-		for _, row := range regexp.MustCompile(`/noise  (.*)`).FindAllStringSubmatch(told, -1) {
-			p.holds(row[1] == "deleted" || row[1] == "created by sternpost-undo", "%s is listed:\n%s", row[0], told)
-		}
-		p.holds(strings.Count(told, "by status-writer") == 1, "the add-on is not folded into one line:\n%s", told)
+		p.holds(strings.Count(told, "/noise  changed") == 1 && strings.Contains(told, "folded: "), "the add-on is not folded into its last change:\n%s", told)
 		batches := regexp.MustCompile(regexp.QuoteMeta(text)+`(?s:.*?)\n  sternpost undo (.*)`).FindAllStringSubmatch(told, -1)
 		p.holds(len(batches) > 0, "no batch has %q:\n%s", text, told)
 		return batches[len(batches)-1][1]
@@ -123,8 +119,11 @@ func badBatches(t *test) {
 		good := state(p, m)
 		s.kubectl(p, m, "delete crd/widgets.example.com clusterrole/operator cm/b")
 
-		words := undoOf(p, m.namespace, "/configmaps/"+m.namespace+"/b  deleted")
-		undo(p, words)
+		words := ""
+		for _, key := range []string{"/configmaps/" + m.namespace + "/b", "/clusterroles/operator", "/widgets.example.com"} {
+			words = undoOf(p, m.namespace, key+"  deleted")
+			undo(p, words)
+		}
 		p.await(requestLimit, "all objects are back after undo "+words, func() bool { return maps.Equal(good, state(p, m)) })
 		p.expect(p.send(s.a, "GET", role+"/operator", nil), 200, "the ClusterRole after undo "+words)
 	})

@@ -26,12 +26,9 @@ async fn an_add_on_neither_buries_a_change_nor_takes_its_command() {
     let limited = server.run("history -n a --limit 1").unwrap();
     assert!(limited.contains("spec: 1 -> 2") && !limited.contains("kubectl-create"), "{limited}");
     let told = server.run(&format!("history -n a --since {since}")).unwrap();
-    assert!(
-        told.contains("folded: 150 recurring changes by scaler, the last of /registry/configmaps/a/status"),
-        "{told}"
-    );
-    assert!(told.lines().count() < 12 && !told.contains("links"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["4..4 -n a"]);
+    assert!(told.contains("spec: 149 -> 150\nfolded: 149 earlier changes"), "{told}");
+    assert!(told.lines().count() < 15 && !told.contains("links"), "{told}");
+    assert_eq!(follow_advice(&server, &told), ["4..4 -n a", "154..154 -n a"]);
     assert!(text(&mut client, "configmaps/a/dns").await.contains(r#""spec":1"#));
 }
 
@@ -44,12 +41,64 @@ async fn each_command_follows_its_batch_and_covers_all_of_it_and_nothing_else() 
     write_all(&mut client, &Vec::from_iter(keys.iter().zip(tools).map(|(key, tool)| written(key, tool, 2)))).await;
 
     let told = server.run(&format!("history -n a --since {since}")).unwrap();
-    let order =
-        ["clusterroles/reader", "a/conf", "to undo 2 changes by kubectl-apply:", "a/other", "by kubectl-patch:"];
+    let order = [
+        "clusterroles/reader",
+        "1 cluster-wide change",
+        "a/conf",
+        "by kubectl-apply:\n  sternpost undo 8",
+        "a/other",
+        "by kubectl-patch:",
+    ];
     assert!(order.map(|part| told.find(part).expect(&told)).is_sorted() && !told.contains("theirs"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["6..6,8..8 -A", "9..9 -n a"]);
+    assert_eq!(follow_advice(&server, &told), ["6..6 -A", "8..8 -n a", "9..9 -n a"]);
     for (key, spec) in keys.into_iter().zip([1, 2, 1, 1]) {
         assert!(text(&mut client, key).await.contains(&format!(r#""spec":{spec}"#)), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn a_printed_undo_of_deletions_spares_later_ones_and_revives_a_terminating_object() {
+    let (server, mut client) = connected().await;
+    let keys = ["configmaps/a/gone", "secrets/a/held", "secrets/a/leaked", "configmaps/a/retired"];
+    let since = write_all(&mut client, &keys.map(|key| object(key, "", ""))).await;
+    let marked = |key| object(key, r#","deletionTimestamp":"then""#, "");
+    write_all(&mut client, &[marked(keys[1])]).await;
+    let told = server.run(&format!("history --deleted --since {since}")).unwrap();
+    assert!(told.contains("held (1 terminating)"), "{told}");
+
+    write_all(&mut client, &[deleted(keys[0])]).await;
+    let told = server.run(&format!("history --deleted --since {since}")).unwrap();
+    write_all(&mut client, &[deleted(keys[1]), deleted(keys[2]), marked(keys[3])]).await;
+    assert_eq!(follow_advice(&server, &told), ["--deleted --since 5 --until 7 -n a"]);
+    for (key, is_alive) in keys.into_iter().zip([true, true, false, false]) {
+        let stored = text(&mut client, key).await;
+        assert_eq!(!stored.is_empty() && !stored.contains("deletionTimestamp"), is_alive, "{key}: {stored}");
+    }
+}
+
+#[tokio::test]
+async fn every_command_stays_within_one_of_three_clusters() {
+    let (server, mut client) = connected().await;
+    let clusters = ["/a/", "/registry/", "/t/"];
+    let in_each = |line: String| clusters.map(|cluster| line.replace("/registry/", cluster));
+    let lines = ["namespaces/kube-system", "configmaps/shop/conf"].map(|key| in_each(object(key, "", "")));
+    let since = write_all(&mut client, &lines.concat()).await;
+    write_all(&mut client, &in_each(deleted("configmaps"))).await;
+
+    for line in ["history -n shop", "undo --deleted --since 7", "undo --prefix / --to 7", "undo 8..10"] {
+        assert!(server.run(line).unwrap_err().contains("several clusters; give one as --etcd-prefix"), "{line}");
+    }
+    assert!(server.run("history --prefix /t/ --etcd-prefix /a").unwrap_err().contains("outside --etcd-prefix /a"));
+    check(&server, "9..9 -n shop --dry-run", 0, &["restore   configmaps/shop/conf"]);
+
+    let told = server.run(&format!("history --deleted --since {since}")).unwrap();
+    assert_eq!(told.matches("--until 10 -n shop --etcd-prefix").count(), 3, "{told}");
+    for (nth, choice) in ["--prefix /a/", "--etcd-prefix /registry", "--prefix /t"].into_iter().enumerate() {
+        follow_advice(&server, &server.run(&format!("history --deleted --since {since} {choice}")).unwrap());
+        for (other, cluster) in clusters.into_iter().enumerate() {
+            let found = client.get(format!("{cluster}configmaps/shop/conf"), None).await.unwrap();
+            assert_eq!(found.count() == 1, other <= nth, "{cluster} after {choice}");
+        }
     }
 }
 

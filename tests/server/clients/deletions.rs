@@ -55,11 +55,11 @@ async fn a_deleted_namespace_is_summed_up_and_one_undo_brings_it_back() {
         "shop pods 2 p, q (2 owned by a controller)",
         "also deleted: 2 events, 1 lease (--verbose lists them)",
         "to restore them:",
-        "sternpost undo --deleted --since 1 -n shop",
+        "sternpost undo --deleted --since 1 --until 17 -n shop",
     ];
     assert_eq!(summary(&server, "history --since 1h --deleted"), expected);
     assert_eq!(summary(&server, "history --deleted -n shop"), expected);
-    let of_type = "sternpost undo --deleted --since 1 --prefix /registry/configmaps/shop/".to_owned();
+    let of_type = "sternpost undo --deleted --since 1 --until 17 --prefix /registry/configmaps/shop/".to_owned();
     assert_eq!(summary(&server, "history --deleted -n shop cm").last(), Some(&of_type));
     assert_eq!(summary(&server, "history --since 1h --deleted -v").len(), 11);
     let json = server.run("history --since 1h --deleted -o json").unwrap();

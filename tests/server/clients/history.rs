@@ -57,7 +57,7 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     assert!(refused(client.get("/a/x", Some(GetOptions::new().with_revision(2))).await).1.ends_with("compacted"));
     server.kill();
     server.start_again().await;
-    let undo = format!("sternpost undo /a/x --endpoints {}", server.url());
+    let undo = format!("sternpost undo 4..4 /a/x --endpoints {}", server.url());
     assert_eq!(
         told(&server, "history /a/x"),
         format!("2  created|(none) -> red|4  changed|red -> blue|to undo revision 4:|{undo}")
@@ -65,7 +65,8 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     assert_eq!(
         told(&server, "history --prefix /a/ --since 9d --limit 2"),
         format!(
-            "4  /a/x  changed|red -> blue|5  /a/y  deleted|to undo 2 changes:|sternpost undo 4..5 --prefix /a/ --endpoints {}",
+            "4  /a/x  changed|red -> blue|to undo 1 change:|sternpost undo 4..4 --prefix /a/ --endpoints {0}|\
+             5  /a/y  deleted|to undo 1 change:|sternpost undo 5..5 --prefix /a/ --endpoints {0}",
             server.url()
         )
     );

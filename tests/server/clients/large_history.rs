@@ -21,7 +21,7 @@ async fn a_long_history_of_a_prefix_has_its_versions_in_order_among_those_of_oth
         let revision = client.txn(Txn::new().and_then(puts)).await.unwrap().header().unwrap().revision();
         expected.extend(keys.filter(|key| key.starts_with("/m/")).map(|key| format!("{revision}  {key}")));
     }
-    for line in ["history --prefix /m/", "history --prefix /m/ --limit 99999"] {
+    for line in ["history --all --prefix /m/", "history --all --prefix /m/ --limit 99999"] {
         let output = server.run(line).unwrap();
         let listed = output.lines().filter_map(|line| Some(line.split_once("  rev ")?.1.rsplit_once("  ")?.0));
         assert!(listed.eq(&expected), "{line}");

@@ -82,10 +82,10 @@ async fn history_ends_with_the_undo_of_the_last_edit_and_hides_the_status() {
     assert!(!history(&format!(" --since {bad}")).contains("undo"), "the edit is not shown");
 
     let said = check(&server, &format!("-n shop deploy/web --to {bad} --changed"), 1, &["only in the bookkeeping"]);
-    assert!(said.contains("sternpost undo -n shop deploy/web") && !said.contains("holds"), "{said}");
+    assert!(said.contains("sternpost undo 4..4 -n shop deploy/web") && !said.contains("holds"), "{said}");
     check(&server, "-n shop deploy/web --dry-run", 0, &["revision 4", "spec: broken -> good"]);
 
-    assert_eq!(follow_advice(&server, &history("")), ["-n shop deploy/web"]);
+    assert_eq!(follow_advice(&server, &history("")), ["4..4 -n shop deploy/web"]);
     assert!(text(&mut client, "deployments/shop/web").await.contains(r#""spec":"good","status":3"#));
 }
 
@@ -115,7 +115,7 @@ async fn a_suggested_undo_names_its_key_alone() {
         Command::new(program()).args(flags).run().printed()
     };
 
-    assert_eq!(follow_advice(&server, &history("-a")), ["--deleted --since 1 -- -a"]);
+    assert_eq!(follow_advice(&server, &history("-a")), ["--deleted --since 1 --until 7 -- -a"]);
     assert!(follow_advice(&server, &history("b\x1b")).is_empty());
     assert_eq!(client.get("-ab", None).await.unwrap().count() + client.get("bb", None).await.unwrap().count(), 0);
 }
@@ -135,8 +135,8 @@ async fn the_undo_of_a_namespace_covers_its_last_change_and_no_more() {
     for words in ["ns/shop", "-n shop"] {
         let teardown =
             [address.clone(), shop(TERMINATING), deleted("configmaps"), deleted("ip"), deleted("namespaces")];
-        write_all(&mut client, &teardown).await;
-        assert!(server.run("history --deleted").unwrap().contains("undo --deleted --since 1 -n shop"));
+        let now = write_all(&mut client, &teardown).await;
+        assert!(server.run("history --deleted").unwrap().contains(&format!("--since 1 --until {now} -n shop")));
         check(&server, words, 0, &["wrote 2 keys"]);
         assert!(text(&mut client, "configmaps/shop/conf").await.contains(r#""data":2"#));
     }

@@ -21,6 +21,7 @@ mod reversal;
 mod running_deletions;
 mod top;
 mod undo_early_end;
+mod undo_judge;
 mod undo_safety;
 mod undo_size;
 mod undo_withholding;

@@ -38,11 +38,13 @@ async fn wrong_revisions_are_refused_and_a_key_may_look_like_a_range() {
 }
 
 #[tokio::test]
-async fn no_command_covers_a_change_that_the_limit_has_cut_off() {
+async fn a_batch_that_the_limit_cuts_is_undone_whole() {
     let (server, mut client) = connected().await;
     client.txn(Txn::new().and_then(["/a", "/b"].map(|key| TxnOp::put(key, "1", None)))).await.unwrap();
     write(&mut client, &["/c=1"]).await;
-    assert_eq!(follow_advice(&server, &server.run("history --prefix / --limit 2").unwrap()), ["3..3 --prefix /"]);
+    let told = server.run("history --prefix / --limit 2").unwrap();
+    assert!(!told.contains("/a ") && told.contains("and 1 more in this batch"), "{told}");
+    assert_eq!(follow_advice(&server, &told), ["2..3 --prefix /"]);
 }
 
 #[tokio::test]

@@ -40,6 +40,7 @@ pub use rpc_wire::pb::sternpost::v1 as pb;
 pub use undo::key_action::UndoPlan;
 pub use undo::last_change::{LastChange, LastChangeKind};
 pub use undo::leased::{LeaseObjection, LeasedKeys};
+pub use undo::preview::legible;
 pub use undo::reversal::{ChosenChanges, is_undone};
 pub use undo::scope::{Dependents, UndoKind, UndoScope};
 pub use undo::undo_command::{SuggestedRetry, SuggestedUndo, UndoTarget, quoted};

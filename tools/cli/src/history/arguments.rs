@@ -5,7 +5,7 @@ use tools_history_client::{
     ApiClient, KeySelection, KubeRegistry, RevisionSet, RevisionSetError, TypedName, one_key, when,
 };
 
-use crate::arguments::{WithSources, chosen_prefix, spelt};
+use crate::arguments::chosen_prefix;
 use crate::client::{Connection, HEADING};
 use crate::error::CommandError;
 
@@ -48,22 +48,9 @@ pub(super) struct ManyKeys {
 pub(super) struct ServerFlags {
     #[command(flatten)]
     pub(super) connection: Connection,
-    #[command(flatten)]
-    pub(super) registry: WithSources<RegistryFlag>,
-}
-
-#[derive(Args)]
-pub(super) struct RegistryFlag {
-    /// The apiserver's flag of this name [default: found from the keys]
+    /// Only the cluster whose apiserver has this flag [default: found from the keys]
     #[arg(long, value_name = "PREFIX", help_heading = HEADING)]
     pub(super) etcd_prefix: Option<String>,
-}
-
-impl ServerFlags {
-    /// The typed flags that lead a suggested command to the same keys of the same server.
-    pub(super) fn repeated(&self) -> String {
-        self.connection.repeated() + &spelt(self.registry.typed())
-    }
 }
 
 /// The keys as the user has named them.
@@ -127,38 +114,34 @@ impl<'a> KeyChoice<'a> {
         })
     }
 
-    /// Finds the apiserver's prefix for these keys.
-    pub(super) async fn registry(self, client: &ApiClient) -> Result<KubeRegistry, CommandError> {
+    /// True if the words mean objects, which needs one cluster.
+    pub(super) fn needs_cluster(self) -> bool {
+        self.key.or(self.namespace).is_some() || self.all_namespaces
+    }
+
+    /// Finds the clusters that these keys may belong to.
+    pub(super) async fn clusters(self, client: &ApiClient) -> Result<Vec<KubeRegistry>, CommandError> {
         let standard = KubeRegistry::new(KubeRegistry::STANDARD);
         let word = self.key.or(self.prefix).unwrap_or_default();
         let is_literal = self.prefix.is_some() || word.starts_with('/');
-        if word.starts_with(standard.prefix()) || (is_literal && self.may_have_vanished) {
-            return Ok(standard);
+        let may_be_all = self.prefix.is_some() && standard.prefix().starts_with(word);
+        if (word.starts_with(standard.prefix()) && !may_be_all) || (is_literal && self.may_have_vanished) {
+            return Ok(Vec::new());
         }
 
-        let keys = if self.key.is_some() {
-            one_key(word.to_owned())
-        } else {
-            KeySelection::prefix(standard.clone(), word).keys
-        };
-        if is_literal && !standard.prefix().starts_with(word) {
-            return Ok(client.registry_above(keys).await?.unwrap_or(standard));
+        let keys =
+            if self.key.is_some() { one_key(word.to_owned()) } else { KeySelection::prefix(standard, word).keys };
+        if is_literal && !may_be_all {
+            return Ok(match client.registry_above(keys.clone()).await? {
+                Some(above) if word.starts_with(above.prefix()) => vec![above],
+                _ => client.registries_in(keys).await?,
+            });
         }
         let names_objects = self.namespace.or(self.name).is_some() || self.all_namespaces;
         if self.key.is_some() && !word.is_empty() && !names_objects && client.first_known(keys).await?.is_some() {
-            return Ok(standard);
+            return Ok(Vec::new());
         }
-
-        match client.registries().await?.as_slice() {
-            [only] => Ok(only.clone()),
-            several @ [_, ..] if names_objects || self.key.is_some() => {
-                let prefixes: Vec<_> =
-                    several.iter().map(|registry| objects::escaped_line(registry.prefix())).collect();
-                Err(format!("the store holds several clusters; give one as --etcd-prefix: {}", prefixes.join(", "))
-                    .into())
-            }
-            _ => Ok(standard),
-        }
+        Ok(client.registries().await?)
     }
 
     pub(super) async fn select(self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, CommandError> {

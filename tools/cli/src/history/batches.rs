@@ -1,20 +1,32 @@
 //! `sternpost history` for several keys: prints each batch of changes with its undo command below it.
 
 use objects::escaped_line;
-use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, UndoTarget, pb};
+use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges, pb};
 
 use super::HistoryRun;
 use super::listing::print_date;
 use crate::console::{counted, print};
 use crate::error::CommandError;
 
-/// A batch prints this many changes of an add-on, or outside the chosen keys.
-const ROWS_MAX: usize = 10;
-/// With `--limit`, this many more changes are read, to recognize batches and chatter.
-const CONTEXT_CHANGES: usize = 64;
+/// The changes that a batch prints, and those of a steady writer or outside the chosen keys.
+const ROWS_MAX: usize = 100;
+const BRIEF_ROWS_MAX: usize = 10;
+/// The changes that are grouped at a time.
+const CHUNK_CHANGES: usize = 2000;
+/// With `--limit`, this many more changes are read to find where a batch begins, or more to get past a steady writer.
+const CONTEXT_CHANGES: usize = 200;
+const CONTEXT_CHANGES_MAX: usize = 5000;
+
+/// What a listing has printed and passed over.
+struct BatchListing<'a> {
+    since: i64,
+    day: &'a mut Option<String>,
+    hidden: u64,
+    leased: u64,
+}
 
 impl HistoryRun<'_> {
-    /// No command covers a change up to the revision `since`, or one that the limit has cut off.
+    /// No command covers a change up to the revision `since`.
     pub(super) async fn print_batches(
         &self,
         request: pb::VersionsRequest,
@@ -22,131 +34,195 @@ impl HistoryRun<'_> {
         limit: Option<u32>,
         day: &mut Option<String>,
     ) -> Result<(), CommandError> {
-        let limit = limit.map(|limit| limit as usize);
-        let entries = self.read_entries(request, since, limit).await?;
-        let list = ChangeList::of(&entries, &self.selection);
-        for line in list.chatter_lines() {
-            print(format_args!("folded: {line} (--all lists them; `history KEY` has an undo)"))?;
+        let mut listing = BatchListing { since, day, hidden: 0, leased: 0 };
+        match limit {
+            Some(limit) => self.print_newest(request, limit as usize, &mut listing).await,
+            None => self.print_all(request, &mut listing).await,
         }
-
-        let mut orders: Vec<_> =
-            list.batches.iter().flat_map(|batch| &batch.entries).map(|entry| entry.order()).collect();
-        orders.sort_unstable();
-        let cut = limit.and_then(|limit| orders.iter().rev().nth(limit)).copied();
-        let since = cut.map_or(since, |(revision, _)| revision.max(since));
-        for batch in &list.batches {
-            let mut rows = batch.entries.clone();
-            rows.retain(|entry| Some(entry.order()) > cut);
-            self.print_rows(batch, &rows, day)?;
-            rows.retain(|entry| entry.moment.revision > since);
-            self.print_command(&list, batch, &rows)?;
-        }
-        Ok(())
     }
 
-    /// The listed changes, and for a namespace those around its batches. Prints the number of the hidden ones.
-    async fn read_entries(
+    async fn print_all(
         &self,
         request: pb::VersionsRequest,
-        since: i64,
-        limit: Option<usize>,
-    ) -> Result<Vec<BatchEntry>, CommandError> {
-        let entry = |mut story: ChangeStory| {
-            let mut entry = BatchEntry::of(&story, &self.selection);
-            // The mark of a deletion stands for the deletion, and its fields are noise.
-            if entry.verb() == "deleted" {
-                story.verb = "deleted";
-                story.changes.fields.clear();
-            }
-            entry.text = self.story_text(&story);
-            entry
-        };
-        let has_enough = |entries: &[BatchEntry]| {
-            let listed = || {
-                ChangeList::of(entries, &self.selection).batches.iter().map(|batch| batch.entries.len()).sum::<usize>()
-            };
-            entries.len().is_power_of_two() && limit.is_some_and(|limit| limit + CONTEXT_CHANGES <= listed())
-        };
-
+        listing: &mut BatchListing<'_>,
+    ) -> Result<(), CommandError> {
         let now = request.upto;
-        let mut entries = Vec::new();
-        let mut hidden = 0;
-        let mut versions =
-            self.client.versions(pb::VersionsRequest { newest_first: limit.is_some(), ..request }).await?;
+        let mut list = ChangeList::new(&self.selection, listing.since, ROWS_MAX);
+        let mut chunk = Vec::new();
+        let mut from = listing.since + 1;
+        let mut versions = self.client.versions(request).await?;
         while let Some(change) = versions.next().await? {
-            let is_selected = self.selection.has(&change.key);
-            let Some(story) = self.listed_story(change).await? else {
-                hidden += u64::from(is_selected);
-                continue;
-            };
-            entries.push(entry(story));
-            if has_enough(&entries) {
-                break;
+            let Some(entry) = self.listed_entry(change, listing).await? else { continue };
+            if chunk.len() == CHUNK_CHANGES {
+                let nearby = self.nearby_entries(&chunk, from, entry.moment.revision - 1).await?;
+                from = from.max(entry.moment.revision);
+                list.add(chunk.drain(..).chain(nearby).collect());
+                list.take_older().iter().try_for_each(|batch| self.print_batch(batch, usize::MAX, listing))?;
             }
-        }
-        if limit.is_some() {
-            entries.reverse();
-        }
-        if hidden > 0 {
-            print(format_args!("hidden: {} of controllers (--all lists them)", counted(hidden, "write")))?;
+            chunk.push(entry);
         }
 
-        let Some(widened) = self.selection.widened() else { return Ok(entries) };
-        for request in ChangeList::of(&entries, &self.selection).surroundings(&widened, since + 1, now) {
-            let mut versions = self.client.versions(request).await?;
-            while let Some(change) = versions.next().await? {
-                if !self.selection.has(&change.key) && !widened.is_ephemeral(&change.key) {
-                    let story = ChangeStory::new(change);
-                    if story.is_by_user(self.client, &widened).await? {
-                        entries.push(entry(story));
-                    }
-                }
+        chunk.extend(self.nearby_entries(&chunk, from, now).await?);
+        list.add(chunk);
+        listing.print_hidden()?;
+        list.finish().iter().try_for_each(|batch| self.print_batch(batch, usize::MAX, listing))
+    }
+
+    async fn print_newest(
+        &self,
+        request: pb::VersionsRequest,
+        limit: usize,
+        listing: &mut BatchListing<'_>,
+    ) -> Result<(), CommandError> {
+        let now = request.upto;
+        let since = listing.since;
+        let group = |newest_first: &[BatchEntry], is_cut: bool, nearby: Vec<BatchEntry>| {
+            let mut list = ChangeList::new(&self.selection, since, usize::MAX);
+            if is_cut && let Some(oldest) = newest_first.last() {
+                list.cut_at(oldest.moment);
+            }
+            list.add(newest_first.iter().rev().cloned().chain(nearby).collect());
+            newest(list.finish(), limit)
+        };
+
+        let mut entries = Vec::new();
+        let mut wanted = limit + CONTEXT_CHANGES;
+        let mut is_cut = false;
+        let mut versions = self.client.versions(pb::VersionsRequest { newest_first: true, ..request }).await?;
+        while !is_cut && let Some(change) = versions.next().await? {
+            entries.extend(self.listed_entry(change, listing).await?);
+            if entries.len() == wanted {
+                let (batches, room) = group(&entries, true, Vec::new());
+                // An edit of objects is dear to read, and `--since` finds its beginning too.
+                let is_sought = |batch: &ChangeBatch| batch.revisions().is_none() && batch.tool().is_empty();
+                is_cut = (room == 0 && !batches.iter().any(|(batch, _)| is_sought(batch)))
+                    || wanted >= limit + CONTEXT_CHANGES_MAX;
+                wanted *= 2;
+            }
+        }
+
+        let (own, _) = group(&entries, is_cut, Vec::new());
+        let mut shown = Vec::from_iter(own.into_iter().flat_map(|(batch, _)| batch.entries));
+        shown.sort_by_key(|entry| entry.moment.revision);
+        let oldest = entries.last().map_or(0, |oldest| oldest.moment.revision);
+        let from = if is_cut { oldest.max(since + 1) } else { since + 1 };
+        let (batches, room) = group(&entries, is_cut, self.nearby_entries(&shown, from, now).await?);
+
+        listing.print_hidden()?;
+        if is_cut && room > 0 {
+            print(format_args!(
+                "note: the changes before revision {oldest} were not read; use --since instead of --limit"
+            ))?;
+        }
+        batches.iter().try_for_each(|(batch, rows)| self.print_batch(batch, *rows, listing))
+    }
+
+    async fn listed_entry(
+        &self,
+        change: pb::Change,
+        listing: &mut BatchListing<'_>,
+    ) -> Result<Option<BatchEntry>, CommandError> {
+        let is_selected = self.selection.has(&change.key);
+        let entry = self.listed_story(change).await?.map(|story| self.entry(story));
+        listing.hidden += u64::from(is_selected && entry.is_none());
+        listing.leased += u64::from(entry.as_ref().is_some_and(|entry| entry.is_leased));
+        Ok(entry)
+    }
+
+    fn entry(&self, mut story: ChangeStory) -> BatchEntry {
+        let mut entry = BatchEntry::of(&story, &self.selection);
+        // The mark of a deletion stands for the deletion. Its fields are noise, and their manager did not delete.
+        if entry.verb() == "deleted" {
+            story.verb = "deleted";
+            story.changes = Default::default();
+        }
+        entry.text = self.story_text(&story);
+        entry
+    }
+
+    async fn nearby_entries(&self, own: &[BatchEntry], from: i64, upto: i64) -> Result<Vec<BatchEntry>, CommandError> {
+        let mut entries = Vec::new();
+        let mut nearby = NearbyChanges::new(self.client, &self.selection, own, from, upto);
+        while let Some(change) = nearby.next().await? {
+            let story = ChangeStory::new(change);
+            if story.is_by_user(self.client, &self.selection).await? {
+                entries.push(self.entry(story));
             }
         }
         Ok(entries)
     }
 
-    fn print_rows(
+    /// Prints up to `room` changes, and the command for all of them.
+    fn print_batch(
         &self,
-        batch: &ChangeBatch<'_>,
-        rows: &[&BatchEntry],
-        day: &mut Option<String>,
+        batch: &ChangeBatch,
+        room: usize,
+        listing: &mut BatchListing<'_>,
     ) -> Result<(), CommandError> {
-        if !rows.is_empty() {
+        let is_undoable = batch.last.revision > listing.since;
+        if is_undoable {
             print("")?;
         }
-        let mut others = 0;
-        for entry in rows {
-            let is_own = batch.may_be_manual() && self.selection.has(&entry.key);
-            others += usize::from(!is_own);
-            if is_own || others <= ROWS_MAX {
-                print_date(entry.moment, day)?;
-                print(&entry.text)?;
-            }
+
+        let is_brief = batch.is_steady() || (batch.is_wider && batch.release().is_none());
+        let rows = batch.entries.iter().skip(batch.entries.len().saturating_sub(room));
+        let rows = Vec::from_iter(rows.take(if is_brief { BRIEF_ROWS_MAX } else { ROWS_MAX }));
+        for entry in &rows {
+            print_date(entry.moment, listing.day)?;
+            print(&entry.text)?;
         }
-        if others > ROWS_MAX {
-            print(format_args!("and {} more, which the plan of the undo lists", others - ROWS_MAX))?;
+        if batch.count > rows.len() {
+            print(format_args!("and {} more in this batch (--all lists them)", batch.count - rows.len()))?;
+        }
+        if batch.folded > 0 {
+            let changes = counted(batch.folded as u64, "earlier change");
+            print(format_args!(
+                "folded: {changes} of this kind (--all lists them; a narrower choice of keys may too)"
+            ))?;
+        }
+        for namespace in batch.neighbours.iter().map(escaped_line) {
+            print(format_args!("note: the same command may have changed {namespace}; see `history -n {namespace}`"))?;
+        }
+
+        if is_undoable && batch.revisions().is_none() {
+            return print("this batch may begin earlier; for its undo, use --since instead of --limit");
+        }
+        let Some(command) = batch.command(&self.selection, &self.question.repeated_flags()) else { return Ok(()) };
+        let origin = match (batch.release(), batch.tool()) {
+            (Some(release), _) => format!(" of the Helm release {}", escaped_line(release)),
+            (None, "") => String::new(),
+            (None, tool) => format!(" by {tool}"),
+        };
+        let is_outside = !batch.entries.iter().any(|entry| self.selection.has(&entry.key));
+        let changes = counted(batch.count as u64, if is_outside { "cluster-wide change" } else { "change" });
+        print(format_args!("to undo {changes}{origin}:\n  {command}"))
+    }
+}
+
+impl BatchListing<'_> {
+    fn print_hidden(&self) -> Result<(), CommandError> {
+        for (count, whose) in [(self.hidden, "of controllers"), (self.leased, "of keys with a lease")] {
+            if count > 0 {
+                print(format_args!("hidden: {} {whose} (--all lists them)", counted(count, "write")))?;
+            }
         }
         Ok(())
     }
+}
 
-    fn print_command(
-        &self,
-        list: &ChangeList<'_>,
-        batch: &ChangeBatch<'_>,
-        rows: &[&BatchEntry],
-    ) -> Result<(), CommandError> {
-        let target =
-            if list.is_wider(rows) { Some(UndoTarget::AllObjects) } else { UndoTarget::several(&self.selection) };
-        let Some((target, revisions)) = target.zip(list.revisions(rows)) else { return Ok(()) };
-
-        let changes = counted(rows.len() as u64, "change");
-        let tool = if batch.tool.is_empty() { String::new() } else { format!(" by {}", batch.tool) };
-        let part = if rows.len() < batch.entries.len() { ", the end of a longer batch" } else { "" };
-        let command = target.command_line(&format!(" {revisions}"), &self.question.repeated_flags());
-        for namespace in list.neighbours(batch).into_iter().map(escaped_line) {
-            print(format_args!("note: the same command may have changed {namespace}; see `history -n {namespace}`"))?;
+/// The batches of the newest `limit` changes, each with the number of those that it has. Also the room that is left.
+fn newest(mut batches: Vec<ChangeBatch>, limit: usize) -> (Vec<(ChangeBatch, usize)>, usize) {
+    let mut room = limit;
+    let mut shown = Vec::new();
+    while room > 0
+        && let Some(batch) = batches.pop()
+    {
+        let rows = room.min(batch.count);
+        if !batch.is_steady() {
+            room -= rows;
         }
-        print(format_args!("to undo {changes}{tool}{part}:\n  {command}"))
+        shown.push((batch, rows));
     }
+    shown.reverse();
+    (shown, room)
 }

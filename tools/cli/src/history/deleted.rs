@@ -1,6 +1,7 @@
 //! `sternpost history --deleted`: prints the deletions by namespace and type, and the undo for them.
 
-use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, pb, quoted, when};
+use objects::escaped_line;
+use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, UndoTarget, pb, quoted, when};
 
 use super::HistoryRun;
 use crate::columns::{self, Align};
@@ -15,10 +16,16 @@ pub(super) async fn print_summary(
 ) -> Result<(), CommandError> {
     let now = resolved.now.unwrap_or_default();
     let since = resolved.asked.unwrap_or_default().revision;
-    let deletions = Deletions::find(inquiry.client, &inquiry.selection, from, now.revision).await?;
-    let lines = [table(&deletions.groups, now), counts(&deletions), advice(inquiry, &deletions, since)].concat();
-    if !lines.is_empty() {
-        return print(lines.join("\n"));
+    let parts = Deletions::find(inquiry.client, &inquiry.selection, (from - 1).max(0), now.revision).await?;
+    for deletions in &parts {
+        if let Some(cluster) = &deletions.cluster {
+            print(format_args!("\nin the cluster {}:", escaped_line(cluster.prefix())))?;
+        }
+        let advice = advice(inquiry, deletions, since, now.revision);
+        print([table(&deletions.groups, now), counts(deletions), advice].concat().join("\n"))?;
+    }
+    if !parts.is_empty() {
+        return Ok(());
     }
 
     // A gap may have grown during the read.
@@ -57,6 +64,7 @@ fn table(groups: &[DeletedGroup], now: pb::Moment) -> Vec<String> {
 /// The first names, and why an undo may leave some deletions out.
 fn names(group: &DeletedGroup) -> String {
     let remarks = [
+        (group.terminating, "terminating"),
         (group.made_again, "made again"),
         (group.controlled, "owned by a controller"),
         (group.leased, "with a lease"),
@@ -84,22 +92,30 @@ fn counts(deletions: &Deletions) -> Vec<String> {
     }
 }
 
-fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64) -> Vec<String> {
-    let Some(undo) = SuggestedUndo::of(&inquiry.selection, deletions, since) else {
+fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64, until: i64) -> Vec<String> {
+    let whole = &inquiry.selection;
+    let part = deletions.cluster.as_ref().and_then(|cluster| whole.clone().within(cluster));
+    let selection = part.as_ref().unwrap_or(whole);
+    let undo = SuggestedUndo::of(selection, deletions, since, until);
+    let names_objects = undo.as_ref().is_none_or(|undo| matches!(undo.target, UndoTarget::Namespace(_)));
+    let cluster =
+        if names_objects { Some(selection.kube_registry()) } else { selection.cluster_of(&selection.keys.key) };
+    let flags = selection.cluster_flag(cluster) + &inquiry.question.repeated_flags();
+
+    let Some(undo) = undo else {
+        let command = format!("sternpost undo --deleted --since {since} --until {until}");
         if !deletions.missed.is_empty() {
-            return vec![format!("to restore them, give the same keys to `sternpost undo --deleted --since {since}`")];
+            return vec![format!("to restore them, give the same keys to `{command}`")];
         }
 
         let has_owned = deletions.groups.iter().any(|group| group.owned + group.finished > 0);
         let namespace = inquiry.question.keys.namespace;
         let namespace = namespace.map(|name| format!(" --namespace={}", quoted(name))).unwrap_or_default();
-        let command =
-            format!("sternpost undo --deleted --since {since}{namespace}{}", inquiry.question.repeated_flags());
-        let by_name = format!("to restore one of them, give its TYPE/NAME to `{command}`");
+        let by_name = format!("to restore one of them, give its TYPE/NAME to `{command}{namespace}{flags}`");
         return Vec::from_iter(has_owned.then_some(by_name));
     };
 
-    let has_choice = deletions.missed.has_several_places() && inquiry.selection.is_whole_store();
+    let has_choice = deletions.missed.has_several_places() && selection.is_whole_store();
     let opening = if has_choice { "to restore them (add -n NAMESPACE for one namespace):" } else { "to restore them:" };
-    vec![opening.to_owned(), format!("  {}", undo.command_line_with(&inquiry.question.repeated_flags()))]
+    vec![opening.to_owned(), format!("  {}", undo.command_line_with(&flags))]
 }

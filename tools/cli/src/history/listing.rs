@@ -16,8 +16,8 @@ const HELP: &str = "The name after \"by\" is a tool, not a person: the field man
 Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
 With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
 const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
-The text for several keys groups the changes into batches, one for each run of a tool, each with its undo command below it.
-It hides the writes of controllers and to owned objects, and folds the recurring changes of an add-on into one line.";
+The text for several keys groups the changes into batches, each with its undo command below it. One mistake can make several.
+It hides the writes of controllers and of keys with a lease, and lists only the newest of a steady writer's changes.";
 
 #[derive(Args)]
 #[command(after_help = after_help(&format!("{HELP}\n{UNDO_HELP}")))]
@@ -29,7 +29,7 @@ pub(crate) struct HistoryArgs {
     /// Only later changes
     #[arg(long, value_name = "WHEN", value_parser = when::parse)]
     since: Option<When>,
-    /// Only the newest N changes
+    /// Only the newest N changes; those of a steady writer do not count
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     limit: Option<u32>,
     /// Only deletions, summed up by namespace and type, with the command that restores them
@@ -253,7 +253,11 @@ impl HistoryRun<'_> {
         if listed.first.is_none_or(|first| first > last.moment.revision) {
             return Ok(());
         }
-        let effect = if last.kind == LastChangeKind::Creation { ", which deletes the key" } else { "" };
+        let effect = match last.kind {
+            LastChangeKind::Creation => ", which deletes the key",
+            LastChangeKind::Replacement(_) => " and the deletion before it, which overwrites the new value",
+            _ => "",
+        };
         print(format_args!("to undo revision {}{effect}:\n  {command}", last.moment.revision))
     }
 

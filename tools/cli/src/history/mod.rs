@@ -15,7 +15,7 @@ use objects::{FieldChange, escaped_line};
 use rpc_wire::status;
 use tonic::Status;
 use tools_history_client::when::{self, When};
-use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistry, pb};
+use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistry, SeveralClusters, pb};
 
 use crate::arguments::{Format, WithSources, spelt};
 use crate::backup::past::{self, PastFlags, PastNeed};
@@ -31,6 +31,8 @@ struct HistoryRequest<'a> {
     backup: Option<&'a WithSources<PastFlags>>,
     /// The only moment that may lie below the oldest retained revision.
     since: Option<When>,
+    /// An undo of deletions leaves the later ones alone.
+    until: Option<When>,
     /// The other moments that the command reads.
     moments: Vec<When>,
     /// The command writes keys.
@@ -89,6 +91,7 @@ impl<'a> HistoryRequest<'a> {
             server,
             backup,
             since: None,
+            until: None,
             moments: Vec::new(),
             is_undo: false,
             view: ChangeView::PLAIN,
@@ -99,10 +102,11 @@ impl<'a> HistoryRequest<'a> {
     fn run(&self, work: impl AsyncFnOnce(HistoryRun<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
         client::runtime()?.block_on(async {
             let mut client = Client::connect(&self.server.connection).await?;
-            let registry = match &self.server.registry.etcd_prefix {
-                Some(prefix) => KubeRegistry::new(prefix),
-                None => self.keys.registry(&client).await.map_err(|error| client.explain(error))?,
+            let clusters = match &self.server.etcd_prefix {
+                Some(prefix) => vec![KubeRegistry::new(prefix)],
+                None => self.keys.clusters(&client).await.map_err(|error| client.explain(error))?,
             };
+            let registry = self.registry_among(&clusters).map_err(|several| several.to_string())?;
 
             let mut hole_end = None;
             if let Some(flags) = self.backup {
@@ -112,12 +116,40 @@ impl<'a> HistoryRequest<'a> {
             }
 
             let done = async {
-                let selection = self.select(&client, registry).await?;
+                let selection = self.confine(self.select(&client, registry).await?.among(clusters))?;
                 work(HistoryRun { question: self, client: &mut client, selection, hole_end }).await
             };
             let outcome = done.await;
             outcome.map_err(|error| client.explain(error))
         })
+    }
+
+    fn undoes_revisions(&self) -> bool {
+        self.is_undo && self.since.is_some() && !self.view.only_deletions
+    }
+
+    /// The cluster in which kubectl's words count.
+    fn registry_among(&self, clusters: &[KubeRegistry]) -> Result<KubeRegistry, SeveralClusters> {
+        let standard = KubeRegistry::new(KubeRegistry::STANDARD);
+        // A printed command names every cluster but this one, which may have been the only one then.
+        let means_standard = (self.undoes_revisions() || self.until.is_some()) && clusters.contains(&standard);
+        match clusters {
+            [only] => Ok(only.clone()),
+            [_, ..] if self.keys.needs_cluster() && !means_standard => Err(SeveralClusters(clusters.to_vec())),
+            _ => Ok(standard),
+        }
+    }
+
+    /// Bounds a selection by a typed `--etcd-prefix`. Revisions tell their cluster, but any other undo needs one.
+    fn confine(&self, selection: KeySelection) -> Result<KeySelection, CommandError> {
+        if let Some(prefix) = &self.server.etcd_prefix {
+            let outside = format!("{} lies outside --etcd-prefix {}", selection.label(), escaped_line(prefix));
+            return selection.confined_to(&KubeRegistry::new(prefix)).ok_or_else(|| outside.into());
+        }
+        if self.is_undo && !self.undoes_revisions() && selection.has_several_clusters() {
+            return Err(SeveralClusters(selection.clusters_within()).to_string().into());
+        }
+        Ok(selection)
     }
 
     /// For a user who has named one key, and may have meant a prefix.
@@ -165,11 +197,17 @@ impl<'a> HistoryRequest<'a> {
     /// The typed flags that a suggested command must repeat. Without them it would go to another server, or lack the
     /// old versions of a backup.
     fn repeated_flags(&self) -> String {
-        self.server.repeated() + &spelt(self.backup.into_iter().flat_map(|flags| flags.typed()))
+        self.server.connection.repeated() + &spelt(self.backup.into_iter().flat_map(|flags| flags.typed()))
     }
 }
 
 impl HistoryRun<'_> {
+    /// The flags that lead a suggested command to the selection's cluster on the same server.
+    fn exact_flags(&self) -> String {
+        let selection = &self.selection;
+        selection.cluster_flag(selection.cluster_of(&selection.keys.key)) + &self.question.repeated_flags()
+    }
+
     /// Resolves the moment of a flag, which an error names.
     async fn resolve(&self, flag: &str, when: When) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
         self.resolve_bounded(flag, when, false).await

@@ -34,7 +34,7 @@ pub(super) struct Undoable {
 }
 
 impl HistoryRun<'_> {
-    pub(super) async fn choose_revisions(&self, revisions: &RevisionSet) -> Result<ImpliedMoment, CommandError> {
+    pub(super) async fn choose_revisions(&mut self, revisions: &RevisionSet) -> Result<ImpliedMoment, CommandError> {
         let now = self.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
         if revisions.last() > now {
             return Err(format!("{} is a future revision: the store is at revision {now}", revisions.last()).into());
@@ -43,6 +43,7 @@ impl HistoryRun<'_> {
         self.ask_for(When::Revision(revision), false).await?;
 
         let changes = ChosenChanges::find(self.client, &self.selection, revisions).await?;
+        self.selection = self.selection.for_keys(changes.keys()).map_err(|several| several.to_string())?;
         let heading = format!("undoing {} of the revisions {revisions}", counted(changes.count() as u64, "change"));
 
         let mut warnings = Vec::new();
@@ -179,6 +180,14 @@ impl HistoryRun<'_> {
         }
     }
 
+    /// Applies `--until`, if it is given.
+    pub(super) async fn spare_later_deletions(&mut self) -> Result<(), CommandError> {
+        let Some(until) = self.question.until else { return Ok(()) };
+        let (until, _) = self.resolve("until", until).await?;
+        self.selection = self.selection.clone().without_deletions_after(self.client, until.revision).await?;
+        Ok(())
+    }
+
     /// The last change of the one chosen key with the command that undoes it, if there are both.
     pub(super) async fn suggest_undo(&self, now: i64) -> Result<Option<(LastChange, String)>, CommandError> {
         if !self.selection.is_one_key() {
@@ -193,17 +202,18 @@ impl HistoryRun<'_> {
             UndoTarget::key(key)
         };
 
-        let last = LastChange::find(self.client, &self.selection, now).await?;
-        let mut revisions = String::new();
-        if let Some(edit) = last.as_ref().filter(|last| last.kind == LastChangeKind::Edit)
-            && self.selection.is_container(key)
-            && edit.earlier_deletion(self.client, &self.selection).await?.is_some()
-        {
-            revisions = format!(" {0}..{0}", edit.moment.revision);
-        }
-
-        let command = target.map(|target| target.command_line(&revisions, &self.question.repeated_flags()));
-        let futile = [LastChangeKind::Restoration, LastChangeKind::Revival, LastChangeKind::Unknown];
-        Ok(last.filter(|last| !futile.contains(&last.kind)).zip(command))
+        let Some(last) = LastChange::find(self.client, &self.selection, now).await? else { return Ok(None) };
+        let revision = last.moment.revision;
+        let changes = match last.kind {
+            LastChangeKind::Restoration | LastChangeKind::Revival | LastChangeKind::Unknown => return Ok(None),
+            // The deletion of an object takes several writes, and goes on with its dependents.
+            LastChangeKind::Deletion if self.selection.kube_registry().parse(key).is_some() => {
+                let since = last.before_deletion(self.client, &self.selection).await?;
+                format!(" --deleted --since {since} --until {now}")
+            }
+            LastChangeKind::Replacement(deleted) => format!(" {deleted}..{deleted},{revision}..{revision}"),
+            _ => format!(" {revision}..{revision}"),
+        };
+        Ok(target.map(|target| (last, target.command_line(&changes, &self.exact_flags()))))
     }
 }

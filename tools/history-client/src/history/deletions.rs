@@ -1,10 +1,15 @@
 //! Sums up the deletions between two revisions, in bounded memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::facts::{ActionKind, ObjectFacts};
+use bytes::Bytes;
+use rpc_wire::pb::mvccpb::KeyValue;
+
+use super::facts::{ActionKind, ObjectFacts, is_made_again};
 use super::key_parts::{Ephemeral, KeyParts, TARGET_BYTES_MAX, plain_start};
-use crate::{ApiClient, ClientError, KeySelection, pb};
+use crate::client::detached;
+use crate::when::When;
+use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
 
 const GROUPS_MAX: usize = 1000;
 /// The names that a group keeps, and the characters of each text.
@@ -14,6 +19,8 @@ const TEXT_CHARS_MAX: usize = 256;
 /// What was deleted.
 #[derive(Debug, Default)]
 pub struct Deletions {
+    /// Set if the selection has several clusters. The plain keys then have sums of their own.
+    pub cluster: Option<KubeRegistry>,
     /// By namespace, then by type. Those without a namespace come last.
     pub groups: Vec<DeletedGroup>,
     /// The deletions of further groups.
@@ -34,7 +41,7 @@ pub struct MissedKeys {
 
 impl MissedKeys {
     fn add(&mut self, selection: &KeySelection, key: &[u8]) {
-        let namespace = selection.registry.parse(key).and_then(|object| object.own_namespace());
+        let namespace = selection.registry_of(key).parse(key).and_then(|object| object.own_namespace());
         let namespace = namespace.filter(|name| plain_start(name.as_bytes()) == *name);
         self.namespaces.insert(namespace.map(str::to_owned));
         if self.namespaces.len() > 2 {
@@ -66,6 +73,8 @@ pub struct DeletedGroup {
     pub namespace: Option<String>,
     pub kind: String,
     pub count: u64,
+    /// Those that a finalizer still holds.
+    pub terminating: u64,
     /// Those that need no undo: the key was made again, a controller owned it, or it had a lease.
     pub made_again: u64,
     pub controlled: u64,
@@ -89,38 +98,127 @@ struct DeletionTally<'a> {
 }
 
 impl Deletions {
-    /// Both revisions are included. A `from` of 0 means the oldest retained revision.
+    /// The deletions that began or ended after the revision `since`, up to `now`. With `since` of 0, all that are kept.
     pub async fn find(
         client: &ApiClient,
         selection: &KeySelection,
-        from: i64,
-        upto: i64,
-    ) -> Result<Deletions, ClientError> {
-        if from > upto {
-            return Ok(Deletions::default());
+        since: i64,
+        now: i64,
+    ) -> Result<Vec<Deletions>, ClientError> {
+        if since >= now {
+            return Ok(Vec::new());
         }
-        let mut versions = client.deletions(&selection.keys, from, upto).await?;
-        let mut tally = DeletionTally { selection, sums: Deletions::default(), groups: BTreeMap::new() };
+        let is_split = selection.has_several_clusters();
+        let mut tallies = BTreeMap::new();
+        let mut add = |change: &pb::Change| {
+            let cluster = if is_split { selection.cluster_of(&change.key) } else { None };
+            let new = || {
+                let sums = Deletions { cluster: cluster.cloned(), ..Deletions::default() };
+                DeletionTally { selection, sums, groups: BTreeMap::new() }
+            };
+            tallies.entry(cluster.map(KubeRegistry::prefix)).or_insert_with(new).add(change);
+        };
+
+        let from = if since == 0 { 0 } else { since + 1 };
+        let mut versions = client.deletions(&selection.keys, from, now).await?;
         while let Some(change) = versions.next().await? {
             // An older server sends the puts too.
             if change.after.is_none() && selection.has(&change.key) {
-                tally.add(&change);
+                add(&change);
             }
         }
-        Ok(tally.finish())
+
+        let clusters = if is_split { selection.clusters_within() } else { vec![selection.registry.clone()] };
+        for part in clusters.iter().filter_map(|cluster| selection.clone().within(cluster)) {
+            each_terminating(client, &part, since, now, &mut add).await?;
+        }
+        Ok(tallies.into_values().map(DeletionTally::finish).collect())
+    }
+}
+
+/// Visits the objects of one cluster that are being deleted, and were written after `since`. Both sides are the object.
+async fn each_terminating(
+    client: &ApiClient,
+    selection: &KeySelection,
+    since: i64,
+    now: i64,
+    visit: &mut impl FnMut(&pb::Change),
+) -> Result<(), ClientError> {
+    let mut objects = if since == 0 {
+        client.range(selection.keys.clone(), now).await?
+    } else {
+        client.differences_past_corruption(&selection.keys, since, now).await?
+    };
+    let is_terminating = |version: &KeyValue| ObjectFacts::of(&version.value).is_terminating;
+    while let Some(change) = objects.next().await? {
+        let key = &change.key;
+        let is_routine = is_made_again(selection.registry.folder(key)) || selection.is_ephemeral(key);
+        if let Some(living) = &change.after
+            && (selection.names(key) || (selection.has(key) && !is_routine))
+            && is_terminating(living)
+            && !change.before.as_ref().is_some_and(is_terminating)
+        {
+            let when = Some(When::Revision(living.mod_revision));
+            let written = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await?;
+            visit(&pb::Change { before: change.after.clone(), moment: written.asked, ..change });
+        }
+    }
+    Ok(())
+}
+
+impl KeySelection {
+    /// Leaves out each key whose deletion began after a revision, unless that continues an earlier deletion.
+    pub async fn without_deletions_after(self, client: &ApiClient, until: i64) -> Result<KeySelection, ClientError> {
+        let now = client.resolve(pb::ResolveRequest::default()).await?.now.unwrap_or_default().revision;
+        if until >= now {
+            return Ok(self);
+        }
+
+        let mut later = HashSet::new();
+        let mut versions = client.deletions(&self.keys, until + 1, now).await?;
+        while let Some(change) = versions.next().await? {
+            if change.after.is_none() && self.has(&change.key) && !self.is_ephemeral(&change.key) {
+                later.insert(detached(&change.key));
+            }
+        }
+        if let Some(objects) = self.clone().within(&self.registry) {
+            each_terminating(client, &objects, until, now, &mut |change| later.extend([detached(&change.key)])).await?;
+        }
+
+        let mut spared = HashSet::new();
+        for key in later {
+            if !self.was_doomed(client, &key, until).await? {
+                spared.insert(key);
+            }
+        }
+        Ok(KeySelection { spared: spared.into(), ..self })
+    }
+
+    /// True if an object, its namespace or its definition was being deleted at a revision. The plan decides about an
+    /// object with an owner: it returns only with that owner.
+    async fn was_doomed(&self, client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
+        if self.registry.parse(key).is_none() {
+            return Ok(false);
+        }
+
+        let versions =
+            Vec::from_iter(self.containers_of(key).into_iter().chain([key.clone()]).map(|key| (key, revision)));
+        let facts = client.read_each(&versions, |version| ObjectFacts::of(&version.value)).await?;
+        Ok(facts.iter().any(|facts| facts.is_terminating) || facts.last().is_some_and(|own| !own.owners.is_empty()))
     }
 }
 
 impl DeletionTally<'_> {
     fn add(&mut self, deletion: &pb::Change) {
-        let folder = self.selection.registry.folder(&deletion.key);
+        let registry = self.selection.registry_of(&deletion.key);
+        let folder = registry.folder(&deletion.key);
         match Ephemeral::in_folder(folder) {
             Some(Ephemeral::Event) => return self.sums.events += 1,
             Some(Ephemeral::Lease) => return self.sums.leases += 1,
             None => {}
         }
         let mut ungrouped = DeletedGroup::default();
-        let KeyParts { namespace, kind, name } = KeyParts::of(&self.selection.registry, &deletion.key);
+        let KeyParts { namespace, kind, name } = KeyParts::of(registry, &deletion.key);
         let group_key = (namespace.map(cut), cut(kind));
         let group = if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&group_key) {
             self.groups.entry(group_key).or_default()
@@ -130,6 +228,7 @@ impl DeletionTally<'_> {
         };
         let moment = deletion.moment.unwrap_or_default();
         group.record(cut(name), moment);
+        group.terminating += u64::from(deletion.after.is_some());
         if deletion.is_made_again {
             return group.made_again += 1;
         }
@@ -164,7 +263,9 @@ impl DeletionTally<'_> {
 impl DeletedGroup {
     fn record(&mut self, name: String, moment: pb::Moment) {
         self.count += 1;
-        self.last = moment;
+        if moment.revision > self.last.revision {
+            self.last = moment;
+        }
         if self.names.contains(&name) {
             return;
         }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 use crate::tests::{change, columns, everything};
-use crate::{BatchEntry, ChangeList, ChangeStory, KeySelection, pb};
+use crate::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, KeySelection, KubeRegistry, pb};
 
 #[test]
 fn the_writes_of_kubernetes_are_not_listed() {
@@ -40,146 +40,206 @@ fn the_writes_of_kubernetes_are_not_listed() {
     }
 }
 
-/// Each change is second:tool:verb:key. A number is the key of a Helm release's record, a name that of a ConfigMap, both
-/// in the namespace `n`. Any other key begins with a slash.
-fn entries(changes: &str) -> Vec<BatchEntry> {
+/// Each change is second:tool:verb:key, and a second of `=` repeats the revision. A number is the key of a Helm release's
+/// record, a name that of a ConfigMap, both in the namespace `n`. Any other object begins with a slash, and a plain key or
+/// another cluster's with two.
+fn entries(changes: &str, selection: &KeySelection) -> Vec<BatchEntry> {
     let mut entries = Vec::new();
-    for (revision, word) in (1..).zip(changes.replace(':', "|").split(' ')) {
+    let mut moment = pb::Moment::default();
+    for word in changes.replace(':', "|").split(' ') {
         let [second, tool, sign, name] = columns(word);
+        if let Ok(second) = second.parse::<u64>() {
+            moment = pb::Moment { revision: moment.revision + 1, time_ms: second * 1000 };
+        }
         let key = match name.strip_prefix('/') {
-            Some(key) => key.replace("crds/", "apiextensions.k8s.io/customresourcedefinitions/"),
-            None if name.parse::<u8>().is_ok() => format!("secrets/n/sh.helm.release.v1.web.v{name}"),
-            None => format!("configmaps/n/{name}"),
-        };
-        let (before, after) = match sign {
-            "+" => ("-", "'a':1"),
-            "~" => ("'a':1", "'a':2"),
-            "*" => ("'spec':{'template':{'a':1}}", "'spec':{'template':{'a':2}}"),
-            "?" => ("k8s:enc:a", "k8s:enc:b"),
-            ">" => ("'a':1", "'metadata':{'labels':{'status':'pending-upgrade'}}"),
-            _ if name.ends_with("mine") => ("'metadata':{'managedFields':[{'manager':'kubectl'}]}", "-"),
-            _ if name.ends_with("theirs") => ("'metadata':{'managedFields':[{'manager':'other'}]}", "-"),
-            _ if name.ends_with("charted") => {
-                ("'metadata':{'annotations':{'meta.helm.sh/release-namespace':'n'}}", "-")
+            Some(key) if key.starts_with('/') => key.to_owned(),
+            Some(key) => {
+                format!("/registry/{}", key.replace("crds/", "apiextensions.k8s.io/customresourcedefinitions/"))
             }
-            _ => ("'a':1", "-"),
+            None if name.parse::<u8>().is_ok() => format!("/registry/secrets/n/sh.helm.release.v1.web.v{name}"),
+            None => format!("/registry/configmaps/n/{name}"),
         };
-        let moment = Some(pb::Moment { revision, time_ms: second.parse::<u64>().unwrap() * 1000 });
-        let mut story = ChangeStory::new(pb::Change { moment, ..change(&key, before, after) });
+
+        let metadata = match name.rsplit('/').next().unwrap() {
+            "theirs" => "'managedFields':[{'manager':'flux'}]",
+            "owner" => "'uid':'u'",
+            "owned" => "'ownerReferences':[{'uid':'u'}]",
+            "hook" => "'annotations':{'helm.sh/hook':'pre-upgrade'}",
+            "chart" => "'annotations':{'meta.helm.sh/release-name':'web','meta.helm.sh/release-namespace':'n'}",
+            _ if sign == "+" || sign == ">" => "'labels':{'status':'pending-upgrade'}",
+            _ => "'labels':{'status':'deployed'}",
+        };
+        let [old, new] = [1, 2].map(|value| format!("'a':{value},'metadata':{{{metadata}}}"));
+        let (before, after) = match sign {
+            "+" => ("-", new.as_str()),
+            "~" | ">" => (old.as_str(), new.as_str()),
+            "!" => ("-", "k8s:enc:a"),
+            "?" => ("k8s:enc:a", "k8s:enc:b"),
+            "L" => ("a", "leased"),
+            _ => (old.as_str(), "-"),
+        };
+        let change = pb::Change { key: key.into(), moment: Some(moment), ..change("", before, after) };
+        let mut story = ChangeStory::new(change);
         story.changes.authors = vec![tool.to_owned()];
-        entries.push(BatchEntry::of(&story, &everything()));
+        entries.push(BatchEntry::of(&story, selection));
     }
     entries
 }
 
-/// The revisions of each batch, with `-A` if they reach beyond the selection, and a word for each folded line.
-fn listed(changes: &str, selection: &KeySelection) -> String {
-    let entries = entries(changes);
-    let list = ChangeList::of(&entries, selection);
-    let batches = list.batches.iter().map(|batch| {
-        format!("{}{}", list.revisions(&batch.entries).unwrap(), if list.is_wider(&batch.entries) { "-A" } else { "" })
-    });
-    batches.chain(list.chatter_lines().iter().map(|_| "folded".to_owned())).collect::<Vec<_>>().join(" ")
+fn batches(changes: &str, selection: &KeySelection) -> Vec<ChangeBatch> {
+    let mut list = ChangeList::new(selection, 0, usize::MAX);
+    list.add(entries(changes, selection));
+    list.finish()
+}
+
+/// Each row has changes, and the revisions of their batches: with `-A` beyond the selection, and `+N` for folded changes.
+#[track_caller]
+fn check(selection: &KeySelection, rows: &[&str]) {
+    for row in rows {
+        let [changes, expected] = columns(row);
+        let spelt = |batch: &ChangeBatch| {
+            let folded = if batch.folded > 0 { format!("+{}", batch.folded) } else { String::new() };
+            format!("{}{}{folded}", batch.revisions().unwrap(), if batch.is_wider { "-A" } else { "" })
+        };
+        assert_eq!(Vec::from_iter(batches(changes, selection).iter().map(spelt)).join(" "), expected, "{row}");
+    }
 }
 
 #[test]
-fn a_batch_is_one_run_of_a_tool() {
-    for row in [
-        "1:apply:~:a 1::-:b 2:apply:+:c | 1..3",
+fn objects_share_a_batch_for_the_same_tool_or_action_in_one_place() {
+    let rows = [
+        "1:apply:~:a 1::-:b 2:apply:+:c | 2..2 1..1,3..3",
         "1:apply:~:a 1:apply:~:b 1:apply:~:a | 1..2 3..3",
-        "1:apply:~:a 60:apply:~:b | 1..1 2..2",
-        "1:apply:~:a 1:edit:~:x 1:apply:~:b | 2..2 1..1,3..3",
-        "1::-:a 1::-:b 2:replace:+:a 2:replace:+:b | 1..4",
-        "1:create:+:a 2::-:a 60:create:+:a | 1..1 2..3",
-        "1:helm:+:1 1:helm:~:1 2:helm:+:2 2:helm:~:a 9:edit:~:x 99:helm:~:1 99:helm:~:2 | 1..2 5..5 3..4,6..7",
-        "1::+:2 1:helm:~:a 9:edit:~:x 99::~:1 99::~:2 | 3..3 1..2,4..5",
-        "1::+:2 2:edit:~:x 3:helm:~:a | 2..2 1..1,3..3",
-        "1:helm:+:2 2:helm:~:a 9000::-:b | 1..2 3..3",
-        "1:helm:+:1 1:helm:~:1 2:helm:~:1 2::-:a 99::-:1 | 1..2 3..5",
-        "1::-:a 2:edit:~:x 3:create:+:a | 2..2 1..1,3..3",
-        "1::?:a 3::-:a 60::~:b 61::-:b | 1..2 3..3 4..4",
-        "1:helm:+:2 1:helm:>:2 30:helm:~:a 30:helm:~:1 30:helm:~:2 31:helm:>:2 90::-:a 90::-:2 | 1..5 6..8",
-        "1::+:2 1::?:2 30:helm:~:a 30::?:1 30::?:2 31::?:2 | 1..5 6..6",
-        "1:helm:+:2 2::-:theirs 3:helm:~:2 | 2..2 1..1,3..3",
+        "1:apply:~:a 4:apply:~:b | 1..1 2..2",
+        "0:apply:~:a 0:apply:~:b | 1..1 2..2",
+        "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:/clusterroles/a | 1..1 2..2 3..3",
+        "1::-:a 1::-:/secrets/n/b 2:replace:+:a | 1..2 3..3",
+        "1::-:a 1::-:theirs 1::-:/clusterroles/a 1::-:/persistentvolumes/a 1::-:b | 2..2 3..3 4..4 1..1,5..5",
+        "1::?:a 1::-:a 1:apply:~:b 1::~:c | 1..1 2..2 3..3 4..4",
+        "1::?:a 1::?:b 1::?:/secrets/n/a | 1..2 3..3",
+        "1::-:a 1:sternpost-undo:+:a 1::-:a | 1..1 2..2 3..3",
+    ];
+    check(&everything(), &rows);
+}
+
+#[test]
+fn a_deletion_takes_the_later_ones_of_its_contents_and_dependents() {
+    let rows = [
         "1:apply:+:a 2::-:/namespaces/n 3:edit:~:x 40::-:a | 1..1 3..3 2..2,4..4",
+        "1::-:a 2::-:/namespaces/n 2::-:/namespaces/m | 1..1 2..2 3..3",
         "1::-:/namespaces/n 6::-:a 20:sternpost-undo:+:a 60::-:a | 1..2 3..3 4..4",
-        "1::-:a 20:helm:+:2 20:helm:+:a 20:helm:~:b 20:helm:~:2 | 1..1 2..5",
-        "1:helm:+:2 1:helm:~:1 1:helm:~:2 20::-:1 20::-:2 | 1..3 4..5",
-        "1::-:/namespaces/n 30:create:+:/namespaces/n 31:create:+:a 60::-:a | 1..1 2..3 4..4",
-        "1::-:/namespaces/n 9:apply:~:a 40::-:a | 2..2 1..1,3..3",
-        "1::+:a 1:apply:+:b 7::-:c | 1..2 3..3",
-        "1::+:a 2::-:/namespaces/n | 1..1 2..2",
-        "1::-:a 2::-:/namespaces/n | 1..2",
-        "1::-:/namespaces/n 2:create:+:/namespaces/n 3::-:/namespaces/n | 1..1 2..2 3..3",
-        "1:apply:~:a 2::-:/namespaces/n 3:create:+:/namespaces/n 4:apply:+:b | 1..1 2..2 3..3 4..4",
-        "1::?:a 1:apply:~:b | 1..2",
-        "1::-:x 6::?:a 6:apply:~:b | 1..1 2..3",
-        "1:helm:+:2 2::?:/secrets/m/a 3:helm:~:2 | 2..2 1..1,3..3",
-        "1:apply:~:a 1:apply:~:/configmaps/m/a | 1..1 2..2",
+        "1::-:/namespaces/n 2:create:+:/namespaces/n 3::-:a | 1..1 2..2 3..3",
         "1::-:/crds/ws.a.io 1::-:/a.io/ws/n/a 9::-:/a.io/ws/m/a | 1..3",
-    ] {
-        let [changes, expected] = columns(row);
-        assert_eq!(listed(changes, &everything()), expected, "{row}");
-    }
+        "1::-:/a.io/ws/owner 9::-:owned 9::-:a | 1..2 3..3",
+    ];
+    check(&everything(), &rows);
 }
 
 #[test]
-fn a_namespace_lists_its_batches_whole_and_nothing_of_another() {
+fn a_run_of_helm_lasts_as_long_as_its_record_says() {
+    let rows = [
+        "1:helm:+:1 1:helm:~:1 2:helm:+:2 2:helm:~:chart 9:edit:~:x 99:helm:~:1 99:helm:~:2 | 1..2 5..5 3..4,6..7",
+        "1::!:2 1:helm:~:chart 9:edit:~:x 99::?:1 99::?:2 | 3..3 1..2,4..5",
+        "1:helm:+:2 2:edit:~:chart 2::-:a 2::?:b 3:helm:~:2 | 2..2 3..3 4..4 1..1,5..5",
+        "1:helm:+:2 2::-:chart 9::-:/secrets/n/chart 30:helm:~:2 | 3..3 1..2,4..4",
+        "1:helm:+:2 1:helm:+:chart 1::-:chart 1::-:2 | 1..2 3..4",
+        "1:helm:+:2 1:helm:>:2 1:helm:+:hook 30::-:hook 30:helm:~:2 31:helm:>:2 90::-:chart 90::-:1 90::-:2 | 1..5 6..9",
+        "1::!:2 1::?:2 30:helm:~:chart 30::?:1 30::?:2 31::?:2 31::-:chart 31::-:2 | 1..5 6..8",
+        "1:helm:+:2 1:helm:~:1 1:helm:~:2 1::-:1 1::-:chart | 1..3 4..5",
+        "1:helm:+:2 9:sternpost-undo:~:1 9:sternpost-undo:~:chart | 1..1 2..3",
+    ];
+    check(&everything(), &rows);
+}
+
+#[test]
+fn plain_keys_share_a_batch_for_one_action_in_one_folder_without_interruption() {
+    let rows = [
+        "1::-://c/a 1::-://c/b 1::+://c/a 1::+://c/new 1::+://t/a | 1..2 3..4 5..5",
+        "1::~://c/a 1::+://o/1 1::~://c/b | 1..1 2..2 3..3",
+        "1::~://c/a 1::L://c/leader 1::~://c/b | 1..1 3..3",
+        "1::~://c/a =::~://c/b 1::~://c/c =::~://c/a | 1..1 2..2",
+        "1::-://c/a/1 =::-://c/b/1 1::-://c/b/2 =::-://c/c/1 1::-://c/c/2 | 1..2 3..3",
+        "1::+://a/1 =::+://b/1 1::+://c/1 =::+://d/1 | 1..1 2..2",
+        "1::~://c/beat 1::~://c/a 2::~://c/beat 3::~://c/beat | 1..1 2..2 3..3 4..4",
+    ];
+    check(&everything(), &rows);
+}
+
+#[test]
+fn no_batch_spans_two_clusters() {
+    let store = everything().among(["/registry", "/t"].map(KubeRegistry::new).to_vec());
+    let found = batches("1:apply:~:a 1:apply:~://t/configmaps/n/a 1::-:a =::-://t/configmaps/n/a =::-://u/a", &store);
+    let expected = [
+        "1..1 --etcd-prefix /registry",
+        "2..2 --etcd-prefix /t",
+        "3..3 --etcd-prefix /registry",
+        "3..3 --etcd-prefix /t",
+        "3..3 --prefix /u/",
+    ];
+    let commands = Vec::from_iter(found.iter().map(|batch| batch.command(&store, "").unwrap()));
+    assert_eq!(commands, expected.map(|words| format!("sternpost undo {words}")));
+}
+
+#[test]
+fn a_namespace_also_lists_what_the_same_command_may_have_changed() {
     let namespace = KeySelection::namespace(everything().registry, "n");
-    for row in [
-        "1::-:a 1::-:/clusterroles/a | 1..2-A",
-        "1::-:/clusterroles/a 1::-:a | 1..2-A",
+    let rows = [
+        "1::-:a 1::-:/clusterroles/a | 1..1 2..2-A",
         "1::-:a 6::-:/clusterroles/a | 1..1",
-        "1::-:mine 1::-:/clusterroles/mine | 1..2-A",
-        "1::-:a 1::-:/clusterroles/a 1::-:/rolebindings/m/a 1::-:/clusterrolebindings/a 1::-:b | 1..2,4..5-A",
+        "1:kubectl:~:a 1::-:/clusterroles/a | 1..1",
         "1:apply:~:a 1:apply:~:/configmaps/m/a 1:apply:~:b | 1..3",
-        "1:apply:~:/clusterroles/a 1:edit:~:/configmaps/m/a 1:apply:~:b | 1..1,3..3-A",
-        "1:apply:~:a 6:apply:~:/clusterroles/a 6:apply:~:/configmaps/m/a | 1..1",
-        "1:helm:>:1 9::-:/roles/m/charted 30::-:/crds/charted 31::-:1 | 1..4-A",
-    ] {
-        let [changes, expected] = columns(row);
-        assert_eq!(listed(changes, &namespace), expected, "{row}");
-    }
+        "1:helm:>:1 9::-:/roles/m/chart 9::-:/roles/m/a 30::-:/crds/chart 31::-:1 | 1..2,4..5-A",
+    ];
+    check(&namespace, &rows);
+
+    let found =
+        batches("1:kubectl:~:a 1:kubectl:~:/secrets/m/a 1:helm:~:/secrets/o/a 9:kubectl:~:/secrets/p/a", &namespace);
+    assert_eq!(Vec::from_iter(&found[0].neighbours), ["m"]);
 }
 
 #[test]
-fn the_deletions_of_an_add_on_stay_out_of_a_persons_batch() {
-    let chatter = "1:other:~:x 2:other:~:x 3:other:~:x 4:other:~:x 5:other:~:x";
-    for deletions in [
-        "9::-:mine 9::-:theirs",
-        "9::-:mine 9::-:/a.io/handles/theirs",
-        "9::-:/a.io/handles/theirs 9::-:mine",
-        "9::-:/a.io/handles/theirs 9::-:/namespaces/mine",
-    ] {
-        assert_eq!(listed(&format!("{chatter} {deletions}"), &everything()), "6..6 7..7 folded", "{deletions}");
-        // A person may delete the objects of several tools with one command.
-        assert_eq!(listed(deletions, &everything()), "1..2", "{deletions}");
-    }
-}
-
-#[test]
-fn a_batch_names_the_other_namespaces_that_its_tool_wrote_at_the_time() {
-    let namespace = KeySelection::namespace(everything().registry, "n");
-    let entries = entries("1:kubectl:~:a 1:kubectl:~:/secrets/m/a 1:helm:~:/secrets/o/a 9:kubectl:~:/secrets/p/a");
-    let list = ChangeList::of(&entries, &namespace);
-    assert_eq!(Vec::from_iter(list.neighbours(&list.batches[0])), ["m"]);
-}
-
-#[test]
-fn only_the_recurring_batches_of_an_add_on_are_folded() {
-    for row in [
-        "1:bot:~:a 2:bot:~:a 2:kubectl:~:b 3:bot:~:a 4:bot:~:a 5:bot:~:a | 3..3 folded",
-        "1:bot:~:a 2:bot:~:a 2::?:/secrets/n/b 3:bot:~:a 4:bot:~:a 5:bot:~:a | 3..3 folded",
-        "1:bot:+:a 21:bot:+:b 41:bot:+:c 61:bot:+:d 81:bot:+:e | folded",
-        "1::?:a 2::?:a 3::?:a 4::?:a 5::?:a | folded",
-        "1:ci:~:a 2:ci:~:a 3:ci:~:a 4:ci:~:a 5:ci:~:a 9000:ci:~:a | 6..6 folded",
-        "1:bot:~:a 2:bot:~:a 3:bot:~:a 4:bot:~:a 5:bot:~:a 6:bot:~:a 6:bot:~:/secrets/n/b | 6..7 folded",
+fn a_recurring_change_is_folded_into_its_newest_repetition() {
+    let orders = Vec::from_iter((1..=50).map(|nth| format!("{}::+://o/{nth}", nth * 9))).join(" ");
+    let rows = [
+        "1:bot:~:a 2:bot:~:a 2:kubectl:~:b 3:bot:~:a 4:bot:~:a 5:bot:~:a | 3..3 6..6+4",
+        "1::~://c/a 2::~://c/a 3::~://c/a 4::~://c/a 5::~://c/a | 5..5+4",
+        "1:bot:~:a 2:bot:~:a 3:bot:~:a 3:bot:~:b 4:bot:~:a 5:bot:~:a | 3..4 6..6+3",
         "1:kubectl:~:a 2:kubectl:~:a 3:kubectl:~:a 4:kubectl:~:a 5:kubectl:~:a | 1..1 2..2 3..3 4..4 5..5",
-        "1:ci:*:a 2:ci:*:a 3:ci:*:a 4:ci:*:a 5:ci:*:a | 1..1 2..2 3..3 4..4 5..5",
-        "1:ci:~:a 2:ci:~:a 3:ci:~:a 4:ci:~:a 4000:ci:~:a | 1..1 2..2 3..3 4..4 5..5",
         "1::-:a 21::-:b 41::-:c 61::-:d 81::-:e | 1..1 2..2 3..3 4..4 5..5",
-    ] {
-        let [changes, expected] = columns(row);
-        assert_eq!(listed(changes, &everything()), expected, "{row}");
+        &format!("{orders} | 50..50+49"),
+    ];
+    check(&everything(), &rows);
+}
+
+#[test]
+fn a_batch_whose_beginning_was_not_read_has_no_undo() {
+    let store = everything();
+    let read = entries("1:apply:~:a 1:apply:~:b 1:apply:~:a 9:edit:~:a", &store);
+    let mut list = ChangeList::new(&store, 0, usize::MAX);
+    list.cut_at(read[0].moment);
+    list.add(read);
+    assert_eq!(Vec::from_iter(list.finish().iter().map(|batch| batch.revisions().is_some())), [false, true, true]);
+}
+
+#[test]
+fn a_long_listing_is_not_held_and_a_long_batch_keeps_its_whole_undo() {
+    let store = everything();
+    let changes = |spell: fn(usize) -> String| entries(&Vec::from_iter((1..=9000).map(spell)).join(" "), &store);
+
+    let mut list = ChangeList::new(&store, 0, 10);
+    let mut taken = 0;
+    for chunk in changes(|nth| format!("1::-://{nth}/a")).chunks(1000) {
+        list.add(chunk.to_vec());
+        taken += list.take_older().len();
     }
+    assert!(taken > 4000);
+    assert_eq!(taken + list.finish().len(), 9000);
+
+    let mut list = ChangeList::new(&store, 0, 10);
+    list.add(changes(|nth| format!("1::-://c/{nth}")));
+    let [batch] = list.finish().try_into().unwrap();
+    assert_eq!(
+        (batch.entries.len(), batch.count, batch.revisions().unwrap().to_string()),
+        (10, 9000, "1..9000".into())
+    );
 }

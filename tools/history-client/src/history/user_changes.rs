@@ -22,12 +22,14 @@ const COMPACTION_KEY: &str = "compact_rev_key";
 impl ChangeStory {
     /// True for a creation, an edit or the first write of a deletion, unless Kubernetes made it.
     pub async fn is_by_user(&self, client: &ApiClient, selection: &KeySelection) -> Result<bool, Status> {
-        Ok(self.seems_by_user(selection) && !self.is_autoscaling(client, &selection.registry).await?)
+        let registry = selection.registry_of(&self.change.key);
+        Ok(self.seems_by_user(selection) && !self.is_autoscaling(client, registry).await?)
     }
 
     pub(super) fn seems_by_user(&self, selection: &KeySelection) -> bool {
         let pb::Change { key, before, after, before_is_corrupt, after_is_corrupt, .. } = &self.change;
-        let folder = selection.registry.folder(key);
+        let registry = selection.registry_of(key);
+        let folder = registry.folder(key);
         let [old, new] = [before, after].map(|side| side.as_ref().map(|kv| ObjectFacts::in_folder(folder, &kv.value)));
         if old.as_ref().is_some_and(|old| old.is_terminating) {
             return false;
@@ -45,7 +47,7 @@ impl ChangeStory {
         }
 
         let facts = new.or(old).unwrap_or_default();
-        let name = selection.registry.parse(key).map_or("", |object| object.name);
+        let name = registry.parse(key).map_or("", |object| object.name);
         // A deletion names no tool.
         let is_of_person = if is_deletion { facts.is_manual } else { are_manual(&self.changes.authors) };
         let is_of_kubernetes = key == COMPACTION_KEY

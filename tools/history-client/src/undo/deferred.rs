@@ -46,7 +46,7 @@ impl DeferredKeys {
     pub(super) fn unless_in_window(&mut self, scope: &UndoScope, action: KeyAction) -> Option<KeyAction> {
         let bytes = action.value.iter().chain(&action.replaced).map(Bytes::len).sum();
         self.seen = (self.seen.0 + 1, self.seen.1 + bytes);
-        if self.seen.0 <= WINDOW_KEYS && self.seen.1 <= WINDOW_BYTES {
+        if self.seen.0 == 1 || (self.seen.0 <= WINDOW_KEYS && self.seen.1 <= WINDOW_BYTES) {
             return Some(action);
         }
 

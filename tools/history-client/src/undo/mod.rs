@@ -38,7 +38,7 @@ mod opaque;
 mod own_revisions;
 mod owners;
 mod plan;
-mod preview;
+pub(crate) mod preview;
 mod rebase;
 mod references;
 pub(crate) mod reversal;

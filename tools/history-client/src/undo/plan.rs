@@ -9,6 +9,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use super::findings::{self, KeyFinding};
 use super::key_action::{KeyAction, UndoPlan, UndoStage};
 use super::left_out::LeftOutReason;
+use super::preview::legible;
 use super::scope::{UndoKind, UndoScope};
 use super::surroundings::Surroundings;
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
@@ -253,8 +254,8 @@ impl KeyAction {
     /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
     pub fn fields(&self) -> Vec<FieldChange> {
         let values = self.replaced.as_ref().zip(self.value.as_ref());
-        let mut fields =
-            values.and_then(|(now, written)| changed_fields(now, written, &self.facts)).unwrap_or_default();
+        let changed = values.and_then(|(now, written)| changed_fields(&legible(now), &legible(written), &self.facts));
+        let mut fields = changed.unwrap_or_default();
 
         if self.facts.is_object && !fields.iter().all(is_bookkeeping) {
             fields.retain(|field| !is_bookkeeping(field));

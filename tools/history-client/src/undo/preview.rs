@@ -1,6 +1,7 @@
 //! A plan as its reader gets it: the counts, then the steps that destroy data or grant access, then the rest.
 
-use objects::{ReadableValue, escaped_line};
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line, escaped_text, has_kubernetes_magic};
 
 use super::deferred::DeferredKey;
 use super::key_action::{KeyAction, UndoPlan};
@@ -9,6 +10,16 @@ use crate::{ApiClient, ClientError};
 
 /// A binding's line names this many subjects.
 const SUBJECTS_MAX: usize = 3;
+/// A longer value that is not UTF-8 shows as length and hash.
+const LEGIBLE_BYTES_MAX: usize = 4096;
+
+/// The value to show: a short one that is not UTF-8 becomes text with escapes, as a key does.
+pub fn legible(stored: &Bytes) -> Bytes {
+    if stored.len() > LEGIBLE_BYTES_MAX || str::from_utf8(stored).is_ok() || has_kubernetes_magic(stored) {
+        return stored.clone();
+    }
+    escaped_text(stored).into()
+}
 
 impl UndoPlan {
     /// As in `restores 299, overwrites 1, deletes 2`.

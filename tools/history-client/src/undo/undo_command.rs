@@ -5,7 +5,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 
 use super::key_action::KeyAction;
 use crate::history::key_parts::plain_start;
-use crate::history::selection::with_prefix;
+use crate::history::selection::{containing, with_prefix};
 use crate::{Deletions, KeySelection, RevisionSet};
 
 /// The arguments of one `sternpost undo --deleted`.
@@ -13,6 +13,7 @@ use crate::{Deletions, KeySelection, RevisionSet};
 pub struct SuggestedUndo {
     pub target: UndoTarget,
     pub since: i64,
+    pub until: i64,
 }
 
 /// The arguments of an undo that repeats a part of another one.
@@ -45,7 +46,18 @@ impl UndoTarget {
         match &selection.container {
             Some(key) => plain(selection.registry.parse(key)?.own_namespace()?.as_bytes()).map(UndoTarget::Namespace),
             None if selection.is_whole_store() => Some(UndoTarget::Prefix(String::new())),
+            None if selection.keys == containing(&selection.registry, "") => Some(UndoTarget::AllObjects),
             None => plain(&selection.keys.key).map(UndoTarget::Prefix),
+        }
+    }
+
+    /// The keys of a selection that begin with a prefix, or as few more as a command can name.
+    pub(crate) fn below(selection: &KeySelection, prefix: &[u8]) -> Option<UndoTarget> {
+        let prefix = plain_start(prefix);
+        if selection.includes_prefix(&prefix) {
+            Some(UndoTarget::Prefix(prefix))
+        } else {
+            UndoTarget::several(selection)
         }
     }
 
@@ -96,26 +108,27 @@ impl UndoTarget {
 }
 
 impl SuggestedUndo {
-    /// The undo for the deletions of a selection after a revision. `None` if all of them are routine, or if no printable
+    /// The undo for the deletions of a selection between two revisions. `None` if all of them are routine, or if no printable
     /// command stays within the selection.
-    pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64) -> Option<SuggestedUndo> {
+    pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64, until: i64) -> Option<SuggestedUndo> {
         let missed = &deletions.missed;
         let shared = missed.shared.as_ref()?;
         let first = &selection.keys.key;
         let target = match missed.only_namespace().filter(|_| selection.has_all_dependents()) {
             Some(name) => UndoTarget::Namespace(name.to_owned()),
+            None if selection.has_several_clusters() => UndoTarget::below(selection, shared)?,
             None if selection.is_whole_store() => UndoTarget::Prefix(String::new()),
             None if selection.is_one_key() => UndoTarget::key(first)?,
             None if selection.keys == with_prefix(first.clone()) => UndoTarget::Prefix(plain(first)?),
             None if selection.includes_prefix(&plain_start(shared)) => UndoTarget::Prefix(plain_start(shared)),
             None => return None,
         };
-        Some(SuggestedUndo { target, since })
+        Some(SuggestedUndo { target, since, until })
     }
 
     /// The command with further flags, each behind a space.
     pub fn command_line_with(&self, flags: &str) -> String {
-        self.target.command_line(&format!(" --deleted --since {}", self.since), flags)
+        self.target.command_line(&format!(" --deleted --since {} --until {}", self.since, self.until), flags)
     }
 }
 
