@@ -4,6 +4,7 @@ import "./scenes/keys.mjs";
 import "./scenes/values.mjs";
 import "./scenes/namespaces.mjs";
 import "./scenes/batches.mjs";
+import "./scenes/writers.mjs";
 import "./scenes/access.mjs";
 import "./scenes/members.mjs";
 import "./scenes/size.mjs";

@@ -98,6 +98,18 @@ export class Server {
     return Number((await this.etcd("kv/deleterange", {key: base64(key)})).header.revision);
   }
 
+  // In transactions of 100.
+  async putAll(pairs) {
+    for (let first = 0; first < pairs.length; first += 100) {
+      await this.etcd("kv/txn", {success: pairs.slice(first, first + 100).map(([key, value]) => ({request_put: {key: base64(key), value: base64(value)}}))});
+    }
+  }
+
+  // The prefix ends with a slash.
+  async deletePrefix(prefix) {
+    await this.etcd("kv/deleterange", {key: base64(prefix), range_end: base64(`${prefix.slice(0, -1)}0`)});
+  }
+
   async get(key) {
     return atob((await this.etcd("kv/range", {key: base64(key)})).kvs?.[0].value ?? "");
   }

@@ -4,7 +4,7 @@ import {execFileSync, spawnSync} from "node:child_process";
 import {base64, newDirectory} from "../servers.mjs";
 import {anchor, button, call, filledServer, page, row, scene, sees, server} from "../stage.mjs";
 
-const RESTORE = {restore: {key: base64("/app/colour"), revision: 2, reveal: false, shown: 13}};
+const RESTORE = {restore: {key: base64("/app/colour"), revision: 12, reveal: false, shown: 13}};
 const statusOf = async (body, headers) => (await call(body, headers)).status;
 
 scene("a wrong host, origin or type writes nothing", {flags: ["--ui-write"]}, async () => {
@@ -16,8 +16,11 @@ scene("a wrong host, origin or type writes nothing", {flags: ["--ui-write"]}, as
 
 scene("the page is read-only and local by default", {at: "#/keys?key=/app/colour"}, async () => {
   await sees("#session", "read-only");
-  await sees("li", "created");
+  await sees(".read-only", "without --ui-write");
   assert.deepEqual([await button("Undo this change").count(), await statusOf(RESTORE)], [0, 403]);
+  await anchor("Changes").click();
+  await sees(".read-only", "without --ui-write");
+  await page.locator(".batch", {hasText: "deleted /app/colour"}).getByText("sternpost undo 13..13", {exact: true}).waitFor();
   for (const flags of [["--listen-ui-urls=http://0.0.0.0:0"], ["--listen-ui-urls=https://0.0.0.0:0", "--auto-tls"]]) {
     assert.match(String(spawnSync(process.env.STERNPOST_BINARY, flags, {timeout: 10000}).stderr), /needs https:\/\/ and --trusted-ca-file/);
   }
@@ -51,9 +54,8 @@ scene("users log in, and reach the view of their link", {begin: withUsers, flags
   await logIn("ann");
   await sees("#session", "ann");
   await row("/jobs/backup").waitFor();
-  await button("Undo this change").click();
-  await button("Undo").click();
-  await sees("#plan", "permission denied");
+  await sees(".read-only", "your roles may write no key");
+  assert.equal(await button("Undo this change").count(), 0);
   assert.equal(await statusOf(RESTORE), 401);
   await page.reload();
   await page.getByLabel("Prefix").fill("/registry/");
@@ -82,6 +84,7 @@ scene("no call tells a user of keys that the user may not read", {begin: withUse
     const {status, text} = await call(body, ann);
     assert(status === 200 && !OTHERS.test(text), `${JSON.stringify(body)}: ${status} ${text}`);
   }
+  assert.equal(await statusOf({registry: {}}, {...ann, cluster: "/w=="}), 400);
   assert.deepEqual(JSON.parse((await call(activity, ann)).text).marks.map(mark => mark.first), [2, 3, 4, 5, 6, 7, 12, 13]);
 
   await logIn("ann");

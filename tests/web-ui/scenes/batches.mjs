@@ -6,7 +6,7 @@ import {anchor, button, deployment, open, page, picture, scene, sees, server} fr
 const APPLY = "kubectl-client-side-apply";
 const [WEB, CONF, POLICY, SECRET] = ["deployments/shop/web", "configmaps/shop/conf", "networkpolicies/shop/deny", "secrets/shop/db"].map(key => `/tenant/${key}`);
 const ROLE = "/tenant/clusterroles/reader";
-const BAD = "changed deployment/web and 3 more";
+const BAD = "changed deployment/web and 2 more";
 
 const object = (kind, name, manager, data) =>
   JSON.stringify({apiVersion: "v1", kind, metadata: {name, managedFields: [{manager, fieldsV1: {"f:data": {}}}]}, data});
@@ -33,22 +33,25 @@ const WRITABLE = {begin: afterBadApply, flags: ["--ui-write"]};
 scene("the obvious clicks undo a bad apply, and nothing else", {...WRITABLE, at: "#/namespaces"}, async () => {
   await anchor("shop").click();
   await button("Restore…").click();
-  await sees("#recent", "Folded: 300 recurring changes by status-writer");
+  await sees("#recent", /by status-writer · after \d+ like changes/);
   await picture("batches");
-  await page.locator("summary", {hasText: `changed deployment/web in shop and 3 more by ${APPLY}`}).click();
-  await sees("#recent details[open]", /clusterrole\/reader.*data\.host- production\+ staging/);
+  await page.locator("summary", {hasText: `changed deployment/web in shop and 2 more by ${APPLY}`}).click();
+  await sees("#recent details[open]", /networkpolicy\/deny.*data\.host- production\+ staging/);
   assert.doesNotMatch(await page.locator("#recent").textContent(), new RegExp(`web-1|replicas|blog|second word|${base64("second word")}`));
   await picture("bad-apply");
 
   await button(`Undo: ${BAD}`).click();
-  await sees("#plan", /writes 4 keys.*- nginx:broken\+ nginx:good/);
+  await sees("#plan", /overwrites 2, deletes 1.*- nginx:broken\+ nginx:good/);
   await sees("#plan .bad", /delete +networkpolicy\/deny/);
   await picture("bad-apply-plan");
   await button("Undo").click();
   await sees("#notice", `Undid "${BAD}"`);
-  await sees(".batch", "by sternpost-undo");
-  await sees(".batch:has(> .pill)", /changed deployment\/web in shop and 3 more.*undone/);
+  await sees(".batch:first-of-type", "changed configmap/conf in shop and 2 more");
+  await sees(".batch:has(> .pill)", /changed deployment\/web in shop and 2 more.*undone/);
   await picture("undone");
+  await button("Undo: created clusterrole/reader").click();
+  await button("Undo").click();
+  await sees("#notice", "clusterrole/reader");
   assert.equal(await server.get(ROLE), "");
   assert.match(await server.get(WEB), /"replicas":8.*nginx:good/);
   assert.match(await server.get(CONF), /production/);
@@ -59,8 +62,8 @@ scene("the obvious clicks undo a bad apply, and nothing else", {...WRITABLE, at:
 scene("a conflict is withheld, and shows the command that resolves it", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
   await server.put(CONF, object("ConfigMap", "conf", "kubectl-edit", {host: "theirs"}));
   await button(`Undo: ${BAD}`).click();
-  await sees("#plan", /writes 1 key.*conflict: a later write changed data.host \(staging -> theirs\)/);
-  await sees("#plan .command", /^sternpost undo \d+\.\.\d+ -A --force$/);
+  await sees("#plan", /overwrites 1, deletes 0, withholds 2.*conflict: a later write changed data.host \(staging -> theirs\)/);
+  await sees("#plan .command", /^sternpost undo \d+\.\.\d+ -n shop --etcd-prefix \/tenant --force$/);
   await picture("conflict");
   await button("Undo").click();
   await sees("#plan", "incomplete");

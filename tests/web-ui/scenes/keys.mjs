@@ -104,6 +104,18 @@ scene("the keyboard alone goes back in time and restores a key", WRITABLE, async
   await press(button("Undo"), "Enter");
   await sees("#notice", "revision 14");
   assert.equal(await server.get("/app/colour"), "red");
+  assert.equal(await page.evaluate(() => document.activeElement.id), "view");
+});
+
+scene("a key beyond the first names is in the tree, and a deleted folder leads to its undo", WRITABLE, async () => {
+  await server.putAll(Array.from({length: 1100}, (_, nth) => [`/many/k${1000 + nth}`, "v"]));
+  await open("#/keys?prefix=/many/&key=/many/k2050");
+  await sees("#tree [aria-selected=true]", "k2050");
+  await server.deletePrefix("/jobs/");
+  await open("#/keys?folder=/jobs/");
+  await sees("#deleted-keys", "2 deleted keys");
+  await page.getByRole("link", {name: "Undo in Changes"}).click();
+  await button("Undo: deleted /jobs/backup and 1 more").waitFor();
 });
 
 scene("a restore fails if the key changed after the plan", WRITABLE, async () => {
@@ -131,7 +143,6 @@ scene("the button beside a bad edit undoes it, and keeps the later edits", {...W
   await picture("bad-edit");
   await button("Undo this change").click();
   await sees("#plan", "- nginx:broken+ nginx:good");
-  assert.equal(await page.locator("#later").count(), 0);
   await button("Undo").click();
   await sees("#notice", "Undid the change");
   assert.match(await server.get(KEY), /nginx:good.*"ready":0/);
@@ -147,10 +158,11 @@ scene("the button beside a bad edit undoes it, and keeps the later edits", {...W
   assert(await button("Undo").isHidden());
 });
 
-scene("the undo of a plain value names the later edits", {...WRITABLE, at: "#/keys?key=/jobs/report"}, async () => {
+scene("a later edit withholds the undo of a plain value", {...WRITABLE, at: "#/keys?key=/jobs/report"}, async () => {
   for (const value of ["weekly", "never"]) await server.put("/jobs/report", value);
   await page.locator("li", {hasText: "+ weekly"}).getByRole("button").click();
-  await sees("#later", /undone too:.*revision 15 · changed$/);
+  await sees("#plan", /withheld.*weekly -> never.*sternpost undo 14\.\.14 \/jobs\/report --force/);
+  assert(await button("Undo").isHidden());
   await picture("later-edits");
 });
 

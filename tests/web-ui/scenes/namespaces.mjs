@@ -52,7 +52,7 @@ scene("a deleted namespace comes back from its plan", {...WRITABLE, at: "#/names
   await picture("namespaces");
   await anchor("shop").click();
   await button("Restore…").click();
-  await sees("#plan", /writes 4 keys as of .*revision 20.*restore +namespace shop.*Left out: .*started: an event/);
+  await sees("#plan", /restores 4, overwrites 0, deletes 0, as of .*revision 20.*restore +namespace shop.*Left out: .*started: an event/);
   await picture("plan");
   assert.equal(await server.get(CONF), "");
   await button("Restore").click();
@@ -64,7 +64,7 @@ scene("a deleted namespace comes back from its plan", {...WRITABLE, at: "#/names
 scene("the button beside the deletion of a namespace restores its objects too", {...WRITABLE, at: "#/keys?key=/registry/namespaces/shop"}, async () => {
   await deleteShop();
   await page.locator("li.deleted").getByRole("button", {name: "Undo this change"}).click();
-  await sees("#plan", "writes 4 keys");
+  await sees("#plan", "restores 4,");
   await button("Cancel").click();
   await page.locator("li.changed", {hasText: "deletionTimestamp"}).getByRole("button", {name: "Undo this change"}).click();
   await button("Restore").click();
@@ -79,7 +79,7 @@ scene("the button beside the deletion of a namespace restores its objects too", 
   await open(`#/keys?key=${space}`);
   await button("Show the secret").waitFor();
   await button("Undo this change").click();
-  await sees("#plan", "writes 2 keys");
+  await sees("#plan", "restores 2,");
 });
 
 scene("the plan of a namespace puts changes back on request, and shows no Secret", {...WRITABLE, at: "#/namespace?name=shop"}, async () => {
@@ -103,7 +103,7 @@ scene("the plan of a namespace puts changes back on request, and shows no Secret
 scene("a namespace is not restored over a key that changed after the plan", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
   await deleteShop();
   await page.getByRole("button", {name: "Undo: deleted namespace shop"}).click();
-  await sees("#plan", "writes 4 keys");
+  await sees("#plan", "restores 4,");
   await server.put(CONF, "mine");
   await button("Undo").click();
   await sees("#plan", `${CONF} has changed since`);
@@ -113,7 +113,7 @@ scene("a namespace is not restored over a key that changed after the plan", {...
 scene("a restore that does not hold names the key", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
   await deleteShop();
   await page.getByRole("button", {name: "Undo: deleted namespace shop"}).click();
-  await sees("#plan", "writes 4 keys");
+  await sees("#plan", "restores 4,");
   await button("Undo").click();
   while (await server.get("/registry/secrets/shop/db") === "") await sees("#plan", "Writing");
   await server.put("/registry/secrets/shop/db", object("Secret", "db", {data: {password: "made up"}}));

@@ -107,7 +107,7 @@ scene("the view Changes names a deletion in the words of Kubernetes", {at: "#/ch
   await server.put("/registry/events/shop/noise", "1");
   await server.delete("/registry/configmaps/shop/conf");
   await server.delete("/registry/events/shop/noise");
-  await sees("#recent .batch:first-child summary", "deleted configmap/conf in shop");
+  await sees("#recent .batch:first-of-type summary", "deleted configmap/conf in shop");
   await picture("changes");
   await page.getByLabel("Namespace").fill("shop");
   await lacks("#recent", /colour|noise/);
@@ -123,7 +123,7 @@ scene("keys lead to every view, to a search, and through rows", {}, async () => 
   await sees("#recent", "colour");
   await page.locator("#recent .batch").first().waitFor();
   for (const key of "jjk") await page.keyboard.press(key);
-  await page.locator("#recent .batch:first-child summary:focus").waitFor();
+  await page.locator("#recent .batch:first-of-type summary:focus").waitFor();
   await page.keyboard.press("?");
   await sees("#shortcuts", "search names");
   await page.keyboard.press("Escape");

@@ -58,7 +58,7 @@ scene("a value is copied and downloaded as it is", {at: "#/keys?key=/app/web", b
   assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "a\\b\x1b\n");
 
   await server.put("/raw", [0, 0xff]);
-  await sees("#value", "2 bytes");
+  await sees("#value", "\\x00\\xff");
   assert.deepEqual(await downloaded(), ["raw", "\0\xff"]);
   await button("Copy").click();
   await sees("#export-failure", "not text");
@@ -67,6 +67,25 @@ scene("a value is copied and downloaded as it is", {at: "#/keys?key=/app/web", b
   await button("Show the secret").waitFor();
   assert.equal(await button("Download").count(), 0);
   assert.equal((await call({export: {key: btoa("/registry/secrets/shop/db"), revision: 0, reveal: false}})).status, 409);
+});
+
+scene("a difference shows a stray byte, and marks one letter in a long line", {at: "#/keys?key=/text"}, async () => {
+  for (const drink of ["lait", "noir"]) await server.put("/text", Buffer.from(`café au ${drink}`, "latin1"));
+  await sees("#history-section", "- caf\\xe9 au lait+ caf\\xe9 au noir");
+  for (const letter of "ab") await server.put("/text", `${"x".repeat(150)}${letter}${"x".repeat(150)}`);
+  await sees("li:first-child .good mark", /^b$/);
+  await sees("li:first-child .bad mark", /^a$/);
+});
+
+scene("a Secret under any key needs a click", {at: "#/keys?key=/copy"}, async () => {
+  for (const word of ["earlier", "hunter2"]) {
+    await server.put("/copy", JSON.stringify({apiVersion: "v1", kind: "Secret", metadata: {name: "db"}, data: {password: btoa(word)}}));
+  }
+  await sees("#history-section", "data.password");
+  assert.doesNotMatch(await page.content(), new RegExp(`hunter2|earlier|${btoa("hunter2")}`));
+  assert.equal((await call({export: {key: btoa("/copy"), revision: 0, reveal: false}})).status, 409);
+  await button("Show the secret").click();
+  await sees("#value", "hunter2");
 });
 
 scene("stored text stays text, and a secret needs a click", {at: "#/keys", flags: ["--ui-write"]}, async () => {

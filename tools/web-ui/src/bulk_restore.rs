@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 use tools_history_client::when::When;
 use tools_history_client::{
     ApiClient, ChosenChanges, ClientError, Dependents, KeyParts, KeySelection, KubeRegistry, LeasedKeys, RevisionSet,
-    UndoKind, UndoPlan, UndoScope, UndoTarget, one_key, pb,
+    UndoKind, UndoPlan, UndoScope, one_key, pb,
 };
 
 use super::changes::{ChangeSearch, ROWS_MAX, RowsPerKey, namespace_of};
 use super::json_forms::moment;
+use super::registry::ClusterView;
 use super::restore_outcome::{LINES_MAX, commands, outcome, shortened, shortfalls};
 use super::user::KeyScope;
 use super::values::brief_fields;
@@ -36,10 +37,10 @@ impl NamespaceRestore {
         self,
         client: ApiClient,
         permit: WorkPermit,
-        registry: KubeRegistry,
+        clusters: &ClusterView,
     ) -> Result<Value, ClientError> {
         let mut scope = UndoScope {
-            selection: KeySelection::namespace(registry, &self.name),
+            selection: clusters.select(KeyScope::Namespace(self.name)),
             changes: ChosenChanges::default(),
             kind: UndoKind::Moment,
             to: self.revision,
@@ -55,7 +56,7 @@ impl NamespaceRestore {
             let Some(whole) = scope.before_deletion(&client).await? else { return Ok(json!({"to": null})) };
             scope.to = whole;
         }
-        plan_or_write(client, permit, scope, self.shown, None).await
+        plan_or_write(client, permit, scope, self.shown, clusters.label(&clusters.registry())).await
     }
 }
 
@@ -64,16 +65,23 @@ pub(super) struct ChangesUndo {
     pub(super) scope: KeyScope,
     /// As in `422..430,433..457`.
     revisions: String,
+    /// The prefix of the batch's cluster; none for plain keys. One revision may have changed several.
+    cluster: Option<String>,
     /// As for a namespace.
     shown: Option<i64>,
 }
 
 impl ChangesUndo {
+    /// The batch's own cluster replaces the browser's choice.
+    pub(super) fn within(&self, clusters: ClusterView) -> ClusterView {
+        ClusterView { chosen: self.cluster.as_deref().map(KubeRegistry::new), ..clusters }
+    }
+
     pub(super) async fn answer(
         self,
         client: ApiClient,
         permit: WorkPermit,
-        registry: KubeRegistry,
+        clusters: &ClusterView,
         parts: Vec<KeySelection>,
     ) -> Result<Value, ClientError> {
         let now = planned_at(&client, self.shown).await?;
@@ -82,19 +90,19 @@ impl ChangesUndo {
         if to == 0 || revisions.last() > now {
             return Err(format!("the store has no changes in all of the revisions {revisions}").into());
         }
-        let target = match self.scope {
-            KeyScope::Objects {} => Some(UndoTarget::AllObjects),
-            scope => UndoTarget::several(&scope.selection(registry.clone())),
-        };
-        let forced = target.map(|target| target.command_line(&format!(" {revisions}"), " --force"));
 
         let own_turn = permit.clone();
+        let cluster = clusters.chosen.clone();
         let choosing = async move {
             let mut search = ChangeSearch::new(&client, &own_turn, ROWS_MAX, RowsPerKey::All);
             let request = pb::VersionsRequest { from: to + 1, upto: revisions.last(), ..Default::default() };
             for part in &parts {
-                let is_chosen = |change: &pb::Change| revisions.contains(change.moment.unwrap_or_default().revision);
-                if search.read(part, request.clone(), is_chosen).await? {
+                let is_chosen = |change: &pb::Change| {
+                    revisions.contains(change.moment.unwrap_or_default().revision)
+                        && part.cluster_of(&change.key) == cluster.as_ref()
+                };
+                search.read(part, request.clone(), is_chosen).await?;
+                if search.cut.is_some() {
                     return Err(too_large());
                 }
             }
@@ -106,7 +114,7 @@ impl ChangesUndo {
         let (client, changes) = permit.run_waiting(choosing).await??;
 
         let scope = UndoScope {
-            selection: KeySelection::prefix(registry, ""),
+            selection: KeySelection::prefix(clusters.registry(), "").among(clusters.all.clone()),
             kind: UndoKind::Changes,
             changes,
             to,
@@ -117,7 +125,14 @@ impl ChangesUndo {
             force: false,
             leased: LeasedKeys::Withhold,
         };
-        plan_or_write(client, permit, scope, self.shown, forced).await
+        plan_or_write(
+            client,
+            permit,
+            scope,
+            self.shown,
+            clusters.chosen.as_ref().and_then(|cluster| clusters.label(cluster)),
+        )
+        .await
     }
 }
 
@@ -130,13 +145,13 @@ fn too_large() -> ClientError {
     "this plan is too large for the web UI: `sternpost undo` writes it".to_owned().into()
 }
 
-/// `forced` is the command that overrides conflicts.
+/// The plan names `cluster`.
 async fn plan_or_write(
     client: ApiClient,
     permit: WorkPermit,
     scope: UndoScope,
     shown: Option<i64>,
-    forced: Option<String>,
+    cluster: Option<String>,
 ) -> Result<Value, ClientError> {
     let to = pb::ResolveRequest {
         when: Some(When::Revision(scope.to)),
@@ -150,7 +165,7 @@ async fn plan_or_write(
     let reserved = reserve_for_plan(&client, &permit, &scope).await?;
     let planning = async move {
         let plan = UndoPlan::new(&client, &scope).await?;
-        let preview = preview(&plan, &scope, &to, forced);
+        let preview = preview(&client, &plan, &scope, &to, cluster).await?;
         Ok::<_, ClientError>((client, plan, preview))
     };
     let (client, mut plan, preview) = permit.run_waiting(planning).await??;
@@ -236,18 +251,31 @@ async fn dependents_bytes(client: &ApiClient, scope: &UndoScope) -> Result<usize
     Ok(bytes)
 }
 
-/// The plan without the values of Secrets.
-fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse, forced: Option<String>) -> Value {
+/// The plan without the values of Secrets. It has every risky step, but the fields only of the first steps.
+async fn preview(
+    client: &ApiClient,
+    plan: &UndoPlan,
+    scope: &UndoScope,
+    to: &pb::ResolveResponse,
+    cluster: Option<String>,
+) -> Result<Value, ClientError> {
     let registry = scope.selection.kube_registry();
-    let actions = plan.actions.iter().take(LINES_MAX).map(|action| {
-        let fields = action.fields();
-        let diff = brief_fields(&fields, !fields.is_empty() && action.is_secret());
-        let name = KeyParts::object_name(registry, &action.key);
-        let line = shortened(&action.line().replacen(&escaped_line(&action.key), &name, 1));
-        json!({"line": line, "namespace": namespace_of(registry, &action.key), "deletes": action.deletes(), "diff": diff})
-    });
+    let mut steps = Vec::new();
+    plan.each_step(client, |action| {
+        let is_early = steps.len() < LINES_MAX;
+        if is_early || action.is_risky() {
+            let fields = if is_early { action.fields() } else { Vec::new() };
+            let diff = brief_fields(&fields, !fields.is_empty() && action.is_secret());
+            let name = KeyParts::object_name(registry, &action.key);
+            let line = shortened(&action.line().replacen(&escaped_line(&action.key), &name, 1));
+            let namespace = namespace_of(registry, &action.key);
+            steps.push(json!({"line": line, "namespace": namespace, "isRisky": action.is_risky(), "diff": diff}));
+        }
+        Ok::<_, ClientError>(())
+    })
+    .await?;
+
     let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
-    warnings.extend(shortfalls(plan));
     warnings.extend(plan.notes.iter().take(LINES_MAX).map(|note| shortened(note)));
     warnings.extend(
         plan.warnings.iter().take(LINES_MAX).map(|(key, text)| format!("{}: {text}", shortened(&escaped_line(key)))),
@@ -261,11 +289,12 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse, forced:
             .any(|action| action.replaces_object())
             .then(|| "these writes bypass admission control".to_owned()),
     );
-    json!({
-        "shown": scope.now, "to": moment(to.asked), "steps": actions.collect::<Value>(), "stepCount": plan.actions.len(),
-        "leftOut": plan.left_out_lines(&scope.selection), "warnings": warnings, "sparedChanged": plan.spared_changed,
-        "forced": if plan.has_conflict() { forced } else { None },
-    })
+    Ok(json!({
+        "shown": scope.now, "to": moment(to.asked), "counts": plan.counts(), "steps": steps, "stepCount": plan.key_count(),
+        "shortfalls": shortfalls(plan), "leftOut": plan.left_out_lines(&scope.selection), "warnings": warnings,
+        "sparedChanged": plan.spared_changed, "cluster": cluster,
+        "hasConflict": plan.has_conflict(),
+    }))
 }
 
 pub(super) fn with_next_step(error: ClientError) -> ClientError {
@@ -290,7 +319,10 @@ async fn write(client: &ApiClient, plan: &mut UndoPlan, selection: &KeySelection
     }
     let ownerless = plan.ownerless(selection);
     if !ownerless.is_empty() {
-        parts.push(format!("some objects lack their ownerReferences, so run {}", commands(&ownerless).join(", ")));
+        parts.push(format!(
+            "some objects lack their ownerReferences, so run {}",
+            commands(selection, &ownerless).join(", ")
+        ));
     }
     Err(plan.with_restart_advice(selection, parts.join("; ")).into())
 }

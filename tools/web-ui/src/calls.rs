@@ -1,5 +1,7 @@
 //! The calls of the web UI, as JSON. A key travels as base64, beside its escaped text.
 
+use std::time::Duration;
+
 use rpc_auth::Credentials;
 use rpc_net::memory::MemoryAccount;
 use rpc_wire::pb::etcdserverpb as etcd;
@@ -7,12 +9,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 use tools_history_client::when::When;
-use tools_history_client::{ApiClient, ClientError, KeySelection, pb};
+use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
 
 use super::bulk_restore::{ChangesUndo, NamespaceRestore};
 use super::json_forms::KeyId;
+use super::registry::{ClusterView, SEARCH_INTERVAL};
 use super::user::{KeyScope, UiUser};
-use super::values::VersionStyle;
+use super::values::{SecretView, VersionStyle};
 use super::work::WorkPermit;
 use super::{UiServer, activity, changes, feed, key_restore, listings, overview, values};
 
@@ -69,18 +72,18 @@ pub(super) enum UiCall {
     Value {
         key: KeyId,
         revision: i64,
-        reveal: bool,
+        reveal: SecretView,
     },
     /// The value for the clipboard or a file.
     Export {
         key: KeyId,
         revision: i64,
-        reveal: bool,
+        reveal: SecretView,
     },
     Versions {
         key: KeyId,
         upto: i64,
-        reveal: bool,
+        reveal: SecretView,
         #[serde(default)]
         skip_status: bool,
     },
@@ -88,7 +91,7 @@ pub(super) enum UiCall {
     Restore {
         key: KeyId,
         revision: i64,
-        reveal: bool,
+        reveal: SecretView,
         shown: Option<i64>,
     },
     RestoreNamespace(NamespaceRestore),
@@ -102,6 +105,7 @@ pub(super) struct CallContext<'a> {
     pub(super) server: &'a UiServer,
     pub(super) client: ApiClient,
     pub(super) credentials: Credentials,
+    pub(super) cluster: Option<KubeRegistry>,
     pub(super) memory: &'a MemoryAccount,
 }
 
@@ -120,15 +124,25 @@ impl CallContext<'_> {
         Ok((store, UiUser::find(&self.server.node, &self.credentials)?))
     }
 
-    /// The parts of a scope that the user may read, and a permit to scan them.
-    async fn begin_scan(&self, scope: KeyScope) -> Result<(Vec<KeySelection>, WorkPermit), Status> {
+    /// The parts of a selection that the user may read, and a permit to scan them.
+    async fn begin_scan(&self, selection: KeySelection) -> Result<(Vec<KeySelection>, WorkPermit), Status> {
         let (_, ui_user) = self.admit().await?;
-        Ok((ui_user.readable_parts(scope.selection(self.server.registry.get())), self.scan_permit().await?))
+        Ok((ui_user.readable_parts(selection), self.scan_permit().await?))
     }
-}
 
-fn is_redacted(key: &KeyId, reveal: bool) -> bool {
-    !reveal && tools_history_client::is_secret(&key.0, None)
+    /// Without a valid login there are none, and the gate refuses the call.
+    async fn clusters(&self, call: &UiCall) -> ClusterView {
+        let Ok(ui_user) = UiUser::find(&self.server.node, &self.credentials) else { return ClusterView::default() };
+        let cache = &self.server.registry;
+        match call {
+            // These need no leader.
+            UiCall::Login { .. } | UiCall::Health {} | UiCall::Trends { .. } | UiCall::Top(_) => {}
+            // A plan must not take the objects of a new cluster for plain keys.
+            _ if call.writes() => cache.search(&self.client, &ui_user, Duration::ZERO).await,
+            _ => cache.search(&self.client, &ui_user, SEARCH_INTERVAL).await,
+        }
+        cache.view(&ui_user, self.cluster.clone())
+    }
 }
 
 impl UiCall {
@@ -138,12 +152,8 @@ impl UiCall {
 
     pub(super) async fn answer(self, mut context: CallContext<'_>) -> Result<Value, ClientError> {
         let client = &context.client;
-        let reads_keys =
-            !matches!(self, UiCall::Login { .. } | UiCall::Health {} | UiCall::Trends { .. } | UiCall::Top(_));
-        if reads_keys && UiUser::find(&context.server.node, &context.credentials).is_ok_and(|user| user.reads_all()) {
-            context.server.registry.search(client).await;
-        }
-        let registry = context.server.registry.get();
+        let clusters = context.clusters(&self).await;
+        let registry = clusters.registry();
 
         match self {
             UiCall::Login { name, password } => {
@@ -152,7 +162,7 @@ impl UiCall {
             }
             UiCall::Health {} => {
                 let (store, ui_user) = context.admit().await?;
-                Ok(overview::health(context.server, &store, &ui_user).await)
+                Ok(overview::health(context.server, &store, &ui_user, &clusters).await)
             }
             UiCall::Trends { after_ms } => {
                 context.admit().await?;
@@ -164,42 +174,37 @@ impl UiCall {
                 overview::status(context.server, client, when).await
             }
             UiCall::Level { prefix, from, revision, with_deleted } => {
+                let registry = clusters.select(KeyScope::Key(prefix.clone())).kube_registry().clone();
                 let request = pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted };
                 listings::level(client, context.permit().await?, &registry, request).await
             }
             UiCall::Search { scope, text, from, revision, with_deleted } => {
-                let (parts, permit) = context.begin_scan(scope).await?;
+                let (parts, permit) = context.begin_scan(clusters.select(scope)).await?;
                 let search = listings::NameSearch { registry, text: text.0, from: from.0, revision, with_deleted };
                 search.run(client, permit, parts).await
             }
             UiCall::Namespace { name, revision, with_deleted } => {
-                let (parts, permit) = context.begin_scan(KeyScope::Namespace(name)).await?;
+                let (parts, permit) = context.begin_scan(clusters.select(KeyScope::Namespace(name))).await?;
                 listings::namespace(client, permit, &registry, &parts, revision, with_deleted).await
             }
             UiCall::Activity { scope, window } => {
-                let (parts, _permit) = context.begin_scan(scope).await?;
+                let (parts, _permit) = context.begin_scan(clusters.select(scope)).await?;
                 activity::marks(client, &parts, window).await
             }
             UiCall::Changes { scope, limit, per_key } => {
-                let selection = scope.clone().selection(registry);
-                let (parts, permit) = context.begin_scan(scope).await?;
+                let selection = clusters.select_chosen(scope);
+                let (parts, permit) = context.begin_scan(selection.clone()).await?;
                 changes::latest(context.client, permit, selection, parts, limit, per_key).await
             }
             UiCall::Value { key, revision, reveal } => {
-                values::value(
-                    client,
-                    context.permit().await?,
-                    is_redacted(&key, reveal),
-                    KeySelection::key(registry, key.0),
-                    revision,
-                )
-                .await
+                values::value(client, context.permit().await?, reveal, clusters.select(KeyScope::Key(key)), revision)
+                    .await
             }
             UiCall::Export { key, revision, reveal } => {
-                values::export(client, context.permit().await?, is_redacted(&key, reveal), key.0, revision).await
+                values::export(client, context.permit().await?, reveal, key.0, revision).await
             }
             UiCall::Versions { key, upto, reveal, skip_status } => {
-                let style = VersionStyle { redacted: is_redacted(&key, reveal), skips_status: skip_status };
+                let style = VersionStyle { secrets: reveal, skips_status: skip_status };
                 values::versions(client, context.permit().await?, style, key.0, upto).await
             }
             UiCall::Restore { key, revision, reveal, shown } => {
@@ -207,8 +212,8 @@ impl UiCall {
                 key_restore::restore(
                     context.client,
                     permit,
-                    is_redacted(&key, reveal),
-                    KeySelection::key(registry, key.0),
+                    reveal,
+                    clusters.select(KeyScope::Key(key)),
                     revision,
                     shown,
                 )
@@ -216,11 +221,12 @@ impl UiCall {
             }
             UiCall::RestoreNamespace(restore) => {
                 let permit = context.permit().await?;
-                restore.answer(context.client, permit, registry).await
+                restore.answer(context.client, permit, &clusters).await
             }
             UiCall::UndoChanges(undo) => {
-                let (parts, permit) = context.begin_scan(undo.scope.clone()).await?;
-                undo.answer(context.client, permit, registry, parts).await
+                let clusters = undo.within(clusters);
+                let (parts, permit) = context.begin_scan(clusters.select_chosen(undo.scope.clone())).await?;
+                undo.answer(context.client, permit, &clusters, parts).await
             }
             UiCall::Registry {} => {
                 context.admit().await?;

@@ -3,23 +3,24 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use objects::{ReadableValue, escaped_line};
+use objects::escaped_line;
 use rpc_net::memory::MemoryAccount;
 use serde_json::{Value, json};
 use tools_history_client::{
     ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry, NearbyChanges,
-    is_secret, is_undone, one_key, pb,
+    is_undone, one_key, pb,
 };
 
 use super::json_forms::moment;
 use super::listings::NAME_COPIES;
 use super::restore_outcome::shortened;
-use super::values::{BRIEF_BYTES_MAX, brief_fields};
+use super::values::{BRIEF_BYTES_MAX, brief_fields, legible_story, shows_secret};
 use super::work::WorkPermit;
 
-/// The rows of a list, and of one batch.
+/// The rows of a list, of one batch, and of a steady writer's.
 pub(super) const ROWS_MAX: usize = 200;
 const BATCH_ROWS_MAX: usize = 50;
+const STEADY_ROWS_MAX: usize = 3;
 /// A search ends after this many writes for each row that is asked for, this many listed ones, or this many bytes.
 const WRITES_PER_ROW: usize = 200;
 const CHANGES_PER_ROW: usize = 25;
@@ -44,21 +45,23 @@ pub(super) struct ChangeSearch<'a> {
     rows: usize,
     per_key: RowsPerKey,
     pub(super) entries: Vec<BatchEntry>,
+    /// The oldest change that was read, if a limit has ended a read.
+    pub(super) cut: Option<pb::Moment>,
     reserved: Vec<MemoryAccount>,
 }
 
 impl<'a> ChangeSearch<'a> {
     pub(super) fn new(client: &'a ApiClient, permit: &'a WorkPermit, rows: usize, per_key: RowsPerKey) -> Self {
-        ChangeSearch { client, permit, rows, per_key, entries: Vec::new(), reserved: Vec::new() }
+        ChangeSearch { client, permit, rows, per_key, entries: Vec::new(), cut: None, reserved: Vec::new() }
     }
 
-    /// Adds the newest `wanted` changes of a request, in the order of their writes. Returns true if a limit has ended the search.
+    /// Adds the newest `wanted` changes of a request, in the order of their writes.
     pub(super) async fn read(
         &mut self,
         part: &KeySelection,
         request: pb::VersionsRequest,
         wanted: impl Fn(&pb::Change) -> bool,
-    ) -> Result<bool, ClientError> {
+    ) -> Result<(), ClientError> {
         let writes_max = self.rows * WRITES_PER_ROW;
         let entries_max =
             self.entries.len() + self.rows * if self.per_key == RowsPerKey::All { CHANGES_PER_ROW } else { 1 };
@@ -73,15 +76,16 @@ impl<'a> ChangeSearch<'a> {
 
         let mut writes = 0;
         let mut bytes = 0;
-        let mut is_cut = false;
+        let mut oldest = None;
         let earlier_entries = self.entries.len();
         let mut versions = self.client.versions(request).await?;
         while let Some(change) = versions.next().await? {
             if self.entries.len() == entries_max || writes == writes_max || bytes > self.rows * BYTES_PER_ROW {
-                is_cut = true;
+                self.cut = self.cut.into_iter().chain(oldest).max_by_key(|moment| moment.revision);
                 break;
             }
             writes += 1;
+            oldest = change.moment;
             bytes += prost::Message::encoded_len(&change);
             let is_listed =
                 self.per_key == RowsPerKey::Newest && self.entries.iter().any(|entry| entry.key == change.key);
@@ -93,7 +97,7 @@ impl<'a> ChangeSearch<'a> {
         }
 
         self.entries.split_at_mut(earlier_entries).1.reverse();
-        Ok(is_cut)
+        Ok(())
     }
 
     async fn add(&mut self, change: pb::Change, part: &KeySelection) -> Result<(), ClientError> {
@@ -109,7 +113,7 @@ impl<'a> ChangeSearch<'a> {
         let sides = change.before.iter_mut().chain(&mut change.after);
         let reserved =
             self.permit.reserve(sides.map(|side| self.permit.memory_for_or_abridge(&mut side.value)).sum())?;
-        Ok((ChangeStory::new(change), reserved))
+        Ok((legible_story(change), reserved))
     }
 
     /// Reads a change again: the search keeps no values.
@@ -124,8 +128,7 @@ impl<'a> ChangeSearch<'a> {
     async fn row(&self, entry: &BatchEntry, registry: &KubeRegistry) -> Result<Value, ClientError> {
         let key = &entry.key;
         let (story, _reserved) = self.story(self.change_of(entry).await?)?;
-        let old = story.change.before.as_ref().map(|version| ReadableValue::of(&version.value));
-        let redacted = is_secret(key, story.value.as_ref()) || is_secret(key, old.as_ref());
+        let redacted = shows_secret(&story);
         let fields = if entry.verb() == "deleted" { &[] } else { story.changes.fields.as_slice() };
 
         Ok(json!({
@@ -175,62 +178,59 @@ pub(super) async fn latest(
     let search = async move {
         let _reserved = own_turn.reserve(2 * limit * BRIEF_BYTES_MAX)?;
         let mut search = ChangeSearch::new(&client, &own_turn, limit, per_key);
-        let mut is_cut = false;
+        let mut floor = 0;
         for part in &parts {
             let extent =
                 client.resolve(pb::ResolveRequest { keys: Some(part.keys.clone()), ..Default::default() }).await?;
             let [from, now] = [extent.floor, extent.now].map(|moment| moment.unwrap_or_default().revision);
             let request = pb::VersionsRequest { from, in_order: part.is_whole_store(), ..Default::default() };
-            is_cut |= search.read(part, request, |_| true).await?;
+            floor = from.max(floor);
+            search.read(part, request, |_| true).await?;
 
             let mut nearby = NearbyChanges::new(&client, part, &search.entries, from, now);
             while let Some(change) = nearby.next().await? {
                 search.add(change, part).await?;
             }
         }
-        listing(&search, &selection, is_cut).await
+        listing(&search, &selection, floor).await
     };
     permit.run_waiting(search).await?
 }
 
-async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, is_cut: bool) -> Result<Value, ClientError> {
-    let registry = selection.kube_registry();
-    let mut list = ChangeList::new(selection, 0, usize::MAX);
-    if is_cut && let Some(oldest) = search.entries.first() {
-        list.cut_at(oldest.moment);
+/// The changes up to the revision `floor` have no undo.
+async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, floor: i64) -> Result<Value, ClientError> {
+    let mut list = ChangeList::new(selection, floor, usize::MAX);
+    if let Some(cut) = search.cut {
+        list.cut_at(cut);
     }
-    list.add(search.entries.clone());
+    // Before the cut of one part, the batches of the others may lack changes.
+    let complete_from = search.cut.unwrap_or_default().revision;
+    list.add(search.entries.iter().filter(|entry| entry.moment.revision >= complete_from).cloned().collect());
     let list = list.finish();
+
     let mut batches = Vec::new();
     let mut room = search.rows;
-    for batch in list.iter().rev() {
-        if room == 0 {
-            break;
-        }
+    for batch in list.iter().rev().take(search.rows) {
+        let main = batch.main_entry();
+        let registry = selection.registry_of(&main.key);
+        // Large batches push no other off the list: each has one row at least.
+        let rows_max = room.clamp(1, if batch.is_steady() { STEADY_ROWS_MAX } else { BATCH_ROWS_MAX });
         let mut rows = Vec::new();
-        for entry in batch.entries.iter().rev().take(room.min(BATCH_ROWS_MAX)) {
+        for entry in batch.entries.iter().rev().take(rows_max) {
             rows.push(search.row(entry, registry).await?);
         }
-        room -= rows.len();
+        room = room.saturating_sub(rows.len());
 
-        let main = batch.main_entry();
-        let is_checked = search.per_key == RowsPerKey::All && batch.entries.len() <= CHECKED_CHANGES_MAX;
-        let is_undone = is_checked && search.are_undone(&batch.entries).await?;
-        let is_replaced = batch.entries.iter().any(|entry| entry.key == main.key && entry.verb() == "created");
+        let is_checked = search.per_key == RowsPerKey::All && batch.count <= CHECKED_CHANGES_MAX;
+        let is_undone = is_checked && batch.revisions().is_some() && search.are_undone(&batch.entries).await?;
         batches.push(json!({
-            "verb": if main.verb() == "deleted" && is_replaced { "changed" } else { main.verb() },
-            "name": shortened(&KeyParts::object_name(registry, &main.key)), "namespace": namespace_of(registry, &main.key),
-            "otherKeys": batch.key_count() - 1, "count": batch.entries.len(), "tool": shortened(batch.tool()), "changes": rows,
-            "revisions": batch.revisions().map(|revisions| revisions.to_string()),
-            "isWider": batch.is_wider, "isUndone": is_undone,
+            "verb": main.verb(), "name": shortened(&KeyParts::object_name(registry, &main.key)),
+            "namespace": namespace_of(registry, &main.key), "otherKeys": batch.key_count() - 1, "count": batch.count,
+            "tool": shortened(batch.tool()), "changes": rows, "folded": batch.folded,
+            "cluster": batch.cluster.as_ref().map(KubeRegistry::prefix), "command": batch.command(selection, ""),
+            "revisions": batch.revisions().map(ToString::to_string), "isWider": batch.is_wider, "isUndone": is_undone,
+            "onlyCreates": batch.entries.iter().all(|entry| entry.verb() == "created"),
         }));
     }
-
-    let folded: Value = list
-        .iter()
-        .filter(|batch| batch.folded > 0)
-        .take(ROWS_MAX)
-        .map(|batch| format!("{} recurring changes", batch.folded))
-        .collect();
-    Ok(json!({"isCut": is_cut || batches.len() < list.len(), "batches": batches, "folded": folded}))
+    Ok(json!({"isCut": search.cut.is_some() || batches.len() < list.len(), "batches": batches}))
 }

@@ -37,6 +37,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::StreamExt;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
 use http::{Method, Request, StatusCode};
@@ -48,7 +49,7 @@ use rpc_state::state::ServerState;
 use rpc_wire::status;
 use serde_json::json;
 use tokio::sync::watch;
-use tools_history_client::{ApiClient, ClientError};
+use tools_history_client::{ApiClient, ClientError, KubeRegistry};
 
 use calls::CallContext;
 use trends::TrendLog;
@@ -128,13 +129,23 @@ async fn answer(server: &UiServer, request: Request<Body>) -> Result<Response, R
     let memory = server.grpc.memory.open();
     let client = client(server.grpc.clone(), &request);
     let credentials = Credentials::sent_with(&request);
+    let cluster = chosen_cluster(&request)?;
     let call = unless_reclaimed(&memory, read_call(request.into_body(), &memory)).await.map_err(refused)??;
     require(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the web UI is read-only without --ui-write")?;
-    let context = CallContext { server, client, credentials, memory: &memory };
+    let context = CallContext { server, client, credentials, cluster, memory: &memory };
     let answer = call.answer(context).await.map_err(refused)?.to_string();
     // By the length a client can tell an answer that broke off.
     let headers = [(CONTENT_TYPE, JSON.to_owned()), (CONTENT_LENGTH, answer.len().to_string())];
     Ok((headers, charged_body(answer, memory).map_err(refused)?).into_response())
+}
+
+/// The page sends the prefix of the cluster that its user has chosen, in base64.
+fn chosen_cluster(request: &Request<Body>) -> Result<Option<KubeRegistry>, Refusal> {
+    let Some(header) = request.headers().get("cluster") else { return Ok(None) };
+    match BASE64_STANDARD.decode(header).ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
+        Some(prefix) => Ok(Some(KubeRegistry::new(&prefix))),
+        None => Err((StatusCode::BAD_REQUEST, "the prefix of a cluster is UTF-8; choose another".to_owned())),
+    }
 }
 
 async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::UiCall, Refusal> {

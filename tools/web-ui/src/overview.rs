@@ -7,13 +7,19 @@ use rpc_state::backup::BackupStatus;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
 use tools_history_client::when::When;
-use tools_history_client::{ApiClient, ClientError, pb};
+use tools_history_client::{ApiClient, ClientError, KubeRegistry, pb};
 
 use super::UiServer;
 use super::json_forms::moment;
+use super::registry::ClusterView;
 use super::user::UiUser;
 
-pub(super) async fn health(server: &UiServer, store: &etcd::StatusResponse, ui_user: &UiUser) -> Value {
+pub(super) async fn health(
+    server: &UiServer,
+    store: &etcd::StatusResponse,
+    ui_user: &UiUser,
+    clusters: &ClusterView,
+) -> Value {
     let members = server.node.roll_call().await;
     let keyspace = server.node.keyspace();
     let backup = server.state.backup.status();
@@ -30,12 +36,21 @@ pub(super) async fn health(server: &UiServer, store: &etcd::StatusResponse, ui_u
         tls_problems: &server.state.metrics.certificates.problems(),
         now_seconds: keyspace.wall_ms() / 1000,
     };
+    let why_read_only = if !server.settings.may_write {
+        Some("This page undoes nothing, because the server runs without --ui-write. Use sternpost undo in a terminal.")
+    } else if !ui_user.may_write {
+        Some("This page undoes nothing, because your roles may write no key.")
+    } else {
+        None
+    };
     json!({
         "problems": facts.problems().iter().map(problem).collect::<Value>(),
         "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),
         "spareVoters": facts.spare_voters(), "data": [store.db_size_in_use, store.db_size_quota], "disk": store.db_size,
         "backup": backup.as_ref().map(backup_reach), "time": keyspace.wall_ms(),
-        "user": ui_user.json(), "registry": server.registry.get().prefix(), "mayWrite": server.settings.may_write,
+        "user": ui_user.json(), "registry": clusters.registry().prefix(),
+        "clusters": clusters.all.iter().map(KubeRegistry::prefix).collect::<Value>(),
+        "mayWrite": why_read_only.is_none(), "whyReadOnly": why_read_only,
     })
 }
 

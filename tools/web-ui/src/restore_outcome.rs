@@ -31,14 +31,14 @@ pub(super) async fn outcome(
             Ok(relapses) => {
                 let lines = capped(relapses.iter().map(|relapse| format!("not held: {relapse}")));
                 let advice = format!("{}, then run:", Relapse::remedy(&relapses));
-                [lines, vec![advice], commands(&plan.retries(&selection, &relapses))].concat()
+                [lines, vec![advice], commands(&selection, &plan.retries(&selection, &relapses))].concat()
             }
             Err(error) => vec![format!("the keys are written, but not checked: {error}")],
         };
 
         let steps = plan
             .steps_after_stop(&selection)
-            .map(|(opening, rest)| [vec![opening.to_owned()], commands(&rest)].concat());
+            .map(|(opening, rest)| [vec![opening.to_owned()], commands(&selection, &rest)].concat());
         let failures = [relapses, shortfalls(&plan), steps.unwrap_or_default()].concat();
         json!({"written": revision, "keys": plan.key_count(), "lost": plan.lost.len(), "failures": failures})
     };
@@ -52,8 +52,9 @@ pub(super) fn shortfalls(plan: &UndoPlan) -> Vec<String> {
 }
 
 /// Each in backticks, which the web UI shows as code.
-pub(super) fn commands(retries: &[SuggestedRetry]) -> Vec<String> {
-    capped(retries.iter().map(|retry| format!("`{}`", retry.command_line_with(""))))
+pub(super) fn commands(selection: &KeySelection, retries: &[SuggestedRetry]) -> Vec<String> {
+    let flags = selection.cluster_flag(Some(selection.kube_registry()));
+    capped(retries.iter().map(|retry| format!("`{}`", retry.command_line_with(&flags))))
 }
 
 fn capped(mut lines: impl Iterator<Item = String>) -> Vec<String> {

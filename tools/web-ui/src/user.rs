@@ -104,9 +104,11 @@ fn merged(mut spans: Vec<KeySpan>) -> Vec<KeySpan> {
 /// The user of a call.
 pub(super) struct UiUser {
     /// `None` while authentication is off.
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// The ranges of the user's roles, which may overlap; `None` if the user may read everything.
     readable: Option<Vec<KeySpan>>,
+    /// False if the user may write no key at all.
+    pub(super) may_write: bool,
 }
 
 impl UiUser {
@@ -114,12 +116,14 @@ impl UiUser {
     pub(super) fn find(node: &Node, credentials: &Credentials) -> Result<UiUser, Status> {
         let access = node.keyspace().access();
         if !access.is_enabled() {
-            return Ok(UiUser { name: None, readable: None });
+            return Ok(UiUser { name: None, readable: None, may_write: true });
         }
         let caller = credentials.caller(node.tokens(), &access).map_err(status::refused)?;
         let reads_all = access.rights(&caller).is_ok_and(|rights| rights.check_read(&KeyRange::all()).is_ok());
-        let readable = (!reads_all).then(|| readable_spans(&access, caller.name()));
-        Ok(UiUser { name: Some(escaped_line(caller.name())), readable })
+        let readable = (!reads_all).then(|| permitted_spans(&access, caller.name(), Permission::READ));
+        let may_write = access.check_root(&caller).is_ok()
+            || !permitted_spans(&access, caller.name(), Permission::WRITE).is_empty();
+        Ok(UiUser { name: Some(escaped_line(caller.name())), readable, may_write })
     }
 
     pub(super) fn reads_all(&self) -> bool {
@@ -148,11 +152,11 @@ impl UiUser {
     }
 }
 
-fn readable_spans(access: &Access, name: &str) -> Vec<KeySpan> {
+fn permitted_spans(access: &Access, name: &str, kind: i32) -> Vec<KeySpan> {
     let roles = access.user(name).into_iter().flat_map(|user| &user.roles).filter_map(|role| access.role(role).ok());
     let mut spans: Vec<_> = roles
         .flat_map(|role| role.permissions())
-        .filter(|permission| [Permission::READ, Permission::READ_WRITE].contains(&permission.kind))
+        .filter(|permission| [kind, Permission::READ_WRITE].contains(&permission.kind))
         .map(|permission| KeySpan::new(&permission.key, &permission.range_end))
         .filter(|span| !span.is_empty())
         .collect();
@@ -172,7 +176,7 @@ mod tests {
             let (key, range_end) = text.split_once("..").expect("two dots");
             KeySpan::new(&key.into(), &range_end.into())
         };
-        let ui_user = UiUser { name: None, readable: Some(granted.iter().map(span).collect()) };
+        let ui_user = UiUser { name: None, readable: Some(granted.iter().map(span).collect()), may_write: false };
         let parts = ui_user.readable_parts(
             KeyScope::Prefix(KeyId(prefix.into())).selection(KubeRegistry::new(KubeRegistry::STANDARD)),
         );

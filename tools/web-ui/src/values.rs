@@ -5,7 +5,7 @@ use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use serde_json::{Value, json};
 use tools_history_client::{
-    ApiClient, ChangeStory, ClientError, KeySelection, KubeRegistry, one_key, pb, resource_name,
+    ApiClient, ChangeStory, ClientError, KeySelection, KubeRegistry, is_secret, legible, one_key, pb, resource_name,
 };
 
 use super::json_forms::moment;
@@ -25,6 +25,26 @@ const LINES_MAX: usize = 20_000;
 const BRIEF_FIELDS_MAX: usize = 8;
 const BRIEF_LINES_MAX: usize = 12;
 pub(super) const BRIEF_BYTES_MAX: usize = 8 << 10;
+
+/// Whether an answer has the values of Secrets.
+#[derive(Clone, Copy, PartialEq, serde::Deserialize)]
+#[serde(from = "bool")]
+pub(super) enum SecretView {
+    Veiled,
+    Revealed,
+}
+
+impl From<bool> for SecretView {
+    fn from(reveal: bool) -> SecretView {
+        if reveal { SecretView::Revealed } else { SecretView::Veiled }
+    }
+}
+
+impl SecretView {
+    fn hides(self, key: &[u8], value: Option<&ReadableValue>) -> bool {
+        self == SecretView::Veiled && is_secret(key, value)
+    }
+}
 
 pub(super) fn fields(fields: &[FieldChange], redacted: bool) -> Value {
     let mut lines_left = LINES_MAX;
@@ -76,7 +96,7 @@ pub(super) fn brief_fields(fields: &[FieldChange], redacted: bool) -> Value {
 pub(super) async fn value(
     client: &ApiClient,
     permit: WorkPermit,
-    redacted: bool,
+    secrets: SecretView,
     selection: KeySelection,
     revision: i64,
 ) -> Result<Value, ClientError> {
@@ -87,13 +107,13 @@ pub(super) async fn value(
     let revision = found.as_ref().map(|kv| kv.mod_revision);
     let facts =
         found.as_ref().map(|kv| json!({"bytes": kv.value.len(), "version": kv.version, "leased": kv.lease != 0}));
-    let mut shown = ShownValue::default();
-    if let Some(mut found) = found.filter(|_| !redacted) {
+    let mut shown = ShownValue { is_veiled: secrets.hides(&key, None), ..ShownValue::default() };
+    if let Some(mut found) = found.filter(|_| !shown.is_veiled) {
         let bytes = permit.memory_for_or_abridge(&mut found.value);
-        shown = permit.run(bytes, move || ShownValue::of(&found.value)).await?;
+        shown = permit.run(bytes, move || ShownValue::of(&found.value, secrets)).await?;
     }
     Ok(json!({
-        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": redacted,
+        "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": shown.is_veiled,
         "notes": selection.gap_notes(&gaps, 0), "revision": revision,
         "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
     }))
@@ -110,32 +130,34 @@ fn object_name(registry: &KubeRegistry, key: &[u8]) -> Option<String> {
 pub(super) async fn export(
     client: &ApiClient,
     permit: WorkPermit,
-    redacted: bool,
+    secrets: SecretView,
     key: Bytes,
     revision: i64,
 ) -> Result<Value, ClientError> {
-    if redacted {
-        return Err("show the secret first".to_owned().into());
-    }
-    let found = client.get(key, revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
+    let found =
+        client.get(key.clone(), revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
     let too_large = || "this value is too large for the web UI: `sternpost show -o raw` prints it".to_owned();
     let needed = permit.memory_for(&found.value).ok_or_else(too_large)?;
 
     let encode = move || {
         let value = ReadableValue::of(&found.value);
+        if secrets.hides(&key, Some(&value)) {
+            return Err("show the secret first".to_owned().into());
+        }
         let version = value.object().and_then(|object| object.get("apiVersion")).and_then(Value::as_str);
-        match version {
+        Ok(match version {
             Some(version) if !version.ends_with("(abridged)") => {
                 json!({"base64": BASE64_STANDARD.encode(value.yaml() + "\n"), "isYaml": true})
             }
             _ => json!({"base64": BASE64_STANDARD.encode(&found.value), "isYaml": false}),
-        }
+        })
     };
-    Ok(permit.run(needed, encode).await?)
+    permit.run(needed, encode).await?
 }
 
 #[derive(Default)]
 struct ShownValue {
+    is_veiled: bool,
     text: Option<String>,
     /// `yaml` or `json`, if the text can be coloured.
     syntax: Option<&'static str>,
@@ -144,21 +166,24 @@ struct ShownValue {
 }
 
 impl ShownValue {
-    fn of(stored: &[u8]) -> ShownValue {
-        let mut value = ReadableValue::of(stored);
+    fn of(stored: &Bytes, secrets: SecretView) -> ShownValue {
+        let mut value = ReadableValue::of(&legible(stored));
+        if secrets.hides(b"", Some(&value)) {
+            return ShownValue { is_veiled: true, ..ShownValue::default() };
+        }
         if secret_text::has_base64(&value) {
             secret_text::decode_object(&mut value);
         }
 
-        let text = Some(value.text());
+        let plain = ShownValue { text: Some(value.text()), ..ShownValue::default() };
         match value {
             ReadableValue::Object(mut object) => {
                 let managers = object.pointer_mut("/metadata/managedFields").map(Value::take);
                 let managers = managers.map(|managers| ReadableValue::Json(managers, String::new()).yaml());
-                ShownValue { text, syntax: Some("yaml"), managers }
+                ShownValue { syntax: Some("yaml"), managers, ..plain }
             }
-            ReadableValue::Json(..) => ShownValue { text, syntax: Some("json"), managers: None },
-            ReadableValue::Text(_) | ReadableValue::Opaque(_) => ShownValue { text, syntax: None, managers: None },
+            ReadableValue::Json(..) => ShownValue { syntax: Some("json"), ..plain },
+            ReadableValue::Text(_) | ReadableValue::Opaque(_) => plain,
         }
     }
 }
@@ -166,8 +191,7 @@ impl ShownValue {
 /// How the versions of a key are shown.
 #[derive(Clone, Copy)]
 pub(super) struct VersionStyle {
-    /// Without the values of fields.
-    pub(super) redacted: bool,
+    pub(super) secrets: SecretView,
     /// Without the changes of an object's status.
     pub(super) skips_status: bool,
 }
@@ -231,17 +255,33 @@ pub(super) async fn versions(
     Ok(answer)
 }
 
+/// A change as the page shows it.
+pub(super) fn legible_story(mut change: pb::Change) -> ChangeStory {
+    for side in change.before.iter_mut().chain(&mut change.after) {
+        side.value = legible(&side.value);
+    }
+    ChangeStory::new(change)
+}
+
+/// True if either side of the change is a Secret.
+pub(super) fn shows_secret(story: &ChangeStory) -> bool {
+    let pb::Change { key, before, .. } = &story.change;
+    is_secret(key, story.value.as_ref())
+        || before.iter().any(|old| is_secret(key, Some(&ReadableValue::of(&old.value))))
+}
+
 /// One entry of the list of versions, after its length as JSON; `None` if the style hides it.
 fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
-    let story = ChangeStory::new(change);
+    let story = legible_story(change);
+    let redacted = style.secrets == SecretView::Veiled && shows_secret(&story);
     let is_undoable = story.change.before.is_some() && (story.change.after.is_none() || story.is_edit());
     let mark = story.changes.fields.iter().find(|field| field.path == "metadata.deletionTimestamp");
     let is_terminating = mark.map(|mark| mark.new.is_some());
     let mut story = if style.skips_status { story.without_status()? } else { story };
-    if !style.redacted && story.value.as_ref().is_some_and(secret_text::has_base64) {
+    if !redacted && story.value.as_ref().is_some_and(secret_text::has_base64) {
         secret_text::decode_fields(&mut story.changes.fields);
     }
-    let fields = fields(&story.changes.fields, style.redacted);
+    let fields = fields(&story.changes.fields, redacted);
     let version = json!({
         "at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields,
         "undoable": is_undoable, "terminating": is_terminating,

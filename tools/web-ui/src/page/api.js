@@ -1,6 +1,7 @@
 // Calls the server, and asks for a login when it wants one.
 
 import {$, say} from "./dom.js";
+import {route} from "./route.js";
 
 // The token lasts as long as the tab.
 const TOKEN = "token";
@@ -18,7 +19,7 @@ export class Silence extends Error {}
 
 export async function call(name, request, signal) {
   const token = sessionStorage.getItem(TOKEN);
-  const headers = {"content-type": "application/json", ...(token && {authorization: token})};
+  const headers = {"content-type": "application/json", ...(token && {authorization: token}), ...(route.cluster && {cluster: btoa(route.cluster)})};
   let response, answer;
   try {
     response = await fetch("api", {method: "POST", headers, body: JSON.stringify({[name]: request}), signal});

@@ -25,7 +25,7 @@ const CHARTS = [
   },
   {
     id: "space", title: "Space", format: size, base: 1024,
-    note: () => health?.data[1] > 0 && `${Math.round(100 * health.data[0] / health.data[1])} % of ${size(health.data[1])}`,
+    note: () => health?.data[1] > 0 && `${Math.floor(100 * health.data[0] / health.data[1])} % of ${size(health.data[1])}`,
     series: [{field: "used", name: "used"}],
   },
 ];

@@ -4,11 +4,11 @@ import {fieldChange} from "./diff.js";
 import {make} from "./dom.js";
 import {exportButtons} from "./export.js";
 import {clock, count, counted, keys, moment, size} from "./format.js";
-import {health} from "./header.js";
+import {health, whyReadOnly} from "./header.js";
 import {TOP, loadLevel} from "./levels.js";
 import {Panel} from "./panel.js";
 import {restoreNamespace, undoChange} from "./restore.js";
-import {go, linkWith, route, routeRevision, toText} from "./route.js";
+import {go, link, linkWith, route, routeRevision, toText} from "./route.js";
 import {colouredValue} from "./syntax.js";
 import {storeVersion} from "./timeline.js";
 import {bar, checkbox, empty, sentence, soft, table} from "./widgets.js";
@@ -25,7 +25,7 @@ function askFor(changes) {
   panel.refresh();
 }
 
-function usage(title, {names, next, isUncounted}) {
+function usage(title, {names, next, isUncounted}, prefix) {
   const hint = soft("Choose a key to see its value and history. Move the slider to go back in time.", "p");
   if (route.search && !route.folder) return [make("h2", {}, `${count(names.length)}${next ? "+" : ""} ${names.length === 1 ? "name matches" : "names match"} “${toText(route.search)}”`), hint];
   if (isUncounted) return [make("h2", {}, "The keys that your roles may read"), hint];
@@ -41,20 +41,24 @@ function usage(title, {names, next, isUncounted}) {
   return [
     make("h2", {class: "mono"}, title),
     soft(`${keys(sum("keys"), sum("partial"))} · ${size(sum("bytes"))}${next ? ` in the first ${count(names.length)} names` : ""}`, "p"),
+    prefix && sum("deleted") > 0 &&
+      make("p", {id: "deleted-keys"}, `${counted(sum("deleted"), "deleted key")}. `, make("a", {href: link({view: "changes", prefix})}, "Undo in Changes")),
     largest.length > 0 && table(columns, largest), hint,
   ];
 }
 
 // Without a choice it shows the first level that branches.
 async function loadUsage(load) {
-  if (route.folder) return usage(toText(route.folder), await loadLevel(load, btoa(route.folder)));
+  if (route.folder) return usage(toText(route.folder), await loadLevel(load, btoa(route.folder)), route.folder);
   let title = toText(route.name ?? route.prefix) || "All keys";
+  let prefix = route.prefix;
   let level = await loadLevel(load, TOP);
   while (level.names.length === 1 && level.names[0].folder) {
     title = level.names[0].path;
+    prefix = atob(level.names[0].id);
     level = await loadLevel(load, level.names[0].id);
   }
-  return usage(title, level);
+  return usage(title, level, prefix);
 }
 
 async function loadVersions(ask, key) {
@@ -68,9 +72,10 @@ async function loadVersions(ask, key) {
   return history;
 }
 
-function valueSection(key, value) {
+function valueSection(key, value, {versions}) {
   const {facts} = value;
-  const reveal = (value.veiled || asked.reveal) &&
+  const hasVeiledChange = versions.some(({fields}) => fields.some(field => !field.lines));
+  const reveal = (value.veiled || hasVeiledChange || asked.reveal) &&
     make("button", {id: "reveal", onclick: () => askFor({reveal: !asked.reveal})}, asked.reveal ? "Hide the secret" : "Show the secret");
   const exports = facts && !value.veiled && exportButtons({key, revision: routeRevision(), reveal: asked.reveal}, failure => askFor({failure}));
   return make("section", {id: "value-section"},
@@ -109,6 +114,7 @@ function historySection(key, value, {versions, hidden, next}) {
   return make("section", {id: "history-section"},
     make("div", {class: "row section-head"}, make("h3", {}, "History"), hidden > 0 && soft(`${counted(hidden, "version")} hidden`), statusSwitch),
     make("ol", {}, versions.map(entry)),
+    versions.some(version => version.undoable) && whyReadOnly(),
     next !== null && make("button", {id: "older", onclick: () => askFor({pages: asked.pages + 1})}, "Older versions"));
 }
 
@@ -117,7 +123,7 @@ async function loadKey(ask) {
   const [value, history] = await Promise.all([ask("value", {key, revision: routeRevision(), reveal: asked.reveal}), loadVersions(ask, key)]);
   return make("div", {id: `shown:${key}`},
     make("h2", {class: "mono"}, value.path), value.object && make("div", {id: "object-name", class: "soft mono"}, value.object), value.notes.map(note => make("p", {class: "warn"}, note)),
-    make("div", {class: "key-parts"}, valueSection(key, value), historySection(key, value, history)));
+    make("div", {class: "key-parts"}, valueSection(key, value, history), historySection(key, value, history)));
 }
 
 function loadDetail(load) {

@@ -55,6 +55,15 @@ function loadPage({ask, signal, isRefresh}, id, from) {
   return entry.answer;
 }
 
+// The name in a level that leads to the chosen key, if it lies beyond the names that the level shows.
+export async function loadChosenBeyond(load, id, {next}) {
+  const prefix = id === TOP ? route.prefix ?? "" : atob(id);
+  const chosen = route.key ?? route.folder ?? "";
+  if (!next || !chosen.startsWith(prefix) || chosen < atob(next) || pageCall(id, "")[0] !== "level") return [];
+  const path = chosen.slice(0, chosen.indexOf("/", prefix.length) + 1 || chosen.length);
+  return (await loadPage(load, id, btoa(path))).names.filter(name => atob(name.id) === path);
+}
+
 // The names of a folder, or of `TOP`, and `next` if there are more.
 export async function loadLevel(load, id) {
   let level = await loadPage(load, id, "");

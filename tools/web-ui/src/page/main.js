@@ -23,7 +23,10 @@ function openView() {
   const build = VIEWS.get(route.view) ?? (() => empty("This link names no view."));
   $("view").replaceChildren(make("div", {class: `view ${build === explorerView ? "explorer" : ""}`}, build()));
   const tab = route.view === "namespace" ? "namespaces" : route.view;
-  for (const anchor of $("views").children) anchor.ariaCurrent = anchor.dataset.view === tab ? "page" : null;
+  for (const anchor of $("views").children) {
+    anchor.ariaCurrent = anchor.dataset.view === tab ? "page" : null;
+    anchor.href = link({view: anchor.dataset.view});
+  }
   if (document.activeElement === document.body) $("view").focus({preventScroll: true});
   scrollTo(0, 0);
   drawHealthCards();
@@ -31,7 +34,8 @@ function openView() {
 
 function followRoute(before) {
   say("notice", "");
-  if (route.view !== before.view || route.name !== before.name) openView();
+  say("late-failure", "");
+  if (route.view !== before.view || route.name !== before.name || route.cluster !== before.cluster) openView();
   if (route.search !== before.search) $("search").value = toText(route.search);
   refreshPanels();
 }

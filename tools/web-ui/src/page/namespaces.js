@@ -2,6 +2,7 @@
 
 import {make} from "./dom.js";
 import {counted} from "./format.js";
+import {health} from "./header.js";
 import {Panel} from "./panel.js";
 import {namespaceLink, route, toBytes, toText} from "./route.js";
 import {chosenOrder, measureColumns} from "./top.js";
@@ -36,7 +37,7 @@ async function load({ask}) {
   const name = row => [make("a", {href: namespaceLink(row.name)}, row.name), " ", row.isDeleted && pill("bad", "deleted")];
   const columns = [{title: "Namespace", class: "fill", cell: name}, ...measureColumns(order)];
   const otherwise = filter ? "No namespace has such a name." : `No apiserver has stored a namespace below ${prefix}. The view Keys shows all other keys.`;
-  return card("namespaces", "Namespaces", soft(counted(rows.length, "namespace")),
+  return card("namespaces", "Namespaces", soft(counted(rows.length, "namespace") + (health?.clusters.length > 1 ? ` below ${prefix}` : "")),
     make("div", {class: "card-body"}, rows.length ? table(columns, rows, row => ({id: `namespace:${row.name}`})) : empty(otherwise)),
     isCut && soft("There are more. Type the beginning of a name to find it.", "p"));
 }

@@ -7,6 +7,7 @@ import {health} from "./header.js";
 import {memberTable, problemList, tolerance} from "./members.js";
 import {Panel} from "./panel.js";
 import {backupReach, historyReach, oldVersions} from "./reach.js";
+import {link} from "./route.js";
 import {topWriters} from "./top.js";
 import {card, empty, liveCard} from "./widgets.js";
 
@@ -22,14 +23,14 @@ export function drawHealthCards() {
 }
 
 export function overviewView() {
-  const more = (href, text) => make("a", {href}, text);
+  const more = (view, text) => make("a", {href: link({view})}, text);
   const part = load => new Panel(make("div", {}), load, {isCheap: true}).element;
   return [
     make("div", {id: "problems"}),
     card("members", "Members", make("span", {id: "tolerance"}), make("div", {id: "member-table", class: "card-body"})),
     make("div", {class: "quarters"}, trendCharts(), card("reach", "Reach", null, part(historyReach), part(oldVersions), make("div", {id: "backup"}))),
     make("div", {class: "halves"},
-      liveCard("writers", "Top writers", more("#/top", "All of top"), ({ask}) => topWriters(ask, ROWS), {isCheap: true}),
-      liveCard("recent", "Recent changes", more("#/changes", "All changes"), ({ask}) => recentChanges(ask, ROWS))),
+      liveCard("writers", "Top writers", more("top", "All of top"), ({ask}) => topWriters(ask, ROWS), {isCheap: true}),
+      liveCard("recent", "Recent changes", more("changes", "All changes"), ({ask}) => recentChanges(ask, ROWS))),
   ];
 }

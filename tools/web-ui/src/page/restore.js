@@ -7,11 +7,11 @@ import {count, counted, moment} from "./format.js";
 import {go, link, toBytes, visit} from "./route.js";
 import {checkbox, command, empty, inNamespace, sentence, soft} from "./widgets.js";
 
-// Ends the call for a plan that nobody waits for any more.
+// Ends when the dialog closes or shows another plan. That ends the call for a plan, but no write.
 let planning = new AbortController();
 
 $("cancel").onclick = () => $("confirm").close();
-$("confirm").onclose = () => planning.abort();
+$("confirm").onclose = () => $("confirm").open || planning.abort();
 
 const warning = text => make("p", {class: "warn"}, sentence(text));
 const failure = text => make("p", {class: "bad", role: "alert"}, sentence(text));
@@ -19,13 +19,14 @@ const failure = text => make("p", {class: "bad", role: "alert"}, sentence(text))
 function show(content, onWrite, verb = "Restore") {
   draw($("plan"), content);
   say("write", verb);
+  say("cancel", onWrite ? "Cancel" : "Close");
   $("write").hidden = !onWrite;
   $("write").onclick = onWrite;
   if (!$("confirm").open) $("confirm").showModal();
 }
 
-// The plan, or null after a failure, which the dialog then shows.
-async function plan(title, name, request) {
+// The plan, or null after a failure, which the dialog then shows with `otherWay`.
+async function plan(title, name, request, otherWay) {
   planning.abort();
   const {signal} = planning = new AbortController();
   say("confirm-title", title);
@@ -34,35 +35,34 @@ async function plan(title, name, request) {
   try {
     return await call(name, request, signal);
   } catch (error) {
-    if (!signal.aborted) show(failure(error.message));
+    if (!signal.aborted) show([failure(error.message), otherWay]);
     return null;
   }
 }
 
 // `report` turns the answer into a sentence. The dialog stays open if the restore has not held, or falls short.
+// A write outlasts its dialog. It then reports above the view, and leaves a later dialog alone.
 async function write(name, request, report) {
-  show(empty("Writing, then watching Kubernetes objects for a few seconds…"));
+  const {signal} = planning;
+  const title = $("confirm-title").textContent;
+  const fail = parts => signal.aborted ? draw($("late-failure"), make("p", {}, make("b", {}, title)), parts) : show(parts);
+  show(empty("Writing, then watching Kubernetes objects for a few seconds… Closing this does not stop it."));
   $("cancel").focus();
   try {
     const done = await call(name, request);
-    go({at: null});
+    if (!signal.aborted) go({at: null});
     if (done.failures.length > 0) {
-      return show([failure(`The restore is incomplete. It wrote ${counted(done.keys, "key")} as revision ${done.written}.`), ...done.failures.map(warning)]);
+      return fail([failure(`The restore is incomplete. It wrote ${counted(done.keys, "key")} as revision ${done.written}.`), ...done.failures.map(warning)]);
     }
-    $("confirm").close();
+    if (!signal.aborted) {
+      $("confirm").close();
+      // The button that opened the dialog is about to go.
+      $("view").focus({preventScroll: true});
+    }
     say("notice", report(done));
   } catch (error) {
-    show(failure(error instanceof Refusal ? error.message : "The server did not answer, so the restore may or may not be written. Plan again to find out."));
+    fail(failure(error instanceof Refusal ? error.message : "The server did not answer, so the restore may or may not be written. Plan again to find out."));
   }
-}
-
-const fieldList = ({fields, fieldCount}) => `${fields.join(", ")}${fieldCount > fields.length ? ", …" : ""}`;
-
-function laterChanges({changes, isCut}) {
-  if (!changes.length && !isCut) return null;
-  const entry = change => make("div", {}, `${moment(change.at)} · ${change.headline}`, change.fieldCount > 0 && `: ${fieldList(change)}`);
-  return make("div", {id: "later"}, make("p", {class: "warn"}, "These later changes are undone too:"),
-    make("div", {class: "code steps", tabindex: 0}, changes.map(entry), isCut && soft("There may be more. The difference above is complete.", "div")));
 }
 
 export async function undoChange(key, revision, reveal) {
@@ -71,32 +71,35 @@ export async function undoChange(key, revision, reveal) {
   if (!planned) return;
   const report = done => `Undid the change of ${key.path}, as revision ${done.written}.`;
   show(
-    [make("div", {class: "code"}, planned.line), planned.fields.map(fieldChange), laterChanges(planned.later), planned.warnings.map(warning)],
+    [make("div", {class: "code"}, planned.line), planned.fields.map(fieldChange), planned.warnings.map(warning)],
     () => write("restore", {...request, shown: planned.shown}, report), "Undo");
 }
 
 function stepList({steps, stepCount}) {
-  const step = planned => make("div", {}, make("span", {class: planned.deletes && "bad"}, planned.line), inNamespace(planned.namespace), briefDiff(planned.diff));
+  const step = planned => make("div", {}, make("span", {class: planned.isRisky && "bad"}, planned.line), inNamespace(planned.namespace), briefDiff(planned.diff));
   return make("div", {class: "code steps", tabindex: 0}, steps.map(step), stepCount > steps.length && soft(`and ${count(stepCount - steps.length)} more`, "div"));
 }
 
 const namespaceReport = name => done =>
   `Restored ${counted(done.keys, "key")} of the namespace ${name} as revision ${done.written}.`;
 
+// What is withheld stands above the steps, which may be hundreds.
 const planDetails = planned => [
+  planned.cluster && make("p", {}, "In the cluster ", make("b", {}, planned.cluster), "."),
+  ...planned.shortfalls.map(warning),
   planned.stepCount > 0 && stepList(planned),
   planned.leftOut.length > 0 && soft(`Left out: ${planned.leftOut.join("; ")}.`, "p"),
   ...planned.warnings.map(warning),
 ];
 
-// `request` has the scope and the revisions of the batch.
-export async function undoBatch(title, request) {
-  const planned = await plan(`Undo: ${title}`, "undo_changes", request);
+// `request` has the scope, the revisions and the cluster of the batch, and `commandLine` undoes it in a terminal.
+export async function undoBatch(title, request, commandLine) {
+  const planned = await plan(`Undo: ${title}`, "undo_changes", request, commandLine && make("p", {}, "In a terminal: ", command(commandLine)));
   if (!planned) return;
-  const confirm = () => write("undo_changes", {...request, shown: planned.shown}, done => `Undid "${title}", as revision ${done.written}.`);
+  const confirm = () => write("undo_changes", {...request, shown: planned.shown}, done => `Undid "${title}" of the revisions ${request.revisions}, as revision ${done.written}.`);
   show([
-    make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")}.` : "Nothing to write."), ...planDetails(planned),
-    planned.forced && make("p", {}, "To overwrite the later writes too, run ", command(planned.forced)),
+    make("p", {}, planned.stepCount ? `This ${planned.counts}.` : "Nothing to write."), ...planDetails(planned),
+    planned.hasConflict && commandLine && make("p", {}, "To overwrite the later writes too, run ", command(`${commandLine} --force`)),
   ], planned.stepCount > 0 ? confirm : null, "Undo");
 }
 
@@ -112,7 +115,7 @@ export async function restoreNamespace(name, revision, changed = false) {
   const request = {name, revision: planned.to.revision, changed, shown: planned.shown};
   const changedLabel = changed ? "also put changed objects back" : `also put ${counted(planned.sparedChanged, "changed object")} back`;
   show([
-    make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")} as of ${moment(planned.to)}.` : `Nothing to bring back as of ${moment(planned.to)}.`),
+    make("p", {}, planned.stepCount ? `This ${planned.counts}, as of ${moment(planned.to)}.` : `Nothing to bring back as of ${moment(planned.to)}.`),
     ...planDetails(planned),
     (changed || planned.sparedChanged > 0) &&
       make("p", {id: "changed-choice"}, checkbox("changed", changedLabel, changed, isOn => restoreNamespace(name, request.revision, isOn))),

@@ -1,4 +1,4 @@
-// The URL, which holds all that a view shows: #/keys?key=/app/web&at=12. It never reaches a server.
+// The URL, which holds all that a view shows: #/keys?key=/app/web&at=12. It never reaches a server as a URL.
 //
 // Keys are bytes, so every parameter is a string with one character per byte. `btoa` turns it into the id of a key.
 
@@ -22,9 +22,9 @@ export let route = parse(location.hash);
 // The revision that the route shows; 0 is live.
 export const routeRevision = () => /^\d{1,15}$/.test(route.at ?? "") ? Number(route.at) : 0;
 
-// Empty parameters are left out.
+// Empty parameters are left out. The chosen cluster stays, unless they name another.
 export function link({view, ...parameters}) {
-  const pairs = Object.entries(parameters).filter(([, value]) => value).map(([name, value]) => `${encode(name)}=${encode(value)}`);
+  const pairs = Object.entries({cluster: route.cluster, ...parameters}).filter(([, value]) => value).map(([name, value]) => `${encode(name)}=${encode(value)}`);
   return `#/${view}${pairs.length ? "?" : ""}${pairs.join("&")}`;
 }
 

@@ -2,7 +2,7 @@
 
 import {$, make} from "./dom.js";
 import {count, keys, size} from "./format.js";
-import {TOP, loadLevel, resetLevels, showMore} from "./levels.js";
+import {TOP, loadChosenBeyond, loadLevel, resetLevels, showMore} from "./levels.js";
 import {Panel, refreshPanels} from "./panel.js";
 import {go, route, toText} from "./route.js";
 import {storeVersion} from "./timeline.js";
@@ -29,13 +29,17 @@ function isOpen(name, level, depth) {
 
 async function loadRows(load, parent, depth) {
   const level = await loadLevel(load, parent);
-  const found = [];
-  for (const name of level.names) {
-    const open = isOpen(name, level, depth);
-    found.push([{...name, row: `${name.folder ? "folder" : "key"}:${name.id}`, parent, depth, open}]);
-    if (open) found.push(await loadRows(load, name.id, depth + 1));
-  }
-  return found.flat().concat(level.next ? {row: `more:${parent}`, isMore: true, parent, depth} : []);
+  const rowsOf = async names => {
+    const found = [];
+    for (const name of names) {
+      const open = isOpen(name, level, depth);
+      found.push([{...name, row: `${name.folder ? "folder" : "key"}:${name.id}`, parent, depth, open}]);
+      if (open) found.push(await loadRows(load, name.id, depth + 1));
+    }
+    return found.flat();
+  };
+  const more = level.next ? [{row: `more:${parent}`, isMore: true, parent, depth}] : [];
+  return [...await rowsOf(level.names), ...more, ...await rowsOf(await loadChosenBeyond(load, parent, level))];
 }
 
 // The hits of a search mark what was searched for.
