@@ -72,7 +72,9 @@ func badEdits(t *test) {
 			p.holds(content(p) != good, "the edit has changed nothing")
 
 			told := p.sternpost(s.c, "history deploy/web -n "+m.namespace)
-			undo := "undo -n " + m.namespace + " deploy/web"
+			_, revision, _ := strings.Cut(told, "\nto undo revision ")
+			revision, _, _ = strings.Cut(revision, ":")
+			undo := fmt.Sprintf("undo %s..%[1]s -n %s deploy/web", revision, m.namespace)
 			p.holds(strings.HasSuffix(told, "  sternpost "+undo+" --endpoints "+s.c.store.url+"\n"), "another end:\n%s", told)
 			p.holds(!strings.Contains(told, " status."), "the status is shown:\n%s", told)
 

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::connected;
 
-const SEEDS: u64 = 20;
 const FIELDS: [&str; 2] = ["image", "size"];
 const APPLY: &str = "kubectl-client-side-apply";
 const GITOPS: &str = "kustomize-controller";
@@ -53,6 +52,13 @@ struct Accident {
     mistake: Vec<(i64, String)>,
     revision: i64,
     log: String,
+}
+
+/// Each three seeds in a row make every kind of mistake.
+fn seeds() -> std::ops::Range<u64> {
+    let count = kit::size(9, 90, 600);
+    let first = kit::seed() * count;
+    first..first + count
 }
 
 fn is_object(key: &str) -> bool {
@@ -258,7 +264,7 @@ impl Accident {
 
 #[tokio::test]
 async fn the_printed_undos_of_plain_keys_take_back_the_mistake_and_no_other_write() {
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let mut accident = Accident::new(seed).await;
         accident.found("", "/cfg/", "k0 k1 k2 k3 k4 k5 k6 k7 heartbeat").await;
         accident.found("", "/team/", "a b c").await;
@@ -292,7 +298,7 @@ async fn the_printed_undos_of_plain_keys_take_back_the_mistake_and_no_other_writ
 
 #[tokio::test]
 async fn the_printed_undos_of_objects_take_back_the_mistake_and_no_other_write() {
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let mut accident = Accident::new(seed).await;
         let clusters = accident.pick(&[["/registry", "/tenant"], ["/tenant", "/registry"]]);
         for cluster in clusters {

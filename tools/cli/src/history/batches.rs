@@ -176,9 +176,12 @@ impl HistoryRun<'_> {
         }
         if batch.folded > 0 {
             let changes = counted(batch.folded as u64, "earlier change");
-            print(format_args!(
-                "folded: {changes} of this kind (--all lists them; a narrower choice of keys may too)"
-            ))?;
+            let advice = match batch.main_entry().verb() {
+                "deleted" => "--deleted has an undo for all",
+                "created" => "a --prefix without other writers may join them",
+                _ => "`history KEY` lists them",
+            };
+            print(format_args!("folded: {changes} of this kind ({advice})"))?;
         }
         for namespace in batch.neighbours.iter().map(escaped_line) {
             print(format_args!("note: the same command may have changed {namespace}; see `history -n {namespace}`"))?;

@@ -146,10 +146,11 @@ impl<'a> HistoryRequest<'a> {
             let outside = format!("{} lies outside --etcd-prefix {}", selection.label(), escaped_line(prefix));
             return selection.confined_to(&KubeRegistry::new(prefix)).ok_or_else(|| outside.into());
         }
-        if self.is_undo && !self.undoes_revisions() && selection.has_several_clusters() {
-            return Err(SeveralClusters(selection.clusters_within()).to_string().into());
+        let prefixes = Vec::from_iter(selection.clusters_within().iter().map(|cluster| cluster.key("", "")));
+        match selection.for_keys(prefixes.iter()) {
+            Err(_) if !self.is_undo || self.undoes_revisions() => Ok(selection),
+            outcome => outcome.map_err(|several| several.to_string().into()),
         }
-        Ok(selection)
     }
 
     /// For a user who has named one key, and may have meant a prefix.

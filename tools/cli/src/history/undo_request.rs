@@ -6,7 +6,7 @@ use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSe
 
 use super::HistoryRun;
 use crate::console::counted;
-use crate::error::CommandError;
+use crate::error::{CommandError, note};
 
 pub(super) const SEVERAL_KEYS: &str = "several keys need revisions or a moment: give FIRST..LAST as `sternpost history` \
     prints it, --to WHEN or --deleted --since WHEN, or name one as TYPE/NAME";
@@ -185,6 +185,10 @@ impl HistoryRun<'_> {
         let Some(until) = self.question.until else { return Ok(()) };
         let (until, _) = self.resolve("until", until).await?;
         self.selection = self.selection.clone().without_deletions_after(self.client, until.revision).await?;
+        if self.selection.spared_count() > 0 {
+            let keys = counted(self.selection.spared_count() as u64, "key");
+            note(format_args!("note: leaving out {keys} that somebody deleted after revision {}", until.revision));
+        }
         Ok(())
     }
 

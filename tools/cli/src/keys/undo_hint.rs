@@ -52,21 +52,21 @@ pub(super) async fn line(client: &Client, args: &RangeArgs, span: DeletionSpan) 
         return None;
     }
 
+    let deletions = match span.last {
+        Some(last) => format!("this and the concurrent deletions: sternpost undo --deleted --until {last}"),
+        None => "this and all later deletions: sternpost undo --deleted".to_owned(),
+    };
     // An undo takes no other range than a prefix.
     if !args.prefix {
-        let rest = format!("{}{}", span.before, client.connection().repeated());
-        return Some(escaped_line(format!(
-            "to undo this and all later deletions: sternpost undo --deleted --since {rest}"
-        )));
+        let flags = client.connection().repeated();
+        return Some(escaped_line(format!("to undo {deletions} --since {}{flags}", span.before)));
     }
 
     let separator = if prefix.starts_with('-') { '=' } else { ' ' };
     let rest = format!("{} --prefix{separator}{}{}", span.before, quoted(prefix), client.connection().repeated());
     let has_foreign_deletions = span.last.is_some() && changes.deletions != span.count;
     Some(escaped_line(if changes.has_puts || has_foreign_deletions {
-        format!(
-            "others wrote there meanwhile; to undo this and all later deletions: sternpost undo --deleted --since {rest}"
-        )
+        format!("others wrote there meanwhile; to undo {deletions} --since {rest}")
     } else {
         format!("to undo: sternpost undo --to {rest}")
     }))

@@ -86,7 +86,8 @@ impl BatchEntry {
             parents: parents.collect(),
             names,
             is_teardown: kind == WriteKind::Deletion && selection.is_container(key),
-            is_leased: after.as_ref().or(before.as_ref()).is_some_and(|version| version.lease != 0),
+            is_leased: before.iter().chain(after).next().is_some()
+                && before.iter().chain(after).all(|kv| kv.lease != 0),
             shape,
         }
     }

@@ -147,6 +147,11 @@ impl KeySelection {
         self.container.as_ref().is_none_or(is_in) && !self.spared.contains(key)
     }
 
+    /// The keys that `without_deletions_after` has left out.
+    pub fn spared_count(&self) -> usize {
+        self.spared.len()
+    }
+
     /// True for an event or a lease of Kubernetes.
     pub fn is_ephemeral(&self, key: &[u8]) -> bool {
         Ephemeral::in_folder(self.registry_of(key).folder(key)).is_some()
@@ -171,7 +176,7 @@ impl KeySelection {
 
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
-            if self.has(&found.key) {
+            if self.has(&found.key) || self.spared.contains(&found.key) {
                 return Ok(true);
             }
         }
