@@ -38,6 +38,8 @@ pub(super) async fn write_and_compact(client: &mut Client, changes: &[&str]) {
 /// The lines behind the heading, without times and indentation.
 fn told(server: &Server, line: &str) -> String {
     let output = server.run(&line.replacen("undo ", "undo --no-wait ", 1)).unwrap();
+    // A plan has its counts above the heading.
+    let output = if line.starts_with("undo ") { output.split_once('\n').unwrap().1 } else { &output };
     assert!(output.starts_with("as of "), "{output}");
     let lines =
         output.lines().skip(1).filter(|line| !line.is_empty() && (!line.starts_with("20") || line.contains(' ')));
@@ -64,7 +66,7 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     assert!(refused(client.get("/a/x", Some(GetOptions::new().with_revision(2))).await).1.ends_with("compacted"));
     server.kill();
     server.start_again().await;
-    let undo = format!("sternpost undo /a/x --endpoints {}", server.url());
+    let undo = format!("sternpost undo 4..4 /a/x --endpoints {}", server.url());
     assert_eq!(
         told(&server, "history /a/x"),
         format!("2  created|(none) -> red|4  changed|red -> blue|to undo revision 4:|{undo}")
@@ -72,7 +74,8 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     assert_eq!(
         told(&server, "history --prefix /a/ --since 9d --limit 2"),
         format!(
-            "4  /a/x  changed|red -> blue|5  /a/y  deleted|to undo 2 changes:|sternpost undo 4..5 --prefix /a/ --endpoints {}",
+            "4  /a/x  changed|red -> blue|to undo 1 change:|sternpost undo 4..4 --prefix /a/ --endpoints {0}|\
+             5  /a/y  deleted|to undo 1 change:|sternpost undo 5..5 --prefix /a/ --endpoints {0}",
             server.url()
         )
     );
@@ -198,14 +201,14 @@ async fn undo_follows_the_rules_of_kubernetes() {
     write(&mut client, &[&web(6), "/registry/", &before[7]]).await;
     check_fails(&server, "undo -n shop deploy/web --to 12", "it needs /registry/namespaces/shop, which is deleted");
     let plan = [
-        "left out  leases/shop/lock: a lease",
-        "left out  pods/shop/pod: K web controls it",
-        "left out  configmaps/shop/orphan: its owner is gone: K nobody",
         "restore   namespaces/shop (skips 1 write of its deletion)",
         "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/tenant",
         "restore   deployments/shop/web",
         "restore   configmaps/shop/child",
+        "left out  leases/shop/lock: a lease",
+        "left out  pods/shop/pod: K web controls it",
+        "left out  configmaps/shop/orphan: its owner is gone: K nobody",
         "warning: persistentvolumeclaims/shop/data: the volume disk had the reclaim policy Delete: its data does not come back",
         "wrote 5 keys, revision 16",
     ];
@@ -639,11 +642,11 @@ async fn undo_brings_back_objects_that_own_each_other_before_their_dependents() 
     write(&mut client, &objects.each_ref().map(String::as_str)).await;
     write(&mut client, &["/registry/"]).await;
     let plan = [
-        "left out  b: its owner is gone: K lost",
-        "left out  c: its owner is gone: K b",
         "restore   x (gets its ownerReferences 2 s later)",
         "restore   y (gets its ownerReferences 2 s later)",
         "restore   a",
+        "left out  b: its owner is gone: K lost",
+        "left out  c: its owner is gone: K b",
         "wrote 3 keys, revision 10",
     ];
     assert_eq!(told(&server, "undo -n shop --to 6 --yes").replace("/registry/configmaps/shop/", ""), plan.join("|"));
