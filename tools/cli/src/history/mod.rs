@@ -104,7 +104,7 @@ impl<'a> HistoryRequest<'a> {
             let mut client = Client::connect(&self.server.connection).await?;
             let clusters = match &self.server.etcd_prefix {
                 Some(prefix) => vec![KubeRegistry::new(prefix)],
-                None => self.keys.clusters(&client).await.map_err(|error| client.explain(error))?,
+                None => self.keys.clusters(&client).await.map_err(|error| self.explain(&client, error))?,
             };
             let registry = self.registry_among(&clusters).map_err(|several| several.to_string())?;
 
@@ -120,8 +120,21 @@ impl<'a> HistoryRequest<'a> {
                 work(HistoryRun { question: self, client: &mut client, selection, hole_end }).await
             };
             let outcome = done.await;
-            outcome.map_err(|error| client.explain(error))
+            outcome.map_err(|error| self.explain(&client, error))
         })
+    }
+
+    /// A tenant may not search the store for its cluster, so its words lead to keys that it may not read.
+    fn explain(&self, client: &Client, error: CommandError) -> CommandError {
+        let is_denied =
+            matches!(&error, CommandError::Call(ClientError::Refused(refusal)) if status::denies_permission(refusal));
+        let is_literal = self.keys.prefix.is_some() || self.keys.key.is_some_and(|key| key.starts_with('/'));
+        let error = client.explain(error);
+        if is_denied && !is_literal && self.server.etcd_prefix.is_none() {
+            return format!("{error}; if you may read only your own cluster, give its apiserver's --etcd-prefix")
+                .into();
+        }
+        error
     }
 
     fn undoes_revisions(&self) -> bool {

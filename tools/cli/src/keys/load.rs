@@ -20,6 +20,7 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 use serde_json::error::Category;
 use tonic::Status;
+use tools_history_client::LeasedKeys;
 
 use super::bump::{self, BumpRefusal, SYSTEM_NAMESPACE};
 use super::output::KeyPrinter;
@@ -293,6 +294,7 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
 async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<Comparison, LoadError> {
     let mut compared = Comparison { changes: KeySpool::new()?, overwrites: 0, creates_cluster: false, revision: 0 };
     let mut printer = KeyPrinter::new();
+    let leased = if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold };
 
     in_transactions(client, keys, LoadStep::Compare, |batch, reply| {
         compared.revision = reply.header.map_or(0, |header| header.revision);
@@ -310,7 +312,7 @@ async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> R
             let KeyValue { mod_revision, lease, .. } = found.unwrap_or_default();
             if exists && args.skip_existing {
                 printer.line(format!("skip      {key}"))?;
-            } else if let Some(objection) = (!args.leased && (wanted.lease != 0 || lease != 0)).then_some("lease") {
+            } else if let Some(objection) = leased.objection(wanted.lease, lease) {
                 printer.line(format!("skip      {key}: {objection}"))?;
             } else {
                 printer.line(format!("{:<10}{key}", if exists { "overwrite" } else { "create" }))?;
