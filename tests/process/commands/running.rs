@@ -38,7 +38,7 @@ fn granted(server: &Server, ttl: &str) -> String {
 
 #[tokio::test]
 async fn delete_compact_and_defrag_say_where_the_space_is() {
-    let (server, mut client) = connected(&[]).await;
+    let (server, mut client) = connected(&["--history-retention=24h"]).await;
     put_noise(&mut client, "junk/", 5).await;
     put_noise(&mut client, "kept/", 2).await;
     assert_eq!(space_by_kind(&server), [7, 0, 0]);
@@ -62,6 +62,19 @@ async fn delete_compact_and_defrag_say_where_the_space_is() {
     server.run("forget --prefix junk/").unwrap();
     assert_eq!(space_by_kind(&server), [2, 0, 0]);
     assert_eq!(server.client_command("defrag --cluster").run().stderr, "");
+}
+
+#[tokio::test]
+async fn by_default_a_compaction_leaves_no_history_and_speaks_of_none() {
+    let (server, mut client) = connected(&[]).await;
+    put_noise(&mut client, "junk/", 5).await;
+    check(&server, "del junk/ --prefix", "5\n");
+    put_noise(&mut client, "kept/", 2).await;
+
+    for line in ["compact --physical", "defrag"] {
+        assert_eq!(server.client_command(line).run().stderr, "", "{line}");
+        assert_eq!(space_by_kind(&server), [2, 0, 0]);
+    }
 }
 
 #[tokio::test]

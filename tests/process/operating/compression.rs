@@ -22,7 +22,7 @@ async fn churn(client: &mut Client, keys: &[String], versions: u64) {
 
 #[tokio::test]
 async fn values_are_compressed_until_the_flag_and_a_defrag_undo_it() {
-    let mut server = Server::start(&[]).await;
+    let mut server = Server::start(&["--history-retention=24h"]).await;
     let mut client = connect(&server.url()).await;
     churn(&mut client, &["/a".to_owned(), "/b".to_owned()], 20).await;
     assert!(Metrics::of(&server.url()).await.value(SAVED) > 40.0 * 4500.0);
@@ -48,7 +48,7 @@ async fn values_are_compressed_until_the_flag_and_a_defrag_undo_it() {
 
 #[tokio::test]
 async fn a_quiet_key_outlasts_busy_ones_and_each_command_names_what_it_lacks() {
-    let server = Server::start(&["--history-max-bytes=20000"]).await;
+    let server = Server::start(&["--history-retention=24h", "--history-max-bytes=20000"]).await;
     let mut client = connect(&server.url()).await;
     client.put("/conf/a", "red", None).await.unwrap();
     client.delete("/conf/a", None).await.unwrap();

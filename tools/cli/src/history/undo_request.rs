@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use tools_history_client::when::{self, When};
-use tools_history_client::{
-    ChosenChanges, LastChange, LastChangeKind, RevisionSet, RevisionSetError, UndoKind, UndoTarget,
-};
+use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
 
 use super::HistoryRun;
 use crate::console::counted;

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use objects::escaped_line;
 use rpc_state::registry::NAMESPACES;
+use storage::shell::quoted;
 use tonic::Status;
 
 use super::facts::ObjectFacts;
 use super::selection::with_prefix;
 use crate::client::if_permitted;
-use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb, quoted};
+use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb};
 
 const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
 /// The segments of a prefix that are tried.
@@ -22,7 +23,7 @@ const NAMED_MAX: usize = 10;
 pub struct SeveralClusters(pub Vec<KubeRegistry>);
 
 fn named(clusters: &[KubeRegistry]) -> String {
-    let prefixes = Vec::from_iter(clusters.iter().take(NAMED_MAX).map(|cluster| escaped_line(cluster.prefix())));
+    let prefixes = Vec::from_iter(clusters.iter().take(NAMED_MAX).map(|cluster| quoted(cluster.prefix())));
     prefixes.join(", ") + if clusters.len() > NAMED_MAX { ", ..." } else { "" }
 }
 
