@@ -11,7 +11,7 @@ use kit::support::server::Server;
 use super::{check, connected, fill, guarded};
 
 /// `load` with these flags, for a file of that text.
-fn load(server: &Server, flags: &str, text: &str) -> Command {
+pub(super) fn load(server: &Server, flags: &str, text: &str) -> Command {
     let path = server.scratch().join("keys.json");
     std::fs::write(&path, text).unwrap();
     let mut command = server.client_command(&format!("load {flags}"));
@@ -57,6 +57,7 @@ async fn a_dump_returns_under_another_prefix_with_its_binary_keys_and_values() {
 
     let dump = r#"{
   "prefix": "a/",
+  "revision": 5,
   "keys": [
     {"key": "a/lock", "value": "", "leased": true},
     {"key": "a/text", "value": "blüe \"1\"\n"},
@@ -68,15 +69,36 @@ async fn a_dump_returns_under_another_prefix_with_its_binary_keys_and_values() {
     assert_eq!(server.run("dump a/ --rev 2").unwrap().matches("\"key").count(), 2);
     load(&server, "", &server.run("dump none/").unwrap()).run().check(0, "wrote 0 keys");
 
-    let ended = load(&server, "--prefix c/", dump).run();
-    assert!(ended.stderr.contains("1 key had a lease"), "{ended:?}");
     let plan = "create    c/lock\ncreate    c/text\ncreate    c/\\xff\n3 to create, 0 to overwrite, 0 to leave\n";
-    assert_eq!(ended.printed(), format!("{plan}wrote 3 keys\n"));
-    check(&server, "dump c/", &dump.replace("a/", "c/").replace("YS//", "Yy//").replace(", \"leased\": true", ""));
+    assert_eq!(load(&server, "--prefix c/ --leased", dump).run().printed(), format!("{plan}wrote 3 keys\n"));
+    let moved = dump.replace("a/", "c/").replace("YS//", "Yy//").replace(": 5,", ": 6,");
+    check(&server, "dump c/", &moved.replace(", \"leased\": true", ""));
 
     // An overwritten key keeps its lease.
-    load(&server, "--yes", &dump.replace("\"\"", "\"held\"")).run().check(0, "wrote 1 key");
+    load(&server, "--yes --leased", &dump.replace("\"\"", "\"held\"")).run().check(0, "wrote 1 key");
     assert_eq!(client.get("a/lock", None).await.unwrap().kvs()[0].lease(), lease);
+}
+
+#[tokio::test]
+async fn load_names_and_leaves_out_a_key_that_has_or_had_a_lease() {
+    let (server, mut client) = connected(&[]).await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    client.put("leader", "pg2", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    let file = r#"{"keys": [
+        {"key": "leader", "value": "pg1"}, {"key": "lock", "value": "", "leased": true}, {"key": "port", "value": "1"}]}"#;
+
+    let printed = load(&server, "--overwrite", file).run().printed();
+    assert!(printed.contains("leader: it has a lease") && printed.contains("lock: it had a lease"), "{printed}");
+    check(&server, "get a --from-key", "leader\npg2\nport\n1\n");
+}
+
+#[tokio::test]
+async fn an_encrypted_value_is_loaded_wherever_it_can_be_decrypted() {
+    let (server, _) = connected(&[]).await;
+    for (provider, new) in [("aesgcm", "a/"), ("aescbc", "b/"), ("secretbox", "c/")] {
+        let file = file_of([("a/s".to_owned(), format!("k8s:enc:{provider}:v1:k:x").as_str())]);
+        load(&server, &format!("--old-prefix a/ --prefix {new}"), &file).run().check(0, "wrote 1 key");
+    }
 }
 
 #[tokio::test]
@@ -132,7 +154,12 @@ async fn a_fault_at_the_end_of_the_file_keeps_load_from_its_first_write() {
         ("", with("a/large", &"x".repeat(30_000)), "a/large: "),
         ("", with("b", "").replacen('{', r#"{"prefix": "a/","#, 1), "the key b does not begin with the prefix 'a/'"),
         ("--prefix b/", good.clone(), "it names no prefix"),
-        ("--prefix b", good.replacen('{', r#"{"prefix": "a/","#, 1), "ends with a slash, and --prefix does not"),
+        ("--prefix b", good.replacen('{', r#"{"prefix": "a/","#, 1), "only one of the prefixes 'a/' and 'b' ends"),
+        ("--prefix b/", good.replacen('{', r#"{"prefix": "a","#, 1), "only one of the prefixes 'a' and 'b/' ends"),
+        ("--old-prefix a/ --prefix b", good.clone(), "ends with a slash"),
+        ("--old-prefix a --prefix b/", good.clone(), "ends with a slash"),
+        ("--old-prefix a/ --prefix b/", with("a/s", "k8s:enc:aesgcm:v1:k:x"), "a/s is encrypted for its key"),
+        ("--old-prefix a/ --prefix b/", with("a/s", "k8s:enc:kms:v2:k:x"), "a/s is encrypted for its key"),
         ("--old-prefix a/ --prefix=", with("a/", ""), "the key a/ would become empty"),
     ] {
         load(&server, flags, &file).run().check_refusal(cause);

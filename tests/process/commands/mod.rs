@@ -1,8 +1,10 @@
 //! The commands for keys and for maintenance, and the server's hints at its ways in.
 
 mod files;
+mod past_dumps;
 mod reading;
 mod running;
+mod tenants;
 mod watching;
 mod ways_in;
 mod writing;

@@ -6,6 +6,7 @@ mod alarms;
 mod backups;
 mod bad_disks;
 mod beside_etcd;
+mod bumping;
 mod changes;
 mod compactions;
 mod faults;
