@@ -129,7 +129,7 @@ func (s *scene) followAdvice(p *part, m *mishap, said string) {
 			answer, exit := p.undo(words + " --no-wait")
 			// A restored workload's controller makes the current rollout again.
 			isMadeAgain := strings.Contains(words, "controllerrevisions/") &&
-				(strings.Contains(answer, " is not deleted") || strings.Contains(answer, " has changed since the plan"))
+				(strings.Contains(answer, "nothing to undo") || strings.Contains(answer, " has changed since the plan"))
 			p.holds(exit == 0 || isMadeAgain, "the exit code is %d after\n%s%s", exit, line, answer)
 		}
 	}
