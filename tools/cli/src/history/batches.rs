@@ -102,7 +102,8 @@ impl HistoryRun<'_> {
         }
 
         let (own, _) = group(&entries, is_cut, Vec::new());
-        let mut shown = Vec::from_iter(own.into_iter().flat_map(|(batch, _)| batch.entries));
+        let undoable = own.into_iter().filter(|(batch, _)| batch.revisions().is_some());
+        let mut shown = Vec::from_iter(undoable.flat_map(|(batch, _)| batch.entries));
         shown.sort_by_key(|entry| entry.moment.revision);
         let oldest = entries.last().map_or(0, |oldest| oldest.moment.revision);
         let from = if is_cut { oldest.max(since + 1) } else { since + 1 };

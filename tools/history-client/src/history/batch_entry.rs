@@ -73,6 +73,7 @@ impl BatchEntry {
             names.push(detached(key));
         }
 
+        let leases = Vec::from_iter(before.iter().chain(after).map(|version| version.lease));
         let shape = if kind == WriteKind::Edit { hash((&tool, key, paths)) } else { hash((&tool, folder(key), kind)) };
         BatchEntry {
             key: detached(key),
@@ -86,8 +87,7 @@ impl BatchEntry {
             parents: parents.collect(),
             names,
             is_teardown: kind == WriteKind::Deletion && selection.is_container(key),
-            is_leased: before.iter().chain(after).next().is_some()
-                && before.iter().chain(after).all(|kv| kv.lease != 0),
+            is_leased: !leases.is_empty() && !leases.contains(&0),
             shape,
         }
     }

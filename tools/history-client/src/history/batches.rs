@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmRun, release_of};
-use crate::{KeySelection, KubeRegistry, RevisionSet, UndoTarget, pb};
+use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
 /// Times are up to a second early, so the longest pause within a batch lies between this and a second more.
 pub(super) const PAUSE_MS: u64 = 2000;
@@ -192,23 +192,11 @@ impl ChangeBatch {
         if self.is_cut { None } else { Some(revisions) }
     }
 
-    /// The keys to which its revisions apply. `None` if they do not print as they are.
-    pub fn target(&self, selection: &KeySelection) -> Option<UndoTarget> {
-        if self.is_wider {
-            return Some(UndoTarget::AllObjects);
-        }
+    /// For plain keys: the folder that has all of them, unless that is the root.
+    pub(crate) fn plain_folder(&self) -> Option<&[u8]> {
         match &self.source {
-            // One range deletion may have hit plain keys and several clusters.
-            Some(BatchSource::Folder { folder, .. }) if self.cluster.is_none() && selection.has_several_clusters() => {
-                UndoTarget::below(selection, folder)
-            }
-            _ => UndoTarget::several(selection),
+            Some(BatchSource::Folder { folder, .. }) if self.cluster.is_none() => Some(folder),
+            _ => None,
         }
-    }
-
-    /// Its undo. `flags` each follow a space, and do not name the cluster.
-    pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
-        let flags = selection.cluster_flag(self.cluster.as_ref()) + flags;
-        Some(self.target(selection)?.command_line(&format!(" {}", self.revisions()?), &flags))
     }
 }

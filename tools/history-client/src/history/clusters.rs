@@ -8,7 +8,7 @@ use tonic::Status;
 use super::facts::ObjectFacts;
 use super::selection::with_prefix;
 use crate::client::if_permitted;
-use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb, quoted};
+use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb};
 
 const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
 /// The segments of a prefix that are tried.
@@ -70,17 +70,6 @@ impl KeySelection {
             return Err(SeveralClusters(clusters));
         }
         Ok(KeySelection { registry: clusters.pop().unwrap_or_else(|| self.registry.clone()), ..self.clone() })
-    }
-
-    /// The flag that confines a command to a cluster, behind a space. Empty if the store has only `/registry`.
-    pub fn cluster_flag(&self, cluster: Option<&KubeRegistry>) -> String {
-        match cluster {
-            Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
-                let prefix = cluster.prefix().strip_suffix('/').filter(|prefix| !prefix.is_empty()).unwrap_or("/");
-                format!(" --etcd-prefix {}", quoted(&escaped_line(prefix)))
-            }
-            _ => String::new(),
-        }
     }
 }
 

@@ -71,8 +71,8 @@ impl HelmPart {
 pub(super) struct HelmRun {
     pub(super) release: String,
     record: Bytes,
-    /// Helm supersedes the previous record just before it ends an upgrade.
-    awaits_previous: bool,
+    /// An encrypted record's next write ends the run: the previous record is superseded, or a first install has objects.
+    may_end: bool,
     is_over: bool,
 }
 
@@ -88,7 +88,7 @@ impl HelmRun {
         (begins && changes.count == 1 && entry.tool != UNDO_MANAGER).then(|| HelmRun {
             release: release.clone(),
             record: entry.key.clone(),
-            awaits_previous: release_of(&entry.key).is_some_and(|(_, number)| number > 1),
+            may_end: false,
             is_over: false,
         })
     }
@@ -126,12 +126,14 @@ impl HelmRun {
 
     /// Takes the run's next change. Helm also writes its record before each hook.
     pub(super) fn follow(&mut self, entry: &BatchEntry) {
-        let Some(HelmPart::Record { status, .. }) = &entry.helm else { return };
-        if entry.key == self.record {
-            let goes_on = if status.is_empty() { self.awaits_previous } else { is_at_work(status) };
-            self.is_over |= entry.kind == WriteKind::Deletion || !goes_on;
-        } else {
-            self.awaits_previous = false;
+        match &entry.helm {
+            Some(HelmPart::Record { status, .. }) if entry.key == self.record => {
+                let goes_on = if status.is_empty() { !self.may_end } else { is_at_work(status) };
+                self.is_over |= entry.kind == WriteKind::Deletion || !goes_on;
+            }
+            Some(HelmPart::Record { .. }) => self.may_end = true,
+            Some(HelmPart::Object { .. }) => self.may_end |= matches!(release_of(&self.record), Some((_, 1))),
+            _ => {}
         }
     }
 }

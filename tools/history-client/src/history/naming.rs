@@ -85,6 +85,14 @@ impl TypedName<'_> {
         if kind.contains(',') && !self.may_be_key() {
             return Err(format!("{kind} means several types: name one").into());
         }
+        // A built-in type tells the key, which saves a pass over all names. As for kubectl, it precedes a custom one.
+        if let Some((folder, namespace)) = KubeRegistry::folder_of(kind).zip(self.namespace) {
+            let built_in = KeySelection::key(registry.clone(), registry.key(folder, &format!("{namespace}/{name}")));
+            if built_in.is_known(client).await? {
+                return Ok(built_in);
+            }
+        }
+
         let mut known = client.known(containing(&registry, &format!("/{name}"))).await?;
         let mut named = Vec::new();
         while let Some(found) = known.next().await? {

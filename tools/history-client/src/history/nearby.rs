@@ -13,7 +13,7 @@ use crate::client::ChangeReader;
 use crate::{ApiClient, BatchEntry, KeySelection, one_key, pb};
 
 /// How far from the namespace's own changes the others are looked for.
-const MARGIN_REVISIONS: i64 = 2000;
+const MARGIN_REVISIONS: i64 = 1000;
 /// The other namespaces that are sampled in one span of revisions.
 const NAMESPACES_MAX: usize = 5;
 

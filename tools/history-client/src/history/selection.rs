@@ -21,7 +21,7 @@ pub struct KeySelection {
     /// The clusters of the store, as far as they are known.
     pub(super) clusters: Arc<[KubeRegistry]>,
     /// A command for these keys has to name its cluster.
-    pub(super) names_cluster: bool,
+    pub(crate) names_cluster: bool,
     /// Exceptions from the set.
     pub(super) spared: Arc<HashSet<Bytes>>,
 }

@@ -6,7 +6,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 use super::key_action::KeyAction;
 use crate::history::key_parts::plain_start;
 use crate::history::selection::{containing, with_prefix};
-use crate::{Deletions, KeySelection, RevisionSet};
+use crate::{ChangeBatch, Deletions, KeySelection, RevisionSet};
 
 /// The arguments of one `sternpost undo --deleted`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl UndoTarget {
     }
 
     /// The keys of a selection that begin with a prefix, or as few more as a command can name.
-    pub(crate) fn below(selection: &KeySelection, prefix: &[u8]) -> Option<UndoTarget> {
+    fn below(selection: &KeySelection, prefix: &[u8]) -> Option<UndoTarget> {
         let prefix = plain_start(prefix);
         if selection.includes_prefix(&prefix) {
             Some(UndoTarget::Prefix(prefix))
@@ -104,6 +104,37 @@ impl UndoTarget {
             Some(word) => format!("sternpost undo{leading}{flags} {}{trailing}", quoted(word)),
             None => format!("sternpost undo{leading}{flags}{trailing}"),
         }
+    }
+}
+
+impl KeySelection {
+    /// The flag that confines a command to a cluster, behind a space. Empty if the store has only `/registry`.
+    pub fn cluster_flag(&self, cluster: Option<&KubeRegistry>) -> String {
+        match cluster {
+            Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
+                let prefix = cluster.prefix().strip_suffix('/').filter(|prefix| !prefix.is_empty()).unwrap_or("/");
+                format!(" --etcd-prefix {}", quoted(&escaped_line(prefix)))
+            }
+            _ => String::new(),
+        }
+    }
+}
+
+impl ChangeBatch {
+    /// The keys to which its revisions apply. `None` if they do not print as they are.
+    pub fn target(&self, selection: &KeySelection) -> Option<UndoTarget> {
+        match self.plain_folder() {
+            _ if self.is_wider => Some(UndoTarget::AllObjects),
+            // One range deletion may have hit plain keys and several clusters.
+            Some(folder) if selection.has_several_clusters() => UndoTarget::below(selection, folder),
+            _ => UndoTarget::several(selection),
+        }
+    }
+
+    /// Its undo. `flags` each follow a space, and do not name the cluster.
+    pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
+        let flags = selection.cluster_flag(self.cluster.as_ref()) + flags;
+        Some(self.target(selection)?.command_line(&format!(" {}", self.revisions()?), &flags))
     }
 }
 
