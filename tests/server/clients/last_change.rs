@@ -501,7 +501,7 @@ async fn the_advice_for_encrypted_objects_that_were_deleted_again_works() {
     said.read_to_string(&mut complaint).unwrap();
 
     let printed = String::from_utf8(undo.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!(follow_advice(&server, &printed), keys.map(|key| format!("/registry/{key} --deleted")));
+    assert_eq!(follow_advice(&server, &printed), keys.map(|key| format!("/registry/{key} --to 3")));
     for key in keys {
         assert!(stored(&mut client, key).await.is_some(), "{key}");
     }

@@ -168,11 +168,13 @@ impl SuggestedRetry {
     /// are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
     pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
         let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
-        let target = if action.facts.is_opaque && !is_container {
-            UndoTarget::key(&action.key)?
-        } else {
-            UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?
-        };
+        if action.facts.is_opaque && !is_container {
+            // Where its next deletion began is unknown too, so the command names the version.
+            let flags = format!(" --to {}", action.valid_at);
+            return Some(SuggestedRetry { target: UndoTarget::key(&action.key)?, revisions: None, flags });
+        }
+
+        let target = UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?;
         Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
     }
 
