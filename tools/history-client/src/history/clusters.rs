@@ -72,17 +72,6 @@ impl KeySelection {
         }
         Ok(KeySelection { registry: clusters.pop().unwrap_or_else(|| self.registry.clone()), ..self.clone() })
     }
-
-    /// The flag that confines a command to a cluster, behind a space. Empty if the store has only `/registry`.
-    pub fn cluster_flag(&self, cluster: Option<&KubeRegistry>) -> String {
-        match cluster {
-            Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
-                let prefix = cluster.prefix().strip_suffix('/').filter(|prefix| !prefix.is_empty()).unwrap_or("/");
-                format!(" --etcd-prefix {}", quoted(&escaped_line(prefix)))
-            }
-            _ => String::new(),
-        }
-    }
 }
 
 impl ApiClient {
