@@ -102,7 +102,8 @@ fn has_more_elements(mut schema: &'static MessageSchema, mut rest: &[u8], limit:
         count += match field.map(|field| field.kind) {
             Some(FieldKind::Message(inner)) => {
                 outer.push((schema, rest));
-                (schema, rest) = (inner, content);
+                schema = inner;
+                rest = content;
                 elements
             }
             None | Some(FieldKind::Bytes | FieldKind::String) => elements,
