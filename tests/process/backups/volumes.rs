@@ -19,6 +19,7 @@ async fn an_unmounted_volume_fails_the_backup_until_it_returns() {
     unmount();
     server.await_line(UNMOUNTED).await;
     check_has(&server.run("backup now").unwrap_err(), UNMOUNTED);
+    check_has(&server.run("status").unwrap_err(), "the backup fails");
     put(&server, "a", "1").await;
     check_has(&server.run("backup now --full").unwrap_err(), UNMOUNTED);
     mount();
@@ -29,8 +30,10 @@ async fn an_unmounted_volume_fails_the_backup_until_it_returns() {
     server.start_again().await;
     put(&server, "b", "2").await;
     check_has(&server.run("backup now").unwrap_err(), UNMOUNTED);
+    check_has(&server.run("status").unwrap_err(), "the backup fails");
     mount();
     upload(&server, "");
+    server.run("status").unwrap();
     assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (Contents::of(&server).await, 1));
     server.kill();
 

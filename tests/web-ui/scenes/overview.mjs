@@ -68,8 +68,7 @@ scene("health follows a backup that fails, is late, and recovers", {begin: withB
   renameSync(bucket, `${bucket}.away`);
   writeFileSync(bucket, "");
   await server.put("/app/colour", "blue");
-  await sees("#health.warn", "the backup");
-  await sees("#health.warn", "the backup is late");
+  await sees("#health.bad", "the backup fails");
   await sees("#backup .warn", "behind");
   rmSync(bucket);
   renameSync(`${bucket}.away`, bucket);

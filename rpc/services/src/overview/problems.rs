@@ -182,11 +182,13 @@ impl HealthFacts<'_> {
     /// The error of an upload may name bucket and account, which not every user may know. So it stays in the log.
     fn of_backup(&self) -> Option<HealthProblem> {
         let backup = self.backup.filter(|backup| backup.is_late() || backup.extent.failure.is_some())?;
-        let headline = if backup.is_late() { "the backup is late" } else { "the backup fails" };
         let seconds = backup.lag.as_secs();
         let advice =
             format!("The bucket last had every change {seconds} s ago. The log of the leader names the cause.");
-        Some(HealthProblem::mild(headline, advice))
+        if backup.extent.failure.is_some() {
+            return Some(HealthProblem::grave("the backup fails", advice));
+        }
+        Some(HealthProblem::mild("the backup is late", advice))
     }
 
     fn of_space(&self) -> Option<HealthProblem> {
@@ -321,9 +323,12 @@ mod tests {
     #[test]
     fn a_backup_that_is_late_or_fails_is_a_problem() {
         let members = cluster(Presence::Older, Presence::Older);
-        for (lag_seconds, failure, expected) in
-            [(70, None, ""), (71, None, "the backup is late"), (5, Some("denied"), "the backup fails")]
-        {
+        for (lag_seconds, failure, expected) in [
+            (70, None, ""),
+            (71, None, "the backup is late"),
+            (5, Some("denied"), "the backup fails"),
+            (71, Some("denied"), "the backup fails"),
+        ] {
             let extent = BackupExtent { failure: failure.map(str::to_owned), ..BackupExtent::default() };
             let backup =
                 BackupStatus { interval: Duration::from_secs(10), lag: Duration::from_secs(lag_seconds), extent };
