@@ -19,6 +19,8 @@ pub struct NodeFlags {
     pub replicated: Option<bool>,
     /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
     pub must_exist: bool,
+    /// `--force-new-cluster`, which a single node obeys even if `member` is invalid.
+    pub forces: bool,
     /// True if a flag gives this server's peer URLs.
     pub has_peer_urls: bool,
     /// Why a new directory is refused, if `--initial-cluster` names only somebody else.

@@ -37,6 +37,7 @@ pub(super) fn node_flags(matches: &ArgMatches, data_dir: &Path, limits: Limits) 
     let flags = NodeFlags {
         replicated: matches.get_one("replicated").copied().or(needs_others(matches).then_some(true)),
         must_exist: text(matches, "initial-cluster-state") == "existing",
+        forces: member.force_new_cluster,
         has_peer_urls,
         unlisted: unlisted(matches).filter(|_| has_peer_urls),
         stray_peers: stray_peers(matches, &member.peer_urls),

@@ -100,7 +100,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Convert a single node into a cluster of one, or with false back [default: unchanged]"),
     flag(CLUSTER, "listen-peer-urls", Kind::Text, "URLS", "http://localhost:2380", "Addresses for other members"),
     flag(CLUSTER, "initial-cluster-token", Kind::Text, "TOKEN", "etcd-cluster", "Token from which a new cluster derives its ids; --rejoin joins only a cluster with the same token"),
-    flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members, once, when quorum is lost for good"),
+    flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members and raise the revision, once, when quorum or data is lost for good"),
     flag(CLUSTER, "force-new-cluster-on", Kind::Text, "NAME", "", "As --force-new-cluster, but only on the member with this name; for members that share their flags"),
     flag(CLUSTER, "rejoin", Kind::Switch, "BOOL", "false",
         "Let the cluster replace this member if its directory is empty or its WAL is lost; bootstrap only if all members are empty"),
@@ -210,5 +210,6 @@ pub(super) const EFFECTIVE: &[Flag] = &[
 
 /// True for a flag that a single node without peer URLs ignores.
 pub(super) fn is_for_members(name: &str) -> bool {
-    EFFECTIVE.iter().any(|flag| [CLUSTER, PEER_TLS].contains(&flag.heading) && flag.name == name)
+    !name.starts_with("force-new-cluster")
+        && EFFECTIVE.iter().any(|flag| [CLUSTER, PEER_TLS].contains(&flag.heading) && flag.name == name)
 }

@@ -51,6 +51,7 @@ pub(crate) mod lease;
 pub(crate) mod overlap;
 pub(crate) mod permissions;
 pub(crate) mod raise;
+pub(crate) mod recovery;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests;

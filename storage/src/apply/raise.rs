@@ -11,19 +11,13 @@
 //! record needs no new version of the log.
 
 use crate::api::error::Error;
-use crate::api::types::{MemberId, Position, Revision, WriterId};
+use crate::api::types::{Position, Revision, WriterId};
+use crate::apply::recovery::RecoveredState;
 use crate::apply::{Reply, State};
 use crate::base::{Base, Garbage};
-use crate::offline::recovery::RecoveredState;
 use crate::read::Sources;
 use crate::recent::PartData;
-use crate::recent::rows::WriterRow;
-
-/// The row of this writer is the mark: the recovered revision as its generation, that revision's time as its writer's id,
-/// and the last recovered position as its number.
-pub(crate) const RAISE_WRITER: MemberId = MemberId(u64::MAX - 1);
-/// That row once the revision is raised.
-pub(crate) const RAISED: WriterRow = WriterRow { generation: 0, writer: WriterId(0), number: 0 };
+use crate::recent::rows::{RAISE_WRITER, RAISED, WriterRow};
 
 /// Marks the database file of a closed store. `state` is what the store was recovered from, if the file does not show it.
 ///
@@ -47,7 +41,7 @@ impl State {
     }
 
     /// Raises the revision to `to` and compacts all below, if the compacted revision is still `compacted`.
-    pub(super) fn raise(&mut self, sources: &Sources, compacted: i64, to: i64) -> Reply {
+    pub(crate) fn raise(&mut self, sources: &Sources, compacted: i64, to: i64) -> Reply {
         if self.applied.compacted.0 != compacted {
             return Reply::Done(self.applied.revision, false);
         }

@@ -4,6 +4,5 @@ pub(crate) mod downgrade;
 pub(crate) mod import;
 mod part_compressor;
 mod part_writer;
-pub(crate) mod recovery;
 pub(crate) mod salvage;
 pub(crate) mod verify;

@@ -1,7 +1,7 @@
 //! The rows of the small tables, and the numbers that say how far the WAL was applied.
 
 use crate::api::request::AlarmKind;
-use crate::api::types::{Digest, LeaseId, Position, Revision, WriterId};
+use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision, WriterId};
 
 /// A lease as the WAL knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,12 @@ impl AlarmRow {
         }
     }
 }
+
+/// The row of this writer marks a recovered store (`apply/raise.rs`): the recovered revision as its generation, that revision's time as its writer's id,
+/// and the last recovered position as its number.
+pub(crate) const RAISE_WRITER: MemberId = MemberId(u64::MAX - 1);
+/// That row once the revision is raised.
+pub(crate) const RAISED: WriterRow = WriterRow { generation: 0, writer: WriterId(0), number: 0 };
 
 /// A member's last frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use crate::api::error::Error;
 use crate::api::options::Environment;
 use crate::api::types::{MemberId, Position, Revision};
 use crate::apply::State;
+use crate::apply::recovery::RecoveredState;
 use crate::base::BaseReader;
 use crate::data_dir::Directory;
 use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
@@ -46,7 +47,15 @@ impl ClosedKeyspace {
     }
 
     fn snapshot(self) -> SnapshotStream {
-        let ClosedKeyspace { directory, environment, sources, state, .. } = self;
+        let ClosedKeyspace { directory, environment, sources, mut state, .. } = self;
+        let written = state.applied.revision;
+        // The file cannot carry the mark of a recovery, so it gets the revision that a start would take now.
+        if let Some(recovered) = state.pending_raise() {
+            let now_ms = environment.clock.wall_ms();
+            let current = RecoveredState { revision: written, time_ms: state.applied.time_ms };
+            state.raise(&sources, state.applied.compacted.0, recovered.or_higher(current, now_ms).raised(now_ms).0);
+        }
+
         let last_ms = state.applied.time_ms;
         let leases =
             state.leases.iter().map(|(id, row)| Lease { id: *id, ttl: row.ttl, left_ms: row.left_ms(last_ms) });
@@ -61,7 +70,9 @@ impl ClosedKeyspace {
             access: state.access.clone(),
         };
         let origin = SnapshotOrigin::Closed { sources: sources.clone(), _locked: directory };
-        SnapshotStream::new((origin, saved, sources))
+        let mut stream = SnapshotStream::new((origin, saved, sources));
+        stream.stored_revision = written;
+        stream
     }
 }
 

@@ -31,6 +31,7 @@ const STEP_ROWS: usize = if cfg!(test) { 3 } else { 4096 };
 pub struct SnapshotStream {
     origin: SnapshotOrigin,
     state: SavedState,
+    pub(super) stored_revision: Revision,
     writer: EtcdWriter,
     stage: SaveStage,
     changes: BackwardReader,
@@ -76,6 +77,7 @@ impl SnapshotStream {
             origin,
             writer: EtcdWriter::new(&state, stored, &EtcdMembers::default()),
             changes: BackwardReader::new(RevisionPair { main: state.revision.next(), sub: 0 }),
+            stored_revision: state.revision,
             state,
             stage: SaveStage::Changes,
             is_empty: true,
@@ -125,6 +127,12 @@ impl SnapshotStream {
     /// The revision of the snapshot.
     pub fn revision(&self) -> Revision {
         self.state.revision
+    }
+
+    /// The revision of its store. It is lower if the snapshot anticipates the raise after a recovery.
+    #[doc(hidden)]
+    pub fn stored_revision(&self) -> Revision {
+        self.stored_revision
     }
 
     /// The revision of its users and roles.

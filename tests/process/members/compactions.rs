@@ -1,7 +1,7 @@
 //! What outlives a compaction: in the answers of the commands, and in the database file.
 
 use etcd_client::{Client, GetOptions};
-use kit::support::program::Run;
+use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
 use serde_json::{Value, json};
 
@@ -100,6 +100,29 @@ async fn an_automatic_compaction_keeps_history_only_in_a_store_of_kubernetes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovery_keeps_what_an_automatic_compaction_keeps() {
+    for (key, is_kept) in [("compact_rev_key", true), ("other", false)] {
+        let mut forced = Server::start(&[]).await;
+        let mut client = connect(&forced).await;
+        put(&mut client, key, "0").await;
+        let config = replace(&mut client, CONFIG, "old", "new").await;
+        let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+        forced.kill();
+
+        let salvaged = Server::prepare(&[]);
+        sternpost("verify --salvage").arg(salvaged.data()).arg(forced.data()).run().printed();
+        forced.give(&["--force-new-cluster"]);
+
+        for (name, mut server) in [("forced", forced), ("salvaged", salvaged)] {
+            server.start_again().await;
+            assert_eq!(value_at(&server, SECRET, secret), None, "{name} {key}");
+            assert_eq!(value_at(&server, CONFIG, config).is_some(), is_kept, "{name} {key}");
+            assert!(!stores_password(&server), "{name} {key}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_member_keeps_the_plaintext_of_a_secret_or_of_what_encryption_has_replaced() {
     let fleet = Fleet::bootstrap("http", &[]).await;
     let [leader, follower, _] = fleet.roles().await;
@@ -166,6 +189,25 @@ async fn plaintext_that_was_kept_goes_at_the_next_compaction_and_the_log_says_so
     let log = server.log();
     let lines: Vec<_> = log.lines().filter(|line| line.contains("kept history with plaintext")).collect();
     assert!(matches!(lines[..], [line] if line.contains("/registry/secrets/")), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gap_in_a_part_of_the_folder_spares_no_plaintext() {
+    let mut server = Server::start(&["--history-plaintext-secrets"]).await;
+    let mut client = connect(&server).await;
+    let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+    compact_as_apiserver(&mut client).await;
+    replace(&mut client, "/registry/secrets/", "old", "new").await;
+    server.run("forget /registry/secrets/").unwrap();
+    server.kill();
+    server.take_back("--history-plaintext-secrets");
+    server.start_again().await;
+    assert_eq!(value_at(&server, SECRET, secret).unwrap(), PASSWORD);
+
+    let mut client = connect(&server).await;
+    put(&mut client, "later", "1").await;
+    compact_as_apiserver(&mut client).await;
+    assert_eq!(value_at(&server, SECRET, secret), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

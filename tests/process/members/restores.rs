@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use etcd_client::{GetOptions, WatchOptions};
-use kit::support::program::{Ended, Run, sternpost};
-use kit::support::server::Server;
+use kit::support::program::{Ended, Run, number, sternpost};
+use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, check_refusal, eventually};
 
@@ -165,6 +165,54 @@ async fn a_survivor_that_becomes_a_single_node_reuses_no_revision() {
 }
 
 #[tokio::test]
+async fn a_single_node_raises_its_revision_once_for_each_use_of_the_force() {
+    const FORCE: &str = "--force-new-cluster";
+    async fn restart(server: &mut Server) {
+        server.kill();
+        server.start_again().await;
+    }
+
+    let mut server = Server::start(&[FORCE]).await;
+    restart(&mut server).await;
+    assert_eq!(next_revision(&server).await, 2, "a flag that was there from the first start");
+
+    let peer = format!("--listen-peer-urls=http://127.0.0.1:{}", free_port());
+    for flags in [&[FORCE][..], &[FORCE, "--replicated", &peer]] {
+        server.take_back(FORCE);
+        restart(&mut server).await;
+        let seen = next_revision(&server).await;
+
+        server.give(flags);
+        restart(&mut server).await;
+        let forced = check_raised_above(&server, seen + 1).await;
+        restart(&mut server).await;
+        assert_eq!(next_revision(&server).await, forced + 1, "{flags:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovered_directory_that_never_started_leaves_with_a_raised_revision() {
+    let (_source, [file, _]) = snapshots().await;
+    let fleet = restored([&file, &file, &file]).await;
+    let export = fleet.servers[0].scratch().join("export.db");
+    let exported = sternpost("export etcd").arg(&export).arg("--data-dir").arg(fleet.servers[0].data()).run();
+    let revision = number(&exported.printed(), "revision");
+
+    let mut server = Server::prepare(&[]);
+    restore(&export, &server.data(), &["--no-bump"]).printed();
+    server.start_again().await;
+    check_raised_above(&server, 1_000_000).await;
+    assert!(server.run("get colour").unwrap().contains("red"));
+
+    let hand_back = |nth: usize, flags: &[&Path]| {
+        let ended = sternpost("hand-back --data-dir").arg(fleet.servers[nth].data()).args(flags).run();
+        number(&ended.printed(), "revision")
+    };
+    assert_eq!(hand_back(1, &[Path::new("--snapshot"), &export]), revision);
+    assert!(hand_back(2, &[]) > revision);
+}
+
+#[tokio::test]
 async fn a_salvage_reuses_no_revision_unless_it_is_told_to() {
     let mut source = Server::start(&[]).await;
     let seen = next_revision(&source).await;
@@ -196,8 +244,7 @@ async fn a_restore_beyond_32_bits_names_the_flag_that_stays_below() {
 
     let smaller = restore(&file, &source.scratch().join("two"), &[flag]);
     assert!(!smaller.stderr.contains("32 bits"), "{smaller:?}");
-    let [by_clock, smaller] =
-        [by_clock, smaller].map(|ended| kit::support::program::number(&ended.printed(), "revision"));
+    let [by_clock, smaller] = [by_clock, smaller].map(|ended| number(&ended.printed(), "revision"));
     assert!(smaller <= i32::MAX.into() && by_clock < 100_000_000_000_000, "{smaller}, {by_clock}");
 }
 

@@ -228,8 +228,8 @@ fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
 /// committed: it does not record each commit, so they may have been acknowledged.
 fn check_covers(file: &SnapshotFile, own: &SnapshotStream) -> Result<(), CommandError> {
     let SnapshotInfo { revision, cluster, .. } = *file.info();
-    let lack = if revision < own.revision() {
-        format!("has revision {revision}, and this directory has {}", own.revision())
+    let lack = if revision < own.stored_revision() {
+        format!("has revision {revision}, and this directory has {}", own.stored_revision())
     } else if cluster != own.ids().0 {
         "is not of this directory's cluster".to_owned()
     } else if file.access().revision() < own.access_revision() {

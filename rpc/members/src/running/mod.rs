@@ -30,6 +30,7 @@ pub(super) mod peer_port;
 mod peer_server;
 mod promotion;
 pub(super) mod readiness;
+mod recovery;
 mod renewals;
 pub(super) mod roll_call;
 pub(super) mod single;

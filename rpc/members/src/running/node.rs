@@ -10,13 +10,13 @@ use storage::access::Caller;
 use storage::log::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
-use tracing::info;
 
 use super::erasure::{erase_here, kept_folders};
 use super::gate::MemberGate;
 use super::growth::Growth;
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
+use super::recovery::{finish_recovery, finish_single_recovery};
 use super::single::SingleNode;
 use crate::protocol::{PeerAnswer, PeerQuestion};
 use crate::start_error::StartError;
@@ -259,8 +259,12 @@ impl Node {
     }
 
     /// Resolves when a member has caught up with a quorum, so that no client sees it go back in time.
+    /// After a recovery, any node has raised its revision by then.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
-        let Node::Member(member) = self else { return Ok(()) };
+        let member = match self {
+            Node::Single(single) => return finish_single_recovery(single).await,
+            Node::Member(member) => member,
+        };
         tokio::select! {
             biased;
             departure = member.departed() => Err(departure.into()),
@@ -317,17 +321,4 @@ impl Node {
             Node::Member(member) => member.departed().await,
         }
     }
-}
-
-/// Raises the revision of a recovered cluster, unless another member has done so.
-async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartError> {
-    while let Some(raise) = keyspace.server().raise_revision() {
-        match raise.await {
-            Ok(revision) => info!(%revision, "raised the revision after a recovery; all lower ones are compacted"),
-            // Only the first raise takes effect, so it may be repeated.
-            Err(Error::OutcomeUnknown) => keyspace.caught_up().await?,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
 }

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::MemberRow;
-use storage::data_dir::{Entry, Layout};
+use storage::data_dir::{Contents, Entry, Layout};
 use storage::fs::RealFs;
 use storage::{Environment, Keyspace, Options};
 use tracing::warn;
 
+use super::bootstrap::{force_once, rearm_force};
 use super::progress::{StartProgress, StartStage};
 use super::remains::report_diverged;
 use crate::protocol::KeysHash;
@@ -38,11 +39,12 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// `new` is the layout of a store that begins with this start.
+    /// `found` is what the directory had before this start. `new` is the layout of a store that begins with this start.
     pub(super) fn open_single(
         self,
         flags: &NodeFlags,
         row: MemberRow,
+        found: &Contents,
         new: Option<Layout>,
     ) -> Result<Node, StartError> {
         self.progress.set_has_peers(false);
@@ -55,9 +57,14 @@ impl Opening {
         }
         let stored = StoredRow::read(&self.dir)?;
         let builder = Keyspace::builder(&self.dir).deletion_bytes(rpc_net::memory::deletion_bytes(&self.options));
-        let keyspace =
-            builder.options(self.options).environment(self.environment).open().map_err(storage::Error::from)?;
+        let builder = builder.options(self.options).environment(self.environment).defer_raise();
+        let keyspace = builder.open().map_err(storage::Error::from)?;
         keyspace.server().time_out_as_server();
+        if flags.forces {
+            force_once(&self.dir, found)?;
+        } else {
+            rearm_force(&self.dir)?;
+        }
         if new == Some(Layout::Nested) {
             // Some installers of etcd pass the `--initial-` flags only to an empty directory.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;

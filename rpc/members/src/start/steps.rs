@@ -133,7 +133,7 @@ impl<'a> Start<'a> {
             host_trial::begin_if_due(settings, &locate(fs.as_ref(), &dir));
         }
 
-        self.take_steps(row).inspect_err(|error| {
+        self.take_steps(row, &before.contents).inspect_err(|error| {
             undo_move(fs.as_ref(), &dir, &before, error);
             if had_former_names && !needs_repair(&inspect(fs.as_ref(), &dir), error) {
                 undo_renaming(&fs, &dir);
@@ -144,7 +144,7 @@ impl<'a> Start<'a> {
         })
     }
 
-    fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
+    fn take_steps(mut self, row: MemberRow, found: &Contents) -> Result<Node, StartError> {
         let flags = self.start_flags();
         let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
         if let Some(path) = self.adoption.unused_default_dir().filter(|_| flags.adopts) {
@@ -168,7 +168,7 @@ impl<'a> Start<'a> {
                         self.check_may_begin_empty()?;
                         self.warn_of_former_data();
                     }
-                    return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
+                    return self.opening.open_single(&self.flags, row, found, state.is_new().then_some(layout));
                 }
                 StartStep::Serve => {
                     let settings = self.flags.member.map_err(StartError::Refused)?;

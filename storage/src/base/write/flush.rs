@@ -22,7 +22,6 @@ use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::history::OldestRetained;
 use crate::api::types::{Revision, RevisionPair};
-use crate::apply::raise::{RAISE_WRITER, RAISED};
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::kept_index::IndexTables;
 use crate::base::schema::layout::{self, Row};
@@ -33,6 +32,7 @@ use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::{Feature, FlushReport, KeptHistory, Totals};
 use crate::recent::PartData;
+use crate::recent::rows::{RAISE_WRITER, RAISED};
 
 /// The old versions that a flush may remove from base, per change in the memtable. The limit keeps the flush within its
 /// reserved space. Each put supersedes one version, so flushes alone keep up; the sweep clears any backlog.

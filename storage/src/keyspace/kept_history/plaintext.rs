@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
-use crate::api::request::Key;
+use crate::api::request::{Key, KeyRange};
 use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::{HistoryView, PastVersion};
@@ -48,7 +48,7 @@ impl PlaintextSearch {
         }
 
         let view = keyspace.uneven_history();
-        self.found.retain(|folder, last| view.floor_of(folder) < *last);
+        self.found.retain(|folder, last| wholly_dropped_below(&view, folder) < *last);
         let mut folders: Vec<_> = self.found.iter().map(|(folder, last)| (upto.min(*last), folder.clone())).collect();
         folders.sort_unstable();
         Ok(folders)
@@ -92,6 +92,16 @@ impl PlaintextSearch {
         self.reached = Some(last.unwrap_or(end));
         Ok(true)
     }
+}
+
+/// The revision below which no key of the folder has any version. A busy gap does not count: it may keep the last version
+/// of a deleted key, and the other members may lack that gap.
+fn wholly_dropped_below(view: &HistoryView, folder: &[u8]) -> Revision {
+    let covers =
+        |range: &KeyRange| folder.starts_with(range.start.bytes()) && *range == KeyRange::prefix(range.start.clone());
+    let all = KeyRange::all();
+    let covering = view.gaps(&all).filter(|gap| !gap.is_busy && covers(&gap.range));
+    covering.map(|gap| gap.begins).fold(view.floor(), Revision::max)
 }
 
 /// True if the change at `at` ends a version whose plaintext must go: any of a guarded key, or one that it encrypts.

@@ -27,6 +27,7 @@ pub struct KeyspaceBuilder {
     deletion_bytes: usize,
     /// The retention of automatic compaction, if it is on.
     retention: Option<Duration>,
+    defers_raise: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -67,6 +68,7 @@ impl Keyspace {
             command_bytes: 0,
             deletion_bytes: DELETION_BYTES_DEFAULT,
             retention: None,
+            defers_raise: false,
         }
     }
 }
@@ -154,6 +156,12 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { retention: Some(retention), ..self }
     }
 
+    /// Leaves the raise after a recovery to a server, which first sets its rule for compactions.
+    #[doc(hidden)]
+    pub fn defer_raise(self) -> KeyspaceBuilder {
+        KeyspaceBuilder { defers_raise: true, ..self }
+    }
+
     /// Locks the directory, and recovers all acknowledged writes. Creates the keyspace if the directory is missing or
     /// holds the data of no store. Blocks on the disk.
     pub fn open(self) -> Result<Keyspace, OpenError> {
@@ -169,7 +177,9 @@ impl KeyspaceBuilder {
             }
         }
 
-        keyspace.server().finish_recovery().map_err(OpenError::Store)?;
+        if !self.defers_raise {
+            keyspace.server().finish_recovery().map_err(OpenError::Store)?;
+        }
         if let Some(retention) = self.retention {
             keyspace.start_auto_compaction(retention, options.segment_bytes).map_err(OpenError::Store)?;
         }

@@ -9,6 +9,7 @@ use crate::api::options::{Environment, Options};
 use crate::api::reply::Alarm;
 use crate::api::types::{Digest, MemberId, Position, WriterId};
 use crate::apply::command::Command;
+use crate::apply::recovery::RecoveredState;
 use crate::apply::{State, raise};
 use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
@@ -24,7 +25,6 @@ use crate::keyspace::lifecycle::{log_end, open};
 use crate::keyspace::pending::{Pending, block_on};
 use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
 use crate::meters::Meters;
-use crate::offline::recovery::RecoveredState;
 use crate::recent::PartData;
 use crate::recent::rows::WriterRow;
 
@@ -124,7 +124,7 @@ impl MemberDirectory {
         if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
             // A lease may expire meanwhile, and only the memory in `options` is known to exist.
             let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.recent_bytes);
-            single.environment(environment.clone()).open()?.close_flushed()?;
+            single.environment(environment.clone()).defer_raise().open()?.close_flushed()?;
         }
         let mut directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
         directory.clear_unused_log()?;

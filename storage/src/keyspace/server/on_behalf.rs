@@ -14,6 +14,7 @@ use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::{LeaseId, Revision};
 use crate::apply::command::{BUMP_UNIT, Command};
 use crate::apply::deferred_reads::Settled;
+use crate::apply::recovery::RecoveredState;
 use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
@@ -21,7 +22,6 @@ use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
-use crate::offline::recovery::RecoveredState;
 
 /// One write for a caller. Each method does the same as its namesake of [`Keyspace`]. The inner result, `Judged`, is an
 /// error if the caller lacks the permission.

@@ -4,11 +4,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
-use crate::api::permit::ReadPermit;
+use crate::api::permit::{ReadPermit, ToTheEnd};
 use crate::api::types::Revision;
 use crate::apply::command::Command;
+use crate::apply::recovery::RecoveredState;
 use crate::apply::time::ClockCorrection;
-use crate::engine::shared::Shared;
+use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
@@ -16,7 +17,6 @@ use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
 use crate::log::DirectoryLoss;
-use crate::offline::recovery::RecoveredState;
 use crate::watch::WatchStream;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
@@ -48,22 +48,52 @@ impl ServerHandle<'_> {
 
     /// Logs the raise of the revision, if a recovery has asked for one. Replies with the new revision.
     ///
-    /// A member calls this when it has caught up, and before it serves. A single node's open has done so.
+    /// A server calls this when it has caught up, and before it serves. Blocks as `plan_compaction` does.
     #[doc(hidden)]
     pub fn raise_revision(self) -> Option<Pending<Revision>> {
-        let shared = &self.0.inner.shared;
-        let now_ms = shared.clock.wall_ms();
-
-        let head = shared.published();
-        let current = RecoveredState { revision: head.revision, time_ms: head.time.now_ms() };
-        let to = head.pending_raise?.or_higher(current, now_ms).raised(now_ms);
-        let command = Command::Raise { compacted: head.compacted.0, to: to.0 };
+        let head = self.0.inner.shared.published();
+        let recovered = head.pending_raise?;
+        let current = current_state(&head);
         drop(head);
-
-        Some(self.0.send(command, |reply| done(reply).map(|(revision, _)| revision)))
+        Some(self.raise(recovered, current))
     }
 
-    /// The same for the open of a single node. Blocks.
+    /// The same for a single node whose database file may have no mark.
+    #[doc(hidden)]
+    pub fn force_raise(self) -> Pending<Revision> {
+        let head = self.0.inner.shared.published();
+        let recovered = head.pending_raise;
+        let current = current_state(&head);
+        drop(head);
+        self.raise(recovered.unwrap_or(current), current)
+    }
+
+    fn raise(self, recovered: RecoveredState, current: RecoveredState) -> Pending<Revision> {
+        let now_ms = self.0.inner.shared.clock.wall_ms();
+        let to = recovered.or_higher(current, now_ms).raised(now_ms);
+
+        // The raise compacts without the rule, so an automatic compaction first drops what must not be kept.
+        let plan = self.0.plan_compaction(current.revision, CompactionCause::Automatic, &ToTheEnd);
+        let keyspace = self.0.unowned();
+        Pending::new(async move {
+            // An alarm or corruption may refuse it, and must not stop a recovery. The next compaction makes up for it.
+            if let Ok(plan) = plan
+                && let Err(Error::OutcomeUnknown) = plan.run(keyspace.unowned(), None).await
+            {
+                return Err(Error::OutcomeUnknown);
+            }
+
+            let compacted = keyspace.inner.shared.published().compacted;
+            if compacted > current.revision {
+                // Another member has raised it meanwhile.
+                return Ok(compacted);
+            }
+            let command = Command::Raise { compacted: compacted.0, to: to.0 };
+            keyspace.send(command, |reply| done(reply).map(|(revision, _)| revision)).await
+        })
+    }
+
+    /// `raise_revision` for the open of a library's keyspace. Blocks.
     pub(in crate::keyspace) fn finish_recovery(self) -> Result<(), Error> {
         self.raise_revision().map_or(Ok(()), |raise| raise.wait().map(drop))
     }
@@ -149,4 +179,8 @@ impl ServerHandle<'_> {
     pub fn take_file_reports(self) -> Vec<String> {
         self.0.inner.shared.base().value_files().open_files().take_reports()
     }
+}
+
+fn current_state(head: &Published) -> RecoveredState {
+    RecoveredState { revision: head.revision, time_ms: head.time.now_ms() }
 }

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use cluster::{Departure, MemberTable};
-use storage::data_dir::{Entry, remains_of_store};
+use storage::data_dir::{Contents, Entry, remains_of_store};
 use storage::fs::RealFs;
 use storage::{MemberId, Position};
 use tokio::runtime::Handle;
 use tracing::info;
 
-use super::Bootstrap;
 use super::fetch::FETCH_TIMEOUT;
 use super::inquiry::{PeerAddress, PeerReply};
+use super::{Bootstrap, force_once};
 use crate::marker_file::MarkerFile;
 use crate::protocol::{ClusterReport, PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::settings::{MemberSettings, cluster_id};
@@ -40,11 +40,11 @@ impl Bootstrap<'_> {
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
+        let found = if self.records.directory.is_new() { Contents::Empty } else { Contents::Single };
         begin(self)?;
 
         if self.settings.force_new_cluster {
-            // There is nobody to remove yet, and a later start must not remove those who come.
-            self.spend_force()?;
+            force_once(self.dir, &found)?;
         }
         self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?;
         self.report_peers();

@@ -3,13 +3,15 @@
 //! The others may have acknowledged writes that this member lacks, so its revision is raised. That takes two files: Raft's
 //! log loses the other members, and the database file gets its mark. The file `forced` says that a force has begun, so that
 //! after a crash in between the next start adds the mark, with or without the flag.
+//!
+//! A single node has no other members, but its directory may be an old copy. So the flag raises its revision once too.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster::{MemberTable, RaftStore};
 use storage::MemberDirectory;
-use storage::data_dir::{Entry, StartBan};
+use storage::data_dir::{Contents, Entry, StartBan};
 use storage::fs::RealFs;
 use tracing::warn;
 
@@ -58,7 +60,7 @@ pub(crate) fn refuse_if_quorum_answers(
         return Ok(());
     }
     let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
-    MarkerFile(Entry::Forced).write(dir, SPENT)?;
+    spend_force(dir)?;
     Err(StartError::Refused(format!(
         "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
          Later starts ignore the flag until {} is deleted",
@@ -73,21 +75,44 @@ pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
     Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
 }
 
+/// True while a force has yet to raise the revision, or to mark the store for that.
+pub(crate) fn is_force_begun(dir: &Path) -> Result<bool, StartError> {
+    Ok(MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text == BEGUN))
+}
+
+/// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
+pub(crate) fn spend_force(dir: &Path) -> Result<(), StartError> {
+    Ok(MarkerFile(Entry::Forced).write(dir, SPENT)?)
+}
+
+/// Begins a force if the start has `found` a single node's data. Any other directory has nothing left to force, and a
+/// later start must not force it either.
+pub(crate) fn force_once(dir: &Path, found: &Contents) -> Result<(), StartError> {
+    if *found != Contents::Single {
+        return spend_force(dir);
+    }
+    if is_force_spent(dir)? { Ok(()) } else { begin_force(dir) }
+}
+
+/// Lets a later flag take effect again.
+pub(crate) fn rearm_force(dir: &Path) -> Result<(), StartError> {
+    if is_force_begun(dir)? { Ok(()) } else { Ok(MarkerFile(Entry::Forced).remove(dir)?) }
+}
+
 /// Ends a force that has begun, if there is one. If it has removed the other members, the store gets the mark that raises
 /// its revision, and the flag is spent.
 pub(crate) fn end_force(directory: &MemberDirectory, store: &RaftStore, dir: &Path) -> Result<(), StartError> {
-    let file = MarkerFile(Entry::Forced);
-    if file.read(dir)?.is_none_or(|text| text != BEGUN) {
+    if !is_force_begun(dir)? {
         return Ok(());
     }
 
     let (_, own) = directory.ids();
     if !store.table().members.keys().eq([&own]) {
-        return Ok(file.remove(dir)?);
+        return Ok(MarkerFile(Entry::Forced).remove(dir)?);
     }
 
     directory.mark_for_raise(None, store.committed())?;
-    Ok(file.write(dir, SPENT)?)
+    spend_force(dir)
 }
 
 impl Bootstrap<'_> {
@@ -111,10 +136,5 @@ impl Bootstrap<'_> {
             "--force-new-cluster: all other members are removed, and writes after this position are lost; drop the flag"
         );
         Ok(())
-    }
-
-    /// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
-    pub(super) fn spend_force(&self) -> Result<(), StartError> {
-        Ok(MarkerFile(Entry::Forced).write(self.dir, SPENT)?)
     }
 }

@@ -10,19 +10,20 @@ use std::path::Path;
 use cluster::RaftStore;
 use cluster::guards::defect::{Defect, keep_outvoted, open_log};
 use cluster::start::{LogState, LogStep};
-use storage::data_dir::Entry;
 use storage::fs::RealFs;
 use storage::log::{LocalLog, Log};
 use storage::{Error, MemberDirectory};
 use tracing::warn;
 
 pub(super) use first_start::check_alone;
-pub(crate) use force::{begin_force, end_force, is_force_spent, refuse_if_quorum_answers};
+pub(crate) use force::{
+    begin_force, end_force, force_once, is_force_begun, is_force_spent, rearm_force, refuse_if_quorum_answers,
+    spend_force,
+};
 pub(super) use inquiry::Inquiry;
 
 use super::progress::StartProgress;
 use super::restart_order::RestartOrder;
-use crate::marker_file::MarkerFile;
 use crate::protocol::PeerGreeting;
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
@@ -120,7 +121,7 @@ impl Bootstrap<'_> {
                 end_force(directory, store, self.dir)
             }
             LogStep::Force => self.force(),
-            LogStep::RearmForce => Ok(MarkerFile(Entry::Forced).remove(self.dir)?),
+            LogStep::RearmForce => rearm_force(self.dir),
             LogStep::CheckForce => unreachable!("the caller learns this fact itself"),
         }
     }

@@ -1,0 +1,49 @@
+//! The raise of the revision with which a recovery ends, before the server serves.
+
+use storage::{Error, Keyspace, Revision};
+use tracing::info;
+
+use super::single::SingleNode;
+use crate::start::bootstrap::{is_force_begun, spend_force};
+use crate::start_error::StartError;
+
+/// Raises the revision of a recovered store, unless another member has done so.
+pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartError> {
+    while let Some(raise) = blocking(keyspace, |keyspace| keyspace.server().raise_revision()).await? {
+        match raise.await {
+            Ok(revision) => report(revision),
+            // Only the first raise takes effect, so it may be repeated.
+            Err(Error::OutcomeUnknown) => keyspace.caught_up().await?,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// The same for a single node, which also raises it for `--force-new-cluster`. A crash may repeat that raise.
+pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), StartError> {
+    let keyspace = &node.keyspace;
+    match &node.dir {
+        // It gives out no revision, and its data must stay readable.
+        _ if keyspace.server().is_read_only() => Ok(()),
+        Some(dir) if is_force_begun(dir)? => {
+            report(blocking(keyspace, |keyspace| keyspace.server().force_raise()).await?.await?);
+            // Earlier releases cannot replay the raise. A full disk must not stop the start.
+            match blocking(keyspace, Keyspace::flush).await? {
+                Ok(()) | Err(Error::NoSpace) => spend_force(dir),
+                Err(error) => Err(error.into()),
+            }
+        }
+        _ => finish_recovery(keyspace).await,
+    }
+}
+
+async fn blocking<T: Send + 'static>(keyspace: &Keyspace, work: fn(&Keyspace) -> T) -> Result<T, StartError> {
+    let keyspace = keyspace.clone();
+    let done = tokio::task::spawn_blocking(move || work(&keyspace)).await;
+    done.map_err(|panic| StartError::Refused(format!("a fault, or damage to the database file: {panic}")))
+}
+
+fn report(revision: Revision) {
+    info!(%revision, "raised the revision after a recovery; all lower ones are compacted");
+}
