@@ -150,7 +150,7 @@ impl NameSearch {
             let key = rest.key.clone().max(start.clone());
             let range_end = end.filter(|end| is_open || **end < rest.range_end).unwrap_or(&rest.range_end).clone();
             if key < range_end || range_end[..] == [0] {
-                Some(pb::Keys { key, range_end, contains: contains.clone() })
+                Some(pb::Keys { key, range_end, contains: contains.clone(), ..pb::Keys::default() })
             } else {
                 None
             }
@@ -167,7 +167,7 @@ impl NameSearch {
     fn rest_of(&self, keys: &pb::Keys) -> Option<pb::Keys> {
         let has_rest = self.from <= keys.key || self.from < keys.range_end || keys.range_end[..] == [0];
         let key = keys.key.clone().max(self.from.clone());
-        has_rest.then(|| pb::Keys { key, range_end: keys.range_end.clone(), contains: self.text.clone() })
+        has_rest.then(|| pb::Keys { key, contains: self.text.clone(), ..keys.clone() })
     }
 }
 

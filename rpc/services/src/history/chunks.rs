@@ -8,6 +8,7 @@ use memchr::memmem::Finder;
 use prost::Message;
 use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revision, RevisionPair};
 
+use super::skip_scan::NamespaceScan;
 use super::values::{self, ChangeSide, OnCorruption};
 use super::{moment, pb};
 
@@ -22,10 +23,15 @@ const STEP_VERSIONS: usize = 4096;
 /// The keys of a request.
 pub(crate) struct KeyFilter {
     pub(crate) range: KeyRange,
-    pub(crate) contains: Bytes,
+    contains: Bytes,
+    namespace: Option<NamespaceScan>,
 }
 
 impl KeyFilter {
+    pub(crate) fn new(range: KeyRange, contains: Bytes, namespace_key: &[u8]) -> KeyFilter {
+        KeyFilter { namespace: NamespaceScan::of(&range, namespace_key), range, contains }
+    }
+
     fn is_everything(&self) -> bool {
         self.range == KeyRange::all() && self.contains.is_empty()
     }
@@ -114,7 +120,7 @@ impl ChangeChunks for KeyWalk {
         }
         let (found, next) =
             view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, CHUNK_KEYS)?;
-        self.from = next;
+        self.from = next.map(|next| keys.namespace.as_ref().and_then(|scan| scan.skip(&next)).unwrap_or(next));
         let mut chunk = GrowingChunk::default();
         let passes = keys.test();
         for found in found.iter().filter(|found| passes(found.key())) {
@@ -192,11 +198,24 @@ impl VersionWalk {
         };
         let wanted_versions = if self.deletions_only { u64::MAX } else { self.left };
         let limit = usize::try_from(wanted_versions).unwrap_or(usize::MAX).clamp(CHUNK_KEYS, VERSIONS_MAX);
-        let found = view.places(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
+        let ranges = match &keys.namespace {
+            Some(scan) => scan.ranges(view, &keys.range, permit)?,
+            None => vec![keys.range.clone()],
+        };
+
+        let mut found = Vec::new();
+        for range in &ranges {
+            let places = view.places(range, &wanted, window, self.newest_first, limit, permit)?;
+            found.extend(places.into_iter().map(|(at, _)| at));
+            found.sort_by(|one, other| if self.newest_first { other.cmp(one) } else { one.cmp(other) });
+            found.truncate(limit);
+        }
+
         self.walk_cost = self.walk_cost.max(cost.get());
         self.credit = self.walk_cost;
-        self.found = found.iter().map(|(at, _)| *at).collect::<Vec<_>>().into_iter();
-        Ok(found.get(limit - 1).map(|(last, _)| *last))
+        let last = found.get(limit - 1).copied();
+        self.found = found.into_iter();
+        Ok(last)
     }
 
     /// The same, in the order of revisions.
@@ -272,5 +291,89 @@ impl ChangeChunks for VersionWalk {
             }
         }
         Ok(Some(chunk.changes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use storage::fs::RealFs;
+    use storage::{DeleteRange, Environment, Keyspace, Op, Options, Put, PutLease, PutValue};
+    use storage::{SystemClock, SystemEntropy, Txn};
+
+    use super::*;
+
+    const OWN: [&str; 5] = ["services/specs/shop/a", "namespaces/shop", "a.io/ws/shop/a", "pods/shop/b", "pods/shop/a"];
+
+    /// A walk asks its permit for each version that it passes, and for each seek.
+    #[derive(Default)]
+    struct StepCount(AtomicUsize);
+
+    impl ReadPermit for StepCount {
+        fn go_on(&self, _: usize) -> Result<(), Error> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        }
+    }
+
+    fn key(path: &str) -> Key {
+        Key::new(format!("/r/{path}")).unwrap()
+    }
+
+    fn put(keyspace: &Keyspace, paths: impl Iterator<Item = String>) {
+        let put = |path: String| {
+            Op::Put(Put { key: key(&path), value: PutValue::Set("v".into()), lease: PutLease::Detach, prev_kv: false })
+        };
+        keyspace.txn(Txn { success: paths.map(put).collect(), ..Txn::default() }).wait().unwrap();
+    }
+
+    /// The namespace's keys in the order of an answer, the answer's chunks, and its steps.
+    fn run(keyspace: &Keyspace, mut walk: impl ChangeChunks, keys: &KeyFilter) -> (Vec<String>, usize, usize) {
+        let steps = StepCount::default();
+        let mut chunks = Vec::new();
+        while let Some(chunk) = walk.next(&keyspace.history(), keys, &steps).unwrap() {
+            chunks.push(chunk);
+        }
+        let paths = chunks.iter().flatten().map(|change| String::from_utf8_lossy(&change.key).replace("/r/", ""));
+        (paths.filter(|path| OWN.contains(&path.as_str())).collect(), chunks.len(), steps.0.into_inner())
+    }
+
+    #[test]
+    fn the_work_for_a_namespace_does_not_grow_with_the_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let environment =
+            Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
+        let keyspace = Keyspace::open(directory.path(), Options::standard(), environment).unwrap();
+        OWN.iter().for_each(|path| put(&keyspace, [(*path).to_owned()].into_iter()));
+        let deletion = DeleteRange { range: KeyRange::single(key("a.io/ws/shop/a")), prev_kv: false };
+        keyspace.txn(Txn { success: vec![Op::DeleteRange(deletion)], ..Txn::default() }).wait().unwrap();
+        put(&keyspace, ["health", "a.io/x", "nodes/shop"].map(str::to_owned).into_iter());
+
+        let keys = KeyFilter::new(KeyRange::prefix(key("")), "/shop".into(), b"/r/namespaces/shop");
+        let work_with = |others: std::ops::Range<usize>| {
+            for start in ["namespaces/shop-", "nodes/n", "pods/a/", "pods/shop-2/", "pods/shops/"] {
+                put(&keyspace, others.clone().map(|nth| format!("{start}{nth:04}")));
+            }
+            let now = keyspace.revision();
+            let request = pb::VersionsRequest { newest_first: true, ..Default::default() };
+            let (mut changed, _, steps) = run(&keyspace, VersionWalk::new(&request, now), &keys);
+            changed.reverse();
+            assert_eq!(changed, [&OWN[..], &["a.io/ws/shop/a"]].concat());
+
+            let kind = WalkKind::Range { keys_only: true, with_deleted: true };
+            let (known, chunks, _) = run(&keyspace, KeyWalk::new(&keys, now, kind), &keys);
+            assert_eq!(known.len(), OWN.len());
+            keyspace.flush().unwrap();
+            (steps, chunks)
+        };
+
+        let (small_steps, _) = work_with(0..10);
+        let (steps, chunks) = work_with(10..3000);
+        assert_eq!(steps, small_steps);
+        assert!(chunks < 10, "{chunks}");
     }
 }

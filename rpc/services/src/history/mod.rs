@@ -2,6 +2,7 @@
 
 mod chunks;
 mod level;
+mod skip_scan;
 mod values;
 
 use std::sync::Arc;

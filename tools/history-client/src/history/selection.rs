@@ -74,17 +74,21 @@ impl KeySelection {
 
     /// Widens the key of a namespace or a definition to its objects.
     pub fn with_contents(self) -> KeySelection {
-        let common = match self.registry.parse(&self.keys.key) {
-            Some(ObjectKey { folder: NAMESPACES, name, .. }) => format!("/{name}"),
-            Some(ObjectKey { folder: DEFINITIONS, name, .. }) => name.split_once('.').unwrap_or_default().1.to_owned(),
+        let keys = match self.registry.parse(&self.keys.key) {
+            Some(ObjectKey { folder: NAMESPACES, name, .. }) => {
+                pb::Keys { namespace: self.keys.key.clone(), ..containing(&self.registry, &format!("/{name}")) }
+            }
+            Some(ObjectKey { folder: DEFINITIONS, name, .. }) => {
+                containing(&self.registry, name.split_once('.').unwrap_or_default().1)
+            }
             _ => return self,
         };
-        KeySelection { keys: containing(&self.registry, &common), container: Some(self.keys.key), ..self }
+        KeySelection { keys, container: Some(self.keys.key), ..self }
     }
 
     /// For a namespace, the objects of the whole cluster that lie in the same range of keys.
     pub fn widened(&self) -> Option<KeySelection> {
-        let keys = pb::Keys { contains: Bytes::new(), ..self.keys.clone() };
+        let keys = pb::Keys { contains: Bytes::new(), namespace: Bytes::new(), ..self.keys.clone() };
         let is_namespace = self.registry.folder(self.container.as_ref()?) == NAMESPACES;
         is_namespace.then(|| KeySelection { keys, container: None, ..self.clone() })
     }

@@ -52,7 +52,7 @@ async fn highest_since(
     let mut highest: HashMap<Bytes, i64> = keys.iter().map(|key| (key.clone(), 0)).collect();
     let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(highest) };
     let range_end = if first == last { Bytes::new() } else { [last.as_ref(), &[0_u8][..]].concat().into() };
-    let keys = Some(pb::Keys { key: first.clone(), range_end, contains: scope.selection.keys.contains.clone() });
+    let keys = Some(pb::Keys { key: first.clone(), range_end, ..scope.selection.keys.clone() });
     let request =
         pb::VersionsRequest { keys, from: scope.to + 1, upto: scope.now, marks_corrupt: true, ..Default::default() };
     let mut versions = client.versions(request).await?;

@@ -153,7 +153,7 @@ impl DeletionScan<'_> {
         for of_one_type in written.chunk_by(|one, next| registry.folder(&one.0) == registry.folder(&next.0)) {
             let Some(((first, _), (last, _))) = of_one_type.first().zip(of_one_type.last()) else { continue };
             let range_end = [last.as_ref(), &[0]].concat().into();
-            let keys = pb::Keys { key: first.clone(), range_end, contains: self.selection.keys.contains.clone() };
+            let keys = pb::Keys { key: first.clone(), range_end, ..self.selection.keys.clone() };
             let mut values = self.client.range(keys, self.scope.now).await?;
             while let Some(pb::Change { key, after, .. }) = values.next().await? {
                 let index = of_one_type.binary_search_by(|(known, _)| known.cmp(&key)).ok();

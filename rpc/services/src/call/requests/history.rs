@@ -44,8 +44,8 @@ history_request!(pb::ForgetRequest, KeyRange, |request| range(request.key.clone(
 history_request!(pb::BumpRequest, Revision, |request| Ok::<_, Status>(Revision(request.seen)));
 
 fn filter(keys: Option<&pb::Keys>) -> Result<KeyFilter, Status> {
-    let pb::Keys { key, range_end, contains } = keys.cloned().unwrap_or_default();
-    Ok(KeyFilter { range: range(key, range_end)?, contains })
+    let pb::Keys { key, range_end, contains, namespace } = keys.cloned().unwrap_or_default();
+    Ok(KeyFilter::new(range(key, range_end)?, contains, &namespace))
 }
 
 fn range(key: Bytes, range_end: Bytes) -> Result<KeyRange, Status> {
