@@ -115,10 +115,13 @@ func undoing(t *test) {
 		p.must(manager.Process.Kill(), "the end of kube-controller-manager")
 		_ = manager.Wait()
 		p.startControllers(c, s, config)
-		_, rest, _ := strings.Cut(said[strings.Index(said, "to finish, restart kube-controller-manager"):], "\n  sternpost undo ")
-		rest, _, _ = strings.Cut(rest, "\n")
-		said, exit = p.undo(rest)
-		p.holds(exit == 0 || strings.Contains(said, "nothing to undo"), "the exit code is %d after\n%s", exit, said)
+		_, rest, _ := strings.Cut(said[strings.Index(said, "to finish, restart kube-controller-manager"):], "\n  sternpost ")
+		listing, _, _ := strings.Cut(rest, " --endpoints ")
+		if _, rest, isMissing := strings.Cut(p.sternpost(c, listing), "\n  sternpost undo "); isMissing {
+			rest, _, _ = strings.Cut(rest, "\n")
+			said, exit = p.undo(rest)
+			p.holds(exit == 0 || strings.Contains(said, "nothing to undo"), "the exit code is %d after\n%s", exit, said)
+		}
 		p.awaitRest(a)
 		p.holds(p.get(a, t.in("configmaps/web-3")).text("metadata", "deletionTimestamp") == "", "it is still terminating")
 	})

@@ -77,6 +77,26 @@ async fn a_printed_undo_of_deletions_spares_later_ones_and_revives_a_terminating
 }
 
 #[tokio::test]
+async fn every_listing_of_deletions_has_the_terminating_objects_in_their_place() {
+    let (server, mut client) = connected().await;
+    let keys = ["a", "b", "c", "d"].map(|name| format!("configmaps/n/{name}"));
+    write_all(&mut client, &keys.each_ref().map(|key| object(key, "", ""))).await;
+    let marked = |key| object(key, r#","deletionTimestamp":"then""#, "");
+    write_all(&mut client, &[deleted(&keys[0]), marked(&keys[1]), deleted(&keys[2]), marked(&keys[3])]).await;
+
+    let all = ["a  deleted", "b  terminating", "c  deleted", "d  terminating"];
+    for (flags, first) in [("-v", 0), ("-v --since 7", 2), ("--limit 9", 0), ("--limit 3", 1), ("--limit 1", 3)] {
+        let told = server.run(&format!("history -n n --deleted {flags}")).unwrap();
+        let listed = Vec::from_iter(told.lines().filter_map(|line| Some(line.split_once("configmaps/n/")?.1)));
+        assert_eq!(listed, all[first..], "{flags}");
+    }
+    let json = server.run("history -n n --deleted -o json").unwrap();
+    let actions =
+        Vec::from_iter(json.lines().filter_map(|line| line.strip_prefix(r#"{"action":""#)?.split('"').next()));
+    assert_eq!(actions, ["deleted", "terminating", "deleted", "terminating"]);
+}
+
+#[tokio::test]
 async fn every_command_stays_within_one_of_three_clusters() {
     let (server, mut client) = connected().await;
     let clusters = ["/a/", "/registry/", "/t/"];

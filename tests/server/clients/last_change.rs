@@ -248,11 +248,16 @@ async fn the_advice_after_a_failed_check_works() {
     let printed = String::from_utf8(undo.wait_with_output().unwrap().stdout).unwrap();
     assert!(printed.contains("restart kube-controller-manager"), "{printed}{complaint}");
     let advice = follow_advice(&server, &printed);
-    assert_eq!(advice, ["/registry/configmaps/a/conf --to 3 --changed", "-n a deployments/web --deleted"]);
     assert!(text(&mut client, "configmaps/a/conf").await.contains("mine"));
     for key in ["deployments/a/web", "replicasets/a/set"] {
         assert!(text(&mut client, key).await.contains("ownerReferences"), "{key}");
     }
+
+    // The same commands take back no later write.
+    write_all(&mut client, &[deleted("deployments"), conf("later")]).await;
+    assert_eq!(advice.len(), 2);
+    check(&server, &advice[0], 1, &["conflict: a later write changed data"]);
+    check(&server, &advice[1], 1, &["leaving out 1 key that somebody deleted after"]);
 }
 
 #[tokio::test]
@@ -405,7 +410,7 @@ async fn a_second_undo_of_a_stopped_deletion_names_the_flags_for_the_rest() {
     check(&server, "ns/shop", 1, &["restart kube-controller-manager"]);
     write_all(&mut client, &[deleted("configmaps")]).await;
 
-    let flags = format!("--deleted --since {since}");
+    let flags = format!("--deleted --since {since} --until {}", since + 3);
     for words in ["ns/shop", "-n shop"] {
         assert!(!check(&server, words, 1, &["was stopped", &flags]).contains("--delete-new"));
     }

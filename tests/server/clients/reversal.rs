@@ -33,8 +33,9 @@ async fn wrong_revisions_are_refused_and_a_key_may_look_like_a_range() {
     write(&mut client, &["a=1", "2..2=old", "2..2=new"]).await;
     check(&server, "3..2", 2, &["the lower number first"]);
     check(&server, "2..9", 1, &["9 is a future revision"]);
-    check(&server, "2..2", 0, &["new -> old", "wrote 1 key"]);
-    check(&server, "2..3 --prefix a", 0, &["delete    a", "wrote 1 key"]);
+    check(&server, "2..2", 0, &["delete    a", "wrote 1 key"]);
+    assert_eq!(follow_advice(&server, &server.run("history 2..2").unwrap()), ["4..4 2..2"]);
+    assert_eq!(client.get("2..2", None).await.unwrap().kvs()[0].value(), b"old");
 }
 
 #[tokio::test]

@@ -59,8 +59,25 @@ async fn a_deletion_that_would_take_a_volumes_data_is_stopped_and_the_printed_st
     let said = check_stops(&server, "it may delete the data of /registry/persistentvolumeclaims/shop/data");
 
     write_all(&mut client, &[deleted("configmaps")]).await;
-    assert_eq!(follow_advice(&server, &said), ["namespaces/shop --deleted --since 5"]);
+    let listing = "history namespaces/shop --deleted --since 5";
+    assert!(said.contains(&format!("\n  sternpost {listing} --endpoints ")), "{said}");
+    let told = server.run(listing).unwrap();
+    write_all(&mut client, &[deleted("persistentvolumeclaims")]).await;
+
+    assert_eq!(follow_advice(&server, &told), ["--deleted --since 5 --until 8 -n shop"]);
     assert_ne!(text(&mut client, "configmaps/shop/a").await, "");
+    assert_eq!(text(&mut client, "persistentvolumeclaims/shop/data").await, "");
+}
+
+#[tokio::test]
+async fn the_deletions_of_a_definition_have_an_undo_with_its_objects() {
+    let (server, mut client) = connected().await;
+    let keys = ["apiextensions.k8s.io/customresourcedefinitions/ws.a.io", "a.io/ws/shop/a"];
+    write_all(&mut client, &[object(keys[0], "", ""), object(keys[1], "", ""), deleted("a.io")]).await;
+
+    let told = server.run("history crd/ws.a.io --deleted --since 3").unwrap();
+    assert!(follow_advice(&server, &told)[0].starts_with("--deleted --since 3 --until 4 "), "{told}");
+    assert_ne!(text(&mut client, keys[1]).await, "");
 }
 
 #[tokio::test]

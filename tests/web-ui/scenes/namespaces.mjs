@@ -125,5 +125,5 @@ scene("a restore that stops a deletion names the further steps", {...WRITABLE, a
   await button("Undo: deleted namespace shop").click();
   await sees("#plan", "still being deleted");
   await button("Undo").click();
-  await sees("#plan", /incomplete.*restart kube-controller-manager.*sternpost undo namespaces\/shop --deleted --since 20/);
+  await sees("#plan", /incomplete.*restart kube-controller-manager.*sternpost history namespaces\/shop --deleted --since 20/);
 });

@@ -106,7 +106,7 @@ fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64, until: i6
     let Some(undo) = undo else {
         let command = format!("sternpost undo --deleted --since {since} --until {until}");
         if !deletions.missed.is_empty() {
-            return vec![format!("to restore them, give the same keys to `{command}`")];
+            return vec![format!("to restore them, give the same keys to `{command}{flags}`")];
         }
 
         let has_owned = deletions.groups.iter().any(|group| group.owned + group.finished > 0);

@@ -1,9 +1,11 @@
 //! `sternpost history` lists changes, and `sternpost diff` compares two moments.
 
+use std::cmp::Reverse;
+
 use clap::{ArgGroup, Args, value_parser};
 use objects::{FieldChange, escaped_json, escaped_line};
 use tools_history_client::when::{self, When};
-use tools_history_client::{ChangeStory, HistoryExtent, LastChangeKind, pb};
+use tools_history_client::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
@@ -103,7 +105,11 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
     }
     let sums_up = args.deleted && !args.verbose && is_text && args.limit.is_none();
 
-    question.run(async |inquiry| {
+    question.run(async |mut inquiry| {
+        // The same keys as for `undo --deleted`.
+        if args.deleted {
+            inquiry.include_contents();
+        }
         let follows = args.follow;
         if follows {
             inquiry.client.identify().await?;
@@ -195,6 +201,7 @@ impl HistoryRun<'_> {
         day: &mut Option<String>,
     ) -> Result<(), CommandError> {
         let limit = limit.map(|limit| limit as usize);
+        let mut terminating = self.terminating(from, upto).await?;
         let request = pb::VersionsRequest { newest_first: limit.is_some(), ..self.versions_request(from, upto) };
         let mut versions = self.client.versions(request).await?;
         let mut newest = Vec::<pb::Change>::new();
@@ -211,17 +218,39 @@ impl HistoryRun<'_> {
                 // A story contains decoded values, which are far larger than the stored ones.
                 Some(story) if limit.is_some() => newest.push(story.change),
                 Some(story) => {
+                    while let Some(earlier) = terminating.pop_if(|object| revision_of(object) < story.revision()) {
+                        self.print_story(&terminating_story(earlier), day)?;
+                    }
                     listed.first.get_or_insert(story.revision());
                     self.print_story(&story, day)?;
                 }
             }
         }
 
-        for story in newest.into_iter().rev().filter_map(|change| self.story(change)) {
+        newest.append(&mut terminating);
+        newest.sort_by_key(|change| Reverse(revision_of(change)));
+        newest.truncate(limit.unwrap_or(usize::MAX));
+        for change in newest.into_iter().rev() {
+            let is_terminating = self.question.view.only_deletions && change.after.is_some();
+            let Some(story) = (if is_terminating { Some(terminating_story(change)) } else { self.story(change) })
+            else {
+                continue;
+            };
             listed.first.get_or_insert(story.revision());
             self.print_story(&story, day)?;
         }
         Ok(())
+    }
+
+    /// The objects that a listing of deletions has although they still exist, newest first.
+    async fn terminating(&self, from: i64, upto: i64) -> Result<Vec<pb::Change>, CommandError> {
+        let mut objects = Vec::new();
+        if self.question.view.only_deletions {
+            let mut add = |object: &pb::Change| objects.push(object.clone());
+            Deletions::each_running(self.client, &self.selection, (from - 1).max(0), upto, &mut add).await?;
+        }
+        objects.sort_by_key(|object| Reverse(revision_of(object)));
+        Ok(objects)
     }
 
     fn hides_controllers(&self) -> bool {
@@ -321,6 +350,16 @@ impl HistoryRun<'_> {
         };
         [vec![headline], fields].concat().join("\n")
     }
+}
+
+fn revision_of(change: &pb::Change) -> i64 {
+    change.moment.unwrap_or_default().revision
+}
+
+fn terminating_story(object: pb::Change) -> ChangeStory {
+    let mut story = ChangeStory::new(object);
+    story.verb = "terminating";
+    story
 }
 
 /// Prints the date of a change if it is not `day`, the date of the line before.

@@ -6,12 +6,12 @@ use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
-    ClientError, Dependents, HistoryExtent, KeySelection, LastChangeKind, LeasedKeys, Relapse, RevisionSet,
-    SuggestedRetry, UndoCheck, UndoKind, UndoPlan, UndoScope, pb,
+    ClientError, Dependents, HistoryExtent, LastChangeKind, LeasedKeys, Relapse, SuggestedRetry, UndoCheck, UndoKind,
+    UndoPlan, UndoScope, pb,
 };
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
-use super::undo_request::{ImpliedMoment, SEVERAL_KEYS, Undoable};
+use super::undo_request::{SEVERAL_KEYS, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
@@ -22,6 +22,7 @@ use crate::progress::ProgressLine;
 
 const HELP: &str = "`undo KEY` reverses the last edit, creation or deletion of one key or object, or the deletion of a namespace.
 `undo FIRST..LAST [KEY]` reverses the changes that `history` lists for these revisions, both included. Commas join ranges.
+A first word of that form is never a key: a key with such a name follows its revisions.
 Only the fields of an edit go back. An object is withheld if a later write has changed one of them.
 The status of an object and the bookkeeping of controllers are no edits. A second undo of an edit reverses the first.
 
@@ -118,11 +119,15 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
     question.run(async |mut inquiry| {
         let mut implied = None;
+        let mut until = None;
         if has_moment {
             inquiry.include_contents();
-            inquiry.spare_later_deletions().await?;
+            until = inquiry.spare_later_deletions().await?;
+        } else if let Some(revisions) = &revisions {
+            implied = Some(inquiry.choose_revisions(revisions).await?);
         } else {
-            implied = Some(imply(&mut inquiry, args, revisions.as_ref()).await?);
+            let undoable = Undoable { only_deletion: args.deleted, creation: args.delete_new };
+            implied = Some(inquiry.imply_moment(undoable).await?);
         }
 
         let (kind, asked) = match (&implied, args.since) {
@@ -212,7 +217,15 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         } else if args.dry_run {
             print(format_args!("dry run: would write {}", keys(plan.key_count())))?;
         } else {
-            failures.extend(execute(&inquiry, args, implied.as_ref(), &mut plan).await?);
+            // By a second run, the last change may be this undo, and `--since 1h` another moment.
+            let exact_moment = match (&implied, kind) {
+                (Some(implied), _) => implied.flags.clone(),
+                (None, UndoKind::Deletions) => {
+                    format!(" with --since {} --until {}", scope.to, until.unwrap_or(scope.now))
+                }
+                (None, _) => format!(" with --to {}", scope.to),
+            };
+            failures.extend(execute(&inquiry, args, &exact_moment, &mut plan).await?);
             if let Some((opening, commands)) = plan.steps_after_stop(&scope.selection) {
                 print_commands(&inquiry, opening, &commands);
                 failures.push(STOPPED.to_owned());
@@ -238,30 +251,11 @@ async fn await_deletions(inquiry: &HistoryRun<'_>, scope: &UndoScope, plan: &Und
     Ok(())
 }
 
-/// Finds the changes of an undo without a moment.
-async fn imply(
-    inquiry: &mut HistoryRun<'_>,
-    args: &UndoArgs,
-    revisions: Option<&RevisionSet>,
-) -> Result<ImpliedMoment, CommandError> {
-    if let Some(revisions) = revisions {
-        // A key may have such a name.
-        let word = args.keys.choice().ok().and_then(|typed| typed.key).unwrap_or_default();
-        let literal = KeySelection::key(inquiry.selection.kube_registry().clone(), word.to_owned().into());
-        let is_alone = !word.is_empty() && inquiry.selection.is_whole_store();
-        if !is_alone || !literal.is_known(inquiry.client).await? {
-            return inquiry.choose_revisions(revisions).await;
-        }
-        inquiry.selection = literal;
-    }
-    inquiry.imply_moment(Undoable { only_deletion: args.deleted, creation: args.delete_new }).await
-}
-
 /// Asks, writes and checks. Returns the line of a failed check.
 async fn execute(
     inquiry: &HistoryRun<'_>,
     args: &UndoArgs,
-    implied: Option<&ImpliedMoment>,
+    exact_moment: &str,
     plan: &mut UndoPlan,
 ) -> Result<Option<String>, CommandError> {
     if !args.yes {
@@ -271,7 +265,7 @@ async fn execute(
     }
 
     let mut signals = CaughtSignals::catch()?;
-    write(inquiry, implied, plan, &mut signals).await?;
+    write(inquiry, exact_moment, plan, &mut signals).await?;
     if args.no_wait {
         return Ok(None);
     }
@@ -341,7 +335,7 @@ fn first_of(opening: &str, mut lines: impl Iterator<Item = String>) -> Option<St
 
 async fn write(
     inquiry: &HistoryRun<'_>,
-    implied: Option<&ImpliedMoment>,
+    exact_moment: &str,
     plan: &mut UndoPlan,
     signals: &mut CaughtSignals,
 ) -> Result<(), CommandError> {
@@ -377,10 +371,8 @@ async fn write(
     }
     print_commands(inquiry, "some objects lack their ownerReferences; run:", &plan.ownerless(&inquiry.selection));
 
-    // The last change may be this undo now.
-    let moment = implied.map(|implied| implied.flags.as_str()).unwrap_or_default();
     let next_step = if plan.too_large.is_empty() && plan.written_count() < plan.key_count() {
-        format!(": {}{moment}", error.remedy().unwrap_or("run the command again"))
+        format!(": {}{exact_moment}", error.remedy().unwrap_or("run the command again"))
     } else {
         String::new()
     };

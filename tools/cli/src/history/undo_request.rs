@@ -21,7 +21,7 @@ pub(super) struct ImpliedMoment {
     pub(super) now: i64,
     /// Names the change.
     pub(super) heading: String,
-    /// The arguments that say the same, as in ` with --deleted --since 7`.
+    /// The arguments that say the same, as in ` with --deleted --since 7 --until 9`.
     pub(super) flags: String,
     pub(super) warnings: Vec<(Bytes, String)>,
 }
@@ -73,9 +73,10 @@ impl HistoryRun<'_> {
             // An undo looks for dependents only if it restores their owner.
             self.include_contents();
             let remedy = if self.selection.is_one_key() {
-                format!("`sternpost history --deleted --since {since}` lists")
+                let cluster = self.selection.cluster_flag(self.selection.cluster_of(&self.selection.keys.key));
+                format!("`sternpost history --deleted --since {since}{cluster}` lists")
             } else {
-                format!("--deleted --since {since} restores")
+                format!("--deleted --since {since} --until {now} restores")
             };
             return Err(format!(
                 "nothing to undo: the deletion of {label} was stopped ({}); {remedy} what a controller has still deleted",
@@ -113,7 +114,7 @@ impl HistoryRun<'_> {
                 self.include_contents();
                 let revision = last.before_deletion(self.client, &self.selection).await?;
                 let heading = format!("undoing {moment}: deleted");
-                let flags = format!(" with --deleted --since {revision}");
+                let flags = format!(" with --deleted --since {revision} --until {now}");
                 return Ok(ImpliedMoment {
                     kind: UndoKind::Deletions,
                     changes,
@@ -180,16 +181,16 @@ impl HistoryRun<'_> {
         }
     }
 
-    /// Applies `--until`, if it is given.
-    pub(super) async fn spare_later_deletions(&mut self) -> Result<(), CommandError> {
-        let Some(until) = self.question.until else { return Ok(()) };
+    /// Applies `--until`, if it is given, and returns its revision.
+    pub(super) async fn spare_later_deletions(&mut self) -> Result<Option<i64>, CommandError> {
+        let Some(until) = self.question.until else { return Ok(None) };
         let (until, _) = self.resolve("until", until).await?;
         self.selection = self.selection.clone().without_deletions_after(self.client, until.revision).await?;
         if self.selection.spared_count() > 0 {
             let keys = counted(self.selection.spared_count() as u64, "key");
             note(format_args!("note: leaving out {keys} that somebody deleted after revision {}", until.revision));
         }
-        Ok(())
+        Ok(Some(until.revision))
     }
 
     /// The last change of the one chosen key with the command that undoes it, if there are both.

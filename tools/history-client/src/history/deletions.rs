@@ -128,11 +128,27 @@ impl Deletions {
             }
         }
 
-        let clusters = if is_split { selection.clusters_within() } else { vec![selection.registry.clone()] };
-        for part in clusters.iter().filter_map(|cluster| selection.clone().within(cluster)) {
-            each_terminating(client, &part, since, now, &mut add).await?;
-        }
+        Deletions::each_running(client, selection, since, now, &mut add).await?;
         Ok(tallies.into_values().map(DeletionTally::finish).collect())
+    }
+
+    /// Visits the objects that are still terminating, among those that `find` counts. Both sides are the object.
+    pub async fn each_running(
+        client: &ApiClient,
+        selection: &KeySelection,
+        since: i64,
+        now: i64,
+        visit: &mut impl FnMut(&pb::Change),
+    ) -> Result<(), ClientError> {
+        let clusters = if selection.has_several_clusters() {
+            selection.clusters_within()
+        } else {
+            vec![selection.registry.clone()]
+        };
+        for part in clusters.iter().filter_map(|cluster| selection.clone().within(cluster)) {
+            each_terminating(client, &part, since, now, visit).await?;
+        }
+        Ok(())
     }
 }
 

@@ -50,7 +50,8 @@ impl UndoPlan {
     pub fn steps_after_stop(&self, selection: &KeySelection) -> Option<(&'static str, Vec<SuggestedRetry>)> {
         self.stopping(selection).next()?;
         let commands = self.stopping(selection).filter_map(|action| SuggestedRetry::rest(&selection.registry, action));
-        let opening = "to finish, restart kube-controller-manager, and then restore what it may still have deleted:";
+        let opening =
+            "to finish, restart kube-controller-manager, and then list what it may still have deleted, with its undo:";
         Some((opening, commands.collect()))
     }
 

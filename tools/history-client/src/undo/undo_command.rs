@@ -17,9 +17,10 @@ pub struct SuggestedUndo {
     pub until: i64,
 }
 
-/// The arguments of an undo that repeats a part of another one.
+/// A command that repeats or finishes a part of an undo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuggestedRetry {
+    command: &'static str,
     target: UndoTarget,
     /// Each behind a space.
     flags: String,
@@ -78,8 +79,12 @@ impl UndoTarget {
         })
     }
 
-    /// The command with flags before and behind the keys. Each flag follows a space.
+    /// The undo with flags before and behind the keys. Each flag follows a space.
     pub fn command_line(&self, leading: &str, trailing: &str) -> String {
+        format!("sternpost undo{}", self.arguments(leading, trailing))
+    }
+
+    fn arguments(&self, leading: &str, trailing: &str) -> String {
         let flag = |name: &str, value: &str| format!(" {}", shell::flag(name, value));
         let (flags, word) = match self {
             UndoTarget::Namespace(name) => (flag("-n", name), None),
@@ -91,11 +96,9 @@ impl UndoTarget {
         };
 
         match word {
-            Some(word) if word.starts_with('-') => {
-                format!("sternpost undo{leading}{flags}{trailing} -- {}", quoted(word))
-            }
-            Some(word) => format!("sternpost undo{leading}{flags} {}{trailing}", quoted(word)),
-            None => format!("sternpost undo{leading}{flags}{trailing}"),
+            Some(word) if word.starts_with('-') => format!("{leading}{flags}{trailing} -- {}", quoted(word)),
+            Some(word) => format!("{leading}{flags} {}{trailing}", quoted(word)),
+            None => format!("{leading}{flags}{trailing}"),
         }
     }
 }
@@ -145,7 +148,7 @@ impl SuggestedUndo {
             None if selection.is_one_key() => UndoTarget::key(first)?,
             None if selection.keys == with_prefix(first.clone()) => UndoTarget::Prefix(plain(first)?),
             None if selection.includes_prefix(&plain_start(shared)) => UndoTarget::Prefix(plain_start(shared)),
-            None => return None,
+            None => UndoTarget::object(&selection.registry, selection.container.as_ref()?, None)?,
         };
         Some(SuggestedUndo { target, since, until })
     }
@@ -157,51 +160,57 @@ impl SuggestedUndo {
 }
 
 impl SuggestedRetry {
-    /// Undoes the latest deletion of the action's object, with its contents or dependents. Those of an opaque object
-    /// are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
-    pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+    fn undo(target: UndoTarget, flags: String) -> SuggestedRetry {
+        SuggestedRetry { command: "undo", target, flags, revisions: None }
+    }
+
+    /// Undoes the deletion that followed the action up to a revision, with the object's contents or dependents. Those of
+    /// an opaque object are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
+    pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
         if action.facts.is_opaque && !is_container {
             // Where its next deletion began is unknown too, so the command names the version.
-            let flags = format!(" --to {}", action.valid_at);
-            return Some(SuggestedRetry { target: UndoTarget::key(&action.key)?, revisions: None, flags });
+            return Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {}", action.valid_at)));
         }
 
         let target = UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?;
-        Some(SuggestedRetry { target, revisions: None, flags: " --deleted".to_owned() })
+        Some(SuggestedRetry::undo(target, format!(" --deleted --since {} --until {until}", action.written_at)))
     }
 
-    /// Restores the objects that were deleted since the deletion of the action's namespace or definition began.
+    /// Lists what was deleted since the deletion of the action's namespace or definition began. Controllers may go on
+    /// deleting until they are restarted, so only that listing can print an undo with an end.
     pub(super) fn rest(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
         let target = UndoTarget::object(registry, &action.key, None)?;
-        Some(SuggestedRetry { target, revisions: None, flags: format!(" --deleted --since {}", action.valid_at) })
+        let flags = format!(" --deleted --since {}", action.valid_at);
+        Some(SuggestedRetry { command: "history", target, flags, revisions: None })
+    }
+
+    /// Takes back the writes to the action's key that followed it up to a revision. A later write is a conflict.
+    pub(super) fn reverse(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
+        let revisions = match &action.reverses {
+            Some(reversed) if action.replaces_object() => reversed.clone(),
+            _ if action.facts.is_opaque || until <= action.written_at => {
+                return SuggestedRetry::rewrite(registry, action);
+            }
+            _ => RevisionSet::span(action.written_at + 1, until),
+        };
+        let target = UndoTarget::key(&action.key)?;
+        Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions) })
     }
 
     /// Gives the action's key alone the action's version again.
     pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
-        if action.reverses.is_some() && action.replaces_object() {
-            return Some(SuggestedRetry {
-                target: UndoTarget::key(&action.key)?,
-                revisions: action.reverses.clone(),
-                flags: String::new(),
-            });
-        }
-
         let to = action.valid_at;
         let flag = if action.value.is_some() { "--changed" } else { "--delete-new" };
         let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
         let force = if is_unchecked { " --force" } else { "" };
-        Some(SuggestedRetry {
-            target: UndoTarget::key(&action.key)?,
-            revisions: None,
-            flags: format!(" --to {to} {flag}{force}"),
-        })
+        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to} {flag}{force}")))
     }
 
     /// The command with further flags, each behind a space.
     pub fn command_line_with(&self, flags: &str) -> String {
         let revisions = self.revisions.as_ref().map(|set| format!(" {set}")).unwrap_or_default();
-        self.target.command_line(&revisions, &format!("{}{flags}", self.flags))
+        format!("sternpost {}{}", self.command, self.target.arguments(&revisions, &format!("{}{flags}", self.flags)))
     }
 }
 

@@ -43,6 +43,8 @@ enum RelapseKind {
 pub struct Relapse {
     key: Bytes,
     kind: RelapseKind,
+    /// The store's revision at the end of the watch. A retry takes back no later write.
+    until: i64,
 }
 
 impl Relapse {
@@ -71,16 +73,17 @@ impl UndoPlan {
 
         let mut returning = HashSet::new();
         let mut retries = Vec::new();
-        for action in self.actions.iter().filter(|action| relapses.contains_key(&action.key)) {
-            if !is_deleted(&action.key) {
-                retries.extend(SuggestedRetry::rewrite(&selection.registry, action));
+        for action in &self.actions {
+            let Some(relapse) = relapses.get(&action.key) else { continue };
+            if !relapse.is_deletion() {
+                retries.extend(SuggestedRetry::reverse(&selection.registry, action, relapse.until));
                 continue;
             }
 
             let returns_with_other = action.facts.owner_uids().any(|owner| returning.contains(owner))
                 || selection.containers_of(&action.key).iter().any(is_deleted);
             if !returns_with_other {
-                retries.extend(SuggestedRetry::revive(&selection.registry, action));
+                retries.extend(SuggestedRetry::revive(&selection.registry, action, relapse.until));
             }
             if !action.facts.is_opaque {
                 returning.insert(action.uid.as_str());
@@ -168,8 +171,9 @@ impl<'a> UndoCheck<'a> {
             found = count;
         }
 
+        let until = client.resolve(pb::ResolveRequest::default()).await?.now.unwrap_or_default().revision;
         let relapse =
-            |object: &WatchedObject<'_>| Some(Relapse { key: object.action.key.clone(), kind: object.relapse? });
+            |object: &WatchedObject<'_>| Some(Relapse { key: object.action.key.clone(), kind: object.relapse?, until });
         Ok(self.objects.iter().filter_map(relapse).collect())
     }
 
