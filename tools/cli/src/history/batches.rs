@@ -1,7 +1,6 @@
 //! `sternpost history` for several keys: prints each batch of changes with its undo command below it.
 
 use objects::escaped_line;
-use storage::shell;
 use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges, pb};
 
 use super::HistoryRun;
@@ -184,10 +183,6 @@ impl HistoryRun<'_> {
                 _ => "`history KEY` lists them",
             };
             print(format_args!("folded: {changes} of this kind ({advice})"))?;
-        }
-        for namespace in &batch.neighbours {
-            let flag = shell::flag("-n", namespace);
-            print(escaped_line(format!("note: the same command may have changed {namespace}; see `history {flag}`")))?;
         }
 
         if is_undoable && batch.revisions().is_none() {

@@ -7,7 +7,7 @@
 //! - That batch is a run of Helm, and the release's record shows that it belongs to it.
 //! - Both have the same [`BatchSource`], no key in common, and no pause between them.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 
@@ -76,8 +76,6 @@ pub struct ChangeBatch {
     pub is_wider: bool,
     /// The earlier changes that it repeats, and that are not listed.
     pub folded: usize,
-    /// The other namespaces that the same command may have changed.
-    pub neighbours: BTreeSet<String>,
     /// Its beginning was not read, or is no longer kept.
     pub(super) is_cut: bool,
     pub(super) is_selected: bool,
@@ -105,7 +103,6 @@ impl ChangeBatch {
             cluster: entry.cluster.clone(),
             is_wider: !selection.has(&entry.key),
             folded: 0,
-            neighbours: BTreeSet::new(),
             is_cut: false,
             is_selected: selection.has(&entry.key),
             has_deletion: entry.kind == WriteKind::Deletion,

@@ -149,9 +149,9 @@ impl<'a> ChangeList<'a> {
                 return Some(number);
             }
 
-            let release = entry.helm.as_ref().map_or(HelmRun::ANY, |part| part.release());
-            if let Some((number, batch)) = find(BatchLink::Release(release.to_owned()))
-                && batch.helm.as_ref().is_some_and(|run| run.has_made(batch, entry))
+            if let Some(part) = &entry.helm
+                && let Some((number, batch)) = find(BatchLink::Release(part.release().to_owned()))
+                && batch.helm.as_ref().is_some_and(|run| run.has_made(batch, entry, part))
             {
                 return Some(number);
             }
@@ -232,10 +232,8 @@ impl<'a> ChangeList<'a> {
         let oldest = self.numbers_by_age().into_iter().take(count).filter_map(|number| self.batches.remove(&number));
         let (mut listed, others): (Vec<_>, Vec<_>) = oldest.partition(|batch| batch.is_selected);
         for other in others {
-            let mut related = listed.iter_mut().filter(|own| own.is_selected && own.may_share_run(&other));
-            if let Some(namespace) = &other.first().namespace {
-                related.for_each(|own| own.neighbours.extend([namespace.clone()]));
-            } else if related.next().is_some() {
+            let is_cluster_wide = other.first().namespace.is_none();
+            if is_cluster_wide && listed.iter().any(|own| own.is_selected && own.may_share_run(&other)) {
                 listed.push(other);
             }
         }

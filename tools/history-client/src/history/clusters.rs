@@ -1,7 +1,6 @@
 //! Finds the `--etcd-prefix` of each cluster in a store, by a namespace that every cluster has and nobody can delete.
 
 use bytes::Bytes;
-use objects::escaped_line;
 use rpc_state::registry::NAMESPACES;
 use storage::shell::quoted;
 use tonic::Status;

@@ -93,34 +93,31 @@ impl HelmRun {
         })
     }
 
-    /// True if a change belongs to this run, which is `batch`.
-    pub(super) fn has_made(&self, batch: &ChangeBatch, entry: &BatchEntry) -> bool {
+    /// True if a change belongs to this run, which is `batch`. `part` is what the changed object is to Helm.
+    pub(super) fn has_made(&self, batch: &ChangeBatch, entry: &BatchEntry, part: &HelmPart) -> bool {
         let first = batch.first();
         let is_uninstall = first.kind == WriteKind::Edit;
         let is_soon = batch.reaches(entry.moment, PAUSE_MS);
         let is_same_tool = entry.tool == if first.tool.is_empty() { "helm" } else { &first.tool };
 
-        match (&entry.helm, entry.kind) {
-            (Some(HelmPart::Record { .. }), WriteKind::Deletion) => is_uninstall && (is_soon || !self.is_over),
+        match (part, entry.kind) {
+            (HelmPart::Record { .. }, WriteKind::Deletion) => is_uninstall && (is_soon || !self.is_over),
             _ if self.is_over => false,
-            (Some(HelmPart::Record { .. }), WriteKind::Creation) => false,
+            (HelmPart::Record { .. }, WriteKind::Creation) => false,
             // An encrypted record may be one that an undo has restored, or the end of a run that was not recognized.
-            (Some(HelmPart::Record { status, .. }), _) if status.is_empty() => {
-                !is_uninstall && (is_soon || batch.count > 1)
-            }
-            (Some(HelmPart::Record { .. }), _) => entry.tool != UNDO_MANAGER,
+            (HelmPart::Record { status, .. }, _) if status.is_empty() => !is_uninstall && (is_soon || batch.count > 1),
+            (HelmPart::Record { .. }, _) => entry.tool != UNDO_MANAGER,
             // An upgrade deletes at once what its chart has dropped. A later deletion is somebody else's.
-            (Some(HelmPart::Object { .. }), WriteKind::Deletion) => {
+            (HelmPart::Object { .. }, WriteKind::Deletion) => {
                 let is_uninstalling =
                     matches!(&first.helm, Some(HelmPart::Record { status, .. }) if !status.is_empty());
                 (is_soon || (is_uninstall && is_uninstalling)) && !batch.keys.contains(&hash(&entry.key))
             }
-            (Some(HelmPart::Object { .. }), _) => is_same_tool || (is_soon && entry.tool.is_empty()),
-            (Some(HelmPart::Hook), kind) => {
+            (HelmPart::Object { .. }, _) => is_same_tool || (is_soon && entry.tool.is_empty()),
+            (HelmPart::Hook, kind) => {
                 (is_same_tool || kind == WriteKind::Deletion)
                     && (entry.namespace.is_none() || entry.namespace == first.namespace)
             }
-            (None, kind) => kind != WriteKind::Deletion && is_same_tool && entry.namespace == first.namespace,
         }
     }
 

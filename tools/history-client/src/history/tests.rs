@@ -142,6 +142,7 @@ fn a_run_of_helm_lasts_as_long_as_its_record_says() {
         "1::!:2 1:helm:~:chart 9:edit:~:x 99::?:1 99::?:2 | 3..3 1..2,4..5",
         "1::!:1 1::?:1 1:helm:+:hook 30:helm:+:chart 30::?:1 31::?:1 | 1..5 6..6",
         "1:helm:+:2 2:edit:~:chart 2::-:a 2::?:b 3:helm:~:2 | 2..2 3..3 4..4 1..1,5..5",
+        "1:helm:+:2 9:helm:~:a 9:helm:~:chart 9:helm:~:2 | 2..2 1..1,3..4",
         "1:helm:+:2 2::-:chart 9::-:/secrets/n/chart 30:helm:~:2 | 3..3 1..2,4..4",
         "1:helm:+:2 1:helm:+:chart 1::-:chart 1::-:2 | 1..2 3..4",
         "1:helm:+:2 1:helm:>:2 1:helm:+:hook 30::-:hook 30:helm:~:2 31:helm:>:2 90::-:chart 90::-:1 90::-:2 | 1..5 6..9",
@@ -192,10 +193,6 @@ fn a_namespace_also_lists_what_the_same_command_may_have_changed() {
         "1:helm:>:1 9::-:/roles/m/chart 9::-:/roles/m/a 30::-:/crds/chart 31::-:1 | 1..2,4..5-A",
     ];
     check(&namespace, &rows);
-
-    let found =
-        batches("1:kubectl:~:a 1:kubectl:~:/secrets/m/a 1:helm:~:/secrets/o/a 9:kubectl:~:/secrets/p/a", &namespace);
-    assert_eq!(Vec::from_iter(&found[0].neighbours), ["m"]);
 }
 
 #[test]
