@@ -623,7 +623,9 @@ async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
 async fn a_script_forgets_all_keys_with_an_empty_prefix_only_if_it_insists() {
     let (server, mut client) = connected().await;
     write(&mut client, &["/a=old", "/a=new"]).await;
-    assert!(server.run("forget --prefix=").unwrap_err().contains("--yes"));
+    for line in ["forget --prefix=", "forget --prefix= --etcd-prefix=", "forget --prefix= --etcd-prefix=/registry"] {
+        check_fails(&server, line, "--yes");
+    }
     assert_eq!(told(&server, "show /a --at 2"), "old");
     assert!(server.run("undo /a --to 0").unwrap_err().trim_end().contains("history begins at revision 1"));
     let said = server.run("forget --prefix= --yes").unwrap();

@@ -37,8 +37,8 @@ pub(crate) struct ForgetArgs {
 pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
     let keys = KeyChoice { may_have_vanished: true, ..args.keys.choice() }.with_prefix(args.prefix.as_ref())?;
     HistoryRequest::new(keys, &args.server, None).run(async |inquiry| {
-        // An unset shell variable makes an empty prefix.
-        if inquiry.selection.is_whole_store() && !args.yes {
+        // An unset shell variable makes an empty prefix. The selection does not tell, since `--etcd-prefix` narrows it.
+        if inquiry.question.keys.prefix == Some("") && !args.yes {
             if !stdin().is_terminal() {
                 return Err(
                     "the prefix is empty, so nothing was forgotten; --yes forgets all keys' old versions".into()
