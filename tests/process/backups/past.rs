@@ -45,6 +45,32 @@ async fn the_commands_of_the_history_read_what_only_the_backup_has() {
 }
 
 #[tokio::test]
+async fn an_undo_of_a_dropped_secret_names_the_backup_and_succeeds_with_it() {
+    let destination = Destination::directory();
+    let server = destination.start(&["--history-retention=1h"]).await;
+    upload(&server, "");
+    put(&server, "/registry/secrets/other/stays", "1").await;
+    let then = put(&server, "/registry/secrets/shop/db", "hunter1").await;
+    put(&server, "/between", "1").await;
+    let mut client = client(&server).await;
+    client.delete("/registry/secrets/shop/db", None).await.unwrap();
+    put(&server, "/registry/secrets/other/stays", "2").await;
+    let revision = put(&server, "/after", "1").await;
+    upload(&server, "");
+    client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+
+    for keys in ["-n shop secret/db", "/registry/secrets/shop/db", "-n shop secrets --deleted --since 1"] {
+        let said = server.run(&format!("undo {keys} --yes")).unwrap_err();
+        ["skipped or forgotten before", "--backup URL"].iter().for_each(|part| check_has(&said, part));
+    }
+
+    let line = format!("undo --prefix /registry/ --to {then} --yes --no-wait --endpoints {}", server.url());
+    let words: Vec<&str> = line.split(' ').chain(["--backup", &destination.url]).collect();
+    check_has(&destination.output(&words).unwrap(), "wrote 1 key");
+    assert_eq!(client.get("/registry/secrets/shop/db", None).await.unwrap().kvs()[0].value(), b"hunter1");
+}
+
+#[tokio::test]
 async fn an_undo_takes_the_backup_of_another_store_only_if_its_timeline_is_named() {
     let destination = Destination::directory();
     let staging = destination.start(&[]).await;

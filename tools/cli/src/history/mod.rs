@@ -296,13 +296,17 @@ impl HistoryRun<'_> {
         if self.selection.is_known(self.client).await? {
             return Ok(());
         }
-        let line = format!(
-            "{} has no history since {}",
-            self.selection.label(),
-            when::moment(resolved.floor.unwrap_or_default())
-        );
-        let below = Vec::from_iter(self.question.note_on_keys_below(self.client).await?);
-        Err([vec![line], below, self.selection.gap_notes(&resolved.gaps, 0)].concat().join("; ").into())
+
+        let floor = resolved.floor.unwrap_or_default();
+        let gaps = self.selection.gap_notes(&resolved.gaps, 0);
+        let may_be_dropped = floor.revision > 1 || !gaps.is_empty();
+        let mut parts = vec![format!("{} has no history since {}", self.selection.label(), when::moment(floor))];
+        parts.extend(self.question.note_on_keys_below(self.client).await?);
+        parts.extend(gaps);
+        if may_be_dropped && !self.question.reads_backup() {
+            parts.push("--backup URL may have an earlier version".to_owned());
+        }
+        Err(parts.join("; ").into())
     }
 }
 

@@ -118,6 +118,8 @@ pub struct ApiClient {
     /// Replaces `token` after another login.
     renewed: Mutex<Option<AsciiMetadataValue>>,
     reply_bytes_max: usize,
+    /// The last revision that is read from a backup, and so has none of the server's gaps.
+    pub(crate) backup_end: Option<i64>,
 }
 
 impl ApiClient {
@@ -133,6 +135,7 @@ impl ApiClient {
             login: None,
             renewed: Mutex::new(None),
             reply_bytes_max: usize::MAX,
+            backup_end: None,
         }
     }
 

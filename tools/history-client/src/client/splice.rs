@@ -44,10 +44,11 @@ pub struct Splice {
 impl Splice {
     pub fn client(past: ApiClient, end: pb::Moment, live: ApiClient, begun_ms: u64) -> ApiClient {
         let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0), begun_ms });
-        ApiClient::new(service_fn(move |call| {
+        let client = ApiClient::new(service_fn(move |call| {
             let splice = Arc::clone(&splice);
             async move { Ok::<_, Infallible>(splice.answer(call).await) }
-        }))
+        }));
+        ApiClient { backup_end: Some(end.revision), ..client }
     }
 
     async fn answer(self: Arc<Self>, call: http::Request<Body>) -> http::Response<Body> {

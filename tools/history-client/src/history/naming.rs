@@ -8,7 +8,7 @@ use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 use storage::shell;
 
 use super::selection::containing;
-use crate::{ApiClient, ClientError, KeySelection};
+use crate::{ApiClient, ClientError, KeySelection, pb};
 
 /// A hint names this many namespaces.
 const HINTED_MAX: usize = 5;
@@ -45,8 +45,8 @@ impl TypedName<'_> {
             return Ok(literal);
         }
         let found = match name {
-            Some(name) => self.object(client, registry, kind, name).await.map(Some),
-            None => self.objects_of_type(client, registry).await,
+            Some(name) => self.object(client, registry.clone(), kind, name).await.map(Some),
+            None => self.objects_of_type(client, registry.clone()).await,
         };
         match found {
             Ok(Some(selection)) => Ok(selection),
@@ -56,10 +56,11 @@ impl TypedName<'_> {
             Ok(None) if kind == "all" || kind.contains(',') => {
                 Err(format!("{kind} means several types: name one, or none for the whole namespace").into())
             }
-            Ok(None) => Err(format!(
-                "the history has no object of a type {kind}: name one type as kubectl does, and check --etcd-prefix"
-            )
-            .into()),
+            Ok(None) => {
+                let gaps = gap_hint(client, &registry, kind).await;
+                let advice = "name one type as kubectl does, and check --etcd-prefix";
+                Err(format!("the history has no object of a type {kind}: {advice}{gaps}").into())
+            }
             Err(error) => Err(error),
         }
     }
@@ -125,6 +126,7 @@ impl TypedName<'_> {
                 Ok(KeySelection::key(registry.clone(), key))
             }
             [] => {
+                let hint = hint + &gap_hint(client, &registry, kind).await;
                 Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {searched}{hint}").into())
             }
             keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
@@ -168,7 +170,8 @@ impl TypedName<'_> {
                 let namespace = self.namespace().unwrap_or_default();
                 let elsewhere = of_type.iter().filter_map(|object| namespaces.get(object.folder)).flatten();
                 let hint = namespace_hint(&elsewhere.cloned().collect());
-                Err(format!("the history has {} only outside the namespace {namespace}{hint}, or -A", self.word).into())
+                let (kind, gaps) = (self.word, gap_hint(client, &registry, self.word).await);
+                Err(format!("the history has {kind} only outside the namespace {namespace}{hint}, or -A{gaps}").into())
             }
             several => {
                 let prefixes: Vec<String> = several.iter().map(|object| shell::quoted(prefix(object))).collect();
@@ -188,6 +191,19 @@ fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
         namespaces.iter().take(HINTED_MAX).map(|name| escaped_line(shell::flag("-n", name))).collect();
     let more = if namespaces.len() > HINTED_MAX { " (there are more)" } else { "" };
     format!("; try {}{more}", flags.join(" or "))
+}
+
+/// Names the gaps of a built-in type: the deleted objects in a gap are unknown, as if they had never existed. Empty
+/// without a gap, or if the user may not read the type.
+async fn gap_hint(client: &ApiClient, registry: &KubeRegistry, kind: &str) -> String {
+    let Some(folder) = KubeRegistry::folder_of(kind) else { return String::new() };
+    let of_type = KeySelection::prefix(registry.clone(), &format!("{}{folder}/", registry.prefix()));
+    let request = pb::ResolveRequest { keys: Some(of_type.keys.clone()), ..Default::default() };
+    let notes = of_type.gap_notes(&client.resolve(request).await.unwrap_or_default().gaps, 0);
+    if notes.is_empty() {
+        return String::new();
+    }
+    format!("; {}; --backup URL may have an earlier version", notes.join("; "))
 }
 
 /// True if kubectl's TYPE means the object's type. The definition of a custom resource, deleted or not, has further names.

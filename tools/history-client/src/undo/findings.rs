@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 
 use super::left_out::{LeftOutReason, LossReason};
-use super::{last_values, reversal};
+use super::{gaps, last_values, reversal};
 use crate::client::detached;
 use crate::history::facts::{ActionKind, ObjectFacts};
 use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoScope, pb};
@@ -62,8 +62,7 @@ async fn each_difference(
         }
     }
 
-    let keys = Some(selection.keys.clone());
-    let gaps = client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps;
+    let gaps = gaps::hiding(client, scope, selection).await?;
     if scope.to < scope.now && selection.notable_gaps(&gaps, scope.to).next().is_some() {
         hidden_keys(client, scope, selection, &seen).await?.into_values().for_each(visit);
     }

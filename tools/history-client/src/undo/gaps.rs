@@ -5,7 +5,21 @@
 use super::key_action::UndoPlan;
 use super::left_out::LossReason;
 use super::scope::UndoScope;
-use crate::{ApiClient, ClientError, Dependents, KeySelection, pb};
+use crate::{ApiClient, ClientError, Dependents, KeySelection, UndoKind, pb};
+
+/// The gaps of a selection that may hide something from the undo.
+pub(super) async fn hiding(
+    client: &ApiClient,
+    scope: &UndoScope,
+    selection: &KeySelection,
+) -> Result<Vec<pb::Gap>, ClientError> {
+    // The undo compares that moment with the present, and needs none of the changes in between.
+    if scope.kind == UndoKind::Moment && client.backup_end.is_some_and(|end| scope.to <= end) {
+        return Ok(Vec::new());
+    }
+    let keys = Some(selection.keys.clone());
+    Ok(client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps)
+}
 
 /// Adds each gap that reaches into the undo's period to the plan's lost keys.
 pub(super) async fn name(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
@@ -24,8 +38,7 @@ pub(super) async fn name(client: &ApiClient, scope: &UndoScope, plan: &mut UndoP
     let mut settled = plan.keys();
     settled.extend(plan.lost.iter().map(|(key, _)| key.clone()));
     for selection in selections {
-        let keys = Some(selection.keys.clone());
-        let gaps = client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps;
+        let gaps = hiding(client, scope, &selection).await?;
         for gap in selection.notable_gaps(&gaps, scope.to) {
             if !gap.is_busy && settled.insert(gap.key.clone()) {
                 plan.lost.push((gap.key.clone(), LossReason::Gap(gap.begins)));
