@@ -47,6 +47,16 @@ async fn the_past_is_the_same_from_kept_history_a_backup_and_a_snapshot() {
         assert_eq!(sternpost(&format!("dump a/ {source} --at {then}")).run().printed(), expected);
         assert_eq!(sternpost(&format!("dump a/ {source}")).run().printed(), newest);
     }
+
+    // An old state must not pass for that of a later moment.
+    for (at, is_past_end) in [("0.001s".to_owned(), true), (then.to_string(), false)] {
+        let ended = sternpost(&format!("dump a/ --backup {url} --at {at}")).run();
+        assert_eq!(ended.stderr.contains("the backup ends at"), is_past_end, "{ended:?}");
+    }
+    for later in [(now + 1).to_string(), "0.001s".to_owned()] {
+        let ended = sternpost(&format!("dump a/ --snapshot {} --at {later}", file.display())).run();
+        ended.check_refusal("the snapshot ends earlier");
+    }
 }
 
 #[tokio::test]

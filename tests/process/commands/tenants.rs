@@ -34,9 +34,15 @@ async fn a_cluster_arrives_above_its_revision_and_its_neighbour_loses_nothing() 
     // Other keys need no higher revision, and no store has one of 16 digits.
     load(&server, "", &cluster("/t/", SEEN).replace("kube-system", "shop")).run().check(0, "wrote 1 key");
     load(&server, "", &cluster("/t/", i64::MAX)).run().check_refusal("no store reaches");
+    for (flags, would_raise) in [("--dry-run", true), ("--dry-run --no-bump", false)] {
+        let ended = load(&server, flags, &cluster("/t/", SEEN)).run();
+        assert_eq!(ended.stderr.contains("would raise the store's revision"), would_raise, "{ended:?}");
+    }
     assert_eq!(put(&mut client, "clock", "").await, before + 2);
 
-    load(&server, "", &cluster("/t/", SEEN)).run().check(0, "wrote 1 key");
+    let loaded = load(&server, "", &cluster("/t/", SEEN)).run();
+    loaded.check(0, "wrote 1 key");
+    assert!(loaded.stderr.contains("restart the cluster's controller managers"), "{loaded:?}");
     let arrived = mod_revision(&mut client, "/t/namespaces/kube-system").await;
     assert!(arrived > SEEN);
     assert_eq!(put(&mut client, "/neighbour/b", "2").await, arrived + 1);

@@ -66,6 +66,10 @@ same "$(sternpost ls /shop/configmaps/default/)" /shop/configmaps/default/conf
 put_object /shop/configmaps/default/conf ConfigMap bad
 put_object /shop/configmaps/default/new ConfigMap bad
 sternpost backup now
+keys_of /shop/ >bad.keys
+refused block restore "URL=$url-mistyped" "WHEN=$good"
+refused block restore "URL=$url" WHEN=2
+keys_of /shop/ | diff - bad.keys
 block restore "URL=$url" "WHEN=$good"
 keys_of /shop/ | diff - good.keys
 same "$(sternpost get /blog/ --prefix -o json)" "$neighbour"
@@ -92,6 +96,8 @@ sternpost load shop.json --no-bump
 keys_of /shop/ | diff - good.keys
 etcdctl snapshot save etcd.db
 keys_of /shop/ --snapshot etcd.db | diff - good.keys
+refused sternpost dump /shop/ --snapshot etcd.db --at 1s 2>refusal
+grep 'has no times' refusal
 
 seq --format '{"key": "/many/%06g", "value": ""}' 100000 | paste --serial --delimiters , | sed 's/.*/{"keys": [&]}/' >many.json
 sternpost load many.json | tail --lines 1

@@ -53,6 +53,10 @@ pub(crate) enum CommandError {
          --backup or --snapshot, or choose a later moment or another prefix"
     )]
     HistoryGap { keys: String, begins: i64 },
+    #[error("the snapshot ends earlier, at {0}; leave out --at to read that state")]
+    AfterSnapshot(String),
+    #[error("a snapshot of etcd has no times; give --at a revision, or leave it out")]
+    UndatedSnapshot,
     #[error("cannot print: {0}")]
     Output(io::Error),
     #[error(

@@ -95,10 +95,21 @@ pub(crate) fn of_backup(
     Ok((restored.client, restored.end.revision, at))
 }
 
-/// The keys of a prefix in a snapshot, and its revision.
-pub(crate) fn of_snapshot(file: &Path, prefix: &str) -> Result<(ApiClient, i64), CommandError> {
+/// The keys of a prefix in a snapshot, and its revision. Fails if the snapshot cannot know the moment `at`.
+pub(crate) fn of_snapshot(file: &Path, prefix: &str, at: Option<When>) -> Result<(ApiClient, i64), CommandError> {
     let snapshot = SnapshotFile::open_database(&RealFs, file, false)?;
     let info = snapshot.info();
+    let is_later = match at.map(super::moment).transpose()? {
+        Some(Moment::Revision(revision)) => revision > info.revision,
+        Some(Moment::Time(_)) if info.created_ms == 0 => return Err(CommandError::UndatedSnapshot),
+        Some(Moment::Time(time_ms)) => time_ms > info.created_ms,
+        Some(Moment::Newest) | None => false,
+    };
+    if is_later {
+        let end = pb::Moment { revision: info.revision.0, time_ms: info.created_ms };
+        return Err(CommandError::AfterSnapshot(when::moment(end)));
+    }
+
     let temp_dir = tempfile::tempdir().map_err(|error| format!("cannot make a directory in TMPDIR: {error}"))?;
 
     let client = open_temporary(temp_dir.path(), |dir, options, environment| {

@@ -67,7 +67,7 @@ fn read(args: &DumpArgs) -> Result<KeysAt, CommandError> {
     let _context = runtime.enter();
 
     let (restored, end, at) = match (&args.snapshot, &args.past.backup) {
-        (Some(file), _) => past::of_snapshot(file, &args.prefix).map(|(restored, end)| (restored, end, at))?,
+        (Some(file), _) => past::of_snapshot(file, &args.prefix, at).map(|(restored, end)| (restored, end, at))?,
         (None, Some(url)) => past::of_backup(url, &args.past, &args.prefix, at)?,
         (None, None) => {
             return client::run(&args.common.connection, async |client| live_keys::read(client, &range, at).await);

@@ -252,7 +252,11 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
     let creations = changes.count - overwrites;
     let kept = keys.count - changes.count;
     print(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"))?;
+    let must_raise = has_cluster && !args.no_bump && seen.map_or(creates_cluster, |seen| current < seen);
     if args.dry_run {
+        if must_raise {
+            note("would raise the store's revision beyond 32 bits, which cannot be undone; --no-bump keeps it");
+        }
         return Ok(());
     }
 
@@ -270,12 +274,11 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
     }
 
     match seen {
-        _ if args.no_bump || !has_cluster => {}
-        Some(seen) if current < seen => {
+        _ if !must_raise => {}
+        Some(seen) => {
             bump::raise_above(client, seen).await.map_err(|cause| LoadError::LowerRevision { seen, current, cause })?;
         }
-        None if creates_cluster => bump::raise_blindly(client, current).await,
-        Some(_) | None => {}
+        None => bump::raise_blindly(client, current).await,
     }
 
     let mut signals = CaughtSignals::catch()?;
@@ -287,6 +290,12 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
         Ok(())
     });
     signals.unless_interrupted(writing).await.ok_or(LoadError::Interrupted)??;
+    if has_cluster && creations > 0 {
+        note(
+            "if this brings deleted objects back, restart the cluster's controller managers before its apiservers: a \
+             garbage collector remembers deleted owners, and would delete their ReplicaSets and pods",
+        );
+    }
     summarize(format!("wrote {}", counted(*written, "key")));
     Ok(())
 }
