@@ -102,7 +102,7 @@ func randomReversals(t *test) {
 			before := p.get(s.a, path)
 			after := p.expect(p.patch(s.a, path, "json-patch+json", []object{{"op": "add", "path": "/spec/versions/-", "value": version},
 				{"op": "add", "path": "/spec/versions/0/storage", "value": want == "equal"}}), http.StatusOK, "the new version")
-			p.holds(s.judgeReversal(p, path, before, after, after) == want, "the outcome is not %s", want)
+			p.holds(s.judgeReversal(p, path, before, after) == want, "the outcome is not %s", want)
 		}
 	})
 }
@@ -154,16 +154,18 @@ func (s *scene) reverseRandomEdit(p *part, kind editedKind, name string) string 
 	for i := range earlier + 1 + later {
 		versions = append(versions, s.editAtRandom(p, kind, path, versions[i]))
 	}
-	return s.judgeReversal(p, path, versions[earlier], versions[earlier+1], versions[len(versions)-1])
+	return s.judgeReversal(p, path, versions[earlier], versions[earlier+1:]...)
 }
 
-// judgeReversal undoes the edit between two versions, and compares with the apiserver's dry run of the patch.
-func (s *scene) judgeReversal(p *part, path string, before, after, living object) string {
+// judgeReversal undoes the edit that made the first of the later versions, and compares with the apiserver's dry run of the patch.
+func (s *scene) judgeReversal(p *part, path string, before object, later ...object) string {
+	after, living := later[0], later[len(later)-1]
 	words := fmt.Sprintf("%d..%[1]d --no-wait --show-secrets --endpoints %s", after.revision(), s.c.store.url)
 	story := fmt.Sprintf("\nbefore %s\nafter  %s\nliving %s\n", substance(before), substance(after), substance(living))
 	plan, exit := p.undo(words + " --dry-run")
 	if strings.Contains(plan, "conflict: ") || strings.Contains(plan, "undone already") {
-		p.holds(exit == 1 && overlaps(before.copied(), after.copied(), living.copied()), "no later write has touched the edit:%s%s", story, plan)
+		touches := func(version object) bool { return overlaps(before.copied(), after.copied(), version.copied()) }
+		p.holds(exit == 1 && slices.ContainsFunc(later, touches), "no later write has touched the edit:%s%s", story, plan)
 		return "overtaken"
 	}
 

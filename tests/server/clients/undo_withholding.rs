@@ -173,3 +173,21 @@ async fn a_plan_begins_with_its_counts_and_its_risky_steps() {
     ];
     assert_eq!(lines, expected);
 }
+
+#[tokio::test]
+async fn a_value_that_somebody_chose_again_is_a_conflict_unless_an_undo_wrote_it() {
+    let managers = r#","managedFields":[{"manager":"kubectl-edit","operation":"Update","fieldsV1":{"f:data":{}}}]"#;
+    let conf = |mode: &str, size: u8| {
+        object("configmaps/a/conf", managers, &format!(r#","data":{{"mode":"{mode}","size":"{size}"}}"#))
+    };
+    let (server, mut client) = connected().await;
+    write_all(&mut client, &[conf("on", 1), conf("off", 1), conf("on", 1), conf("off", 1)]).await;
+    check(&server, "3..3", 1, &["conflict: a later write changed data.mode (on -> off)"]);
+    check(&server, "3..3 --force --dry-run", 0, &["off -> on"]);
+
+    // A field that somebody has put back by hand does not hold up the rest.
+    write_all(&mut client, &[conf("bad", 2), conf("worse", 2), conf("worse", 1)]).await;
+    check(&server, "7..7", 0, &["worse -> bad"]);
+    check(&server, "6..6", 0, &["bad -> off"]);
+    assert!(text(&mut client, "configmaps/a/conf").await.contains(r#""mode":"off","size":"1""#));
+}

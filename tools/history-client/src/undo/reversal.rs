@@ -13,7 +13,7 @@ use super::left_out::{LeftOutReason, LossReason};
 use super::merge::{Scaler, reverse_edit};
 use super::verdict::lease_of;
 use crate::client::{READS_AT_ONCE, detached, is_cheaper_in_order};
-use crate::history::bookkeeping::{REPLICAS, is_bookkeeping, is_edit};
+use crate::history::bookkeeping::{MANAGERS, REPLICAS, UNDO_MANAGER, is_bookkeeping, is_edit};
 use crate::history::facts::{ObjectFacts, text};
 use crate::history::story::compared;
 use crate::{
@@ -119,12 +119,13 @@ async fn reverse_key(
             if left == 0 {
                 break change.moment;
             }
-        } else if !reversal.has_other_changes || reversal.scaler.is_none() {
+        } else {
             let story = ChangeStory::new(change);
             let is_by_user = story.is_by_user(client, &alone).await?;
             let scaler = Scaler::of(&story.changes).map(|scaler| if is_by_user { scaler } else { Scaler::Autoscaler });
             reversal.has_other_changes |= is_by_user;
             reversal.scaler = reversal.scaler.or(scaler);
+            reversal.pass(story, is_by_user);
         }
 
         let Some(earlier) = walk.next().await? else { return lost(LossReason::NotKept) };
@@ -179,9 +180,33 @@ pub(super) struct KeyReversal {
     pub(super) scaler: Option<Scaler>,
     /// What later writes did, as in `deleted it`.
     pub(super) conflicts: Vec<String>,
+    /// By path, the newest later change of each field. `None` unless it is known to be a user's own choice.
+    pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
 }
 
 impl KeyReversal {
+    /// Takes a later change that stays. An undo's write is no new choice, and only an object's managers tell it apart.
+    fn pass(&mut self, story: ChangeStory, is_by_user: bool) {
+        let Some(object) = story.value.as_ref().and_then(ReadableValue::object) else { return };
+        if story.change.before.is_none() {
+            return;
+        }
+
+        let is_choice = is_by_user && object.pointer(MANAGERS).is_some() && story.changes.authors != [UNDO_MANAGER];
+        for field in story.changes.fields.into_iter().filter(|field| !is_bookkeeping(field)) {
+            self.later_fields.entry(field.path.clone()).or_insert(is_choice.then_some(field));
+        }
+    }
+
+    /// The later changes that gave a field the edit's value once more. A merge of three versions cannot see them.
+    fn chosen_again(&self, before: &KeyValue, after: &KeyValue) -> Vec<FieldChange> {
+        if self.later_fields.is_empty() {
+            return Vec::new();
+        }
+        let again = |field: FieldChange| self.later_fields.get(&field.path)?.clone().filter(|it| it.new == field.new);
+        compared(&before.value, &after.value).fields.into_iter().filter_map(again).collect()
+    }
+
     pub(super) fn reverse(&mut self, change: &pb::Change) -> Result<(), LossReason> {
         if change.before_is_corrupt || change.after_is_corrupt {
             return Err(LossReason::Corrupt);
@@ -209,6 +234,7 @@ impl KeyReversal {
                 match reverse_edit(&before.value, &after.value, &state.value, self.scaler) {
                     Some(reversed) => {
                         self.record_conflicts(&change.key, &reversed.conflicts, &after);
+                        self.record_conflicts(&change.key, &self.chosen_again(before, &after), &after);
                         self.state = Some(KeyValue { value: reversed.value.into(), ..state });
                     }
                     None => self.record_other_changes(&change.key, &after, &state),
