@@ -115,6 +115,6 @@ async fn advice_quotes_stored_namespaces_and_paths() {
     let snap = server.scratch().join("-my etcd/snap");
     std::fs::create_dir_all(&snap).unwrap();
     std::fs::write(snap.join("db"), "").unwrap();
-    let refused = sternpost("import etcd --data-dir new --").arg("-my etcd").current_dir(server.scratch()).run();
+    let refused = sternpost("import etcd --data-dir new --").args(["-my etcd"]).current_dir(server.scratch()).run();
     refused.check(1, "`sternpost import etcd './-my etcd/snap/db'`");
 }
