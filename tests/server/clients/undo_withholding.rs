@@ -191,3 +191,12 @@ async fn a_value_that_somebody_chose_again_is_a_conflict_unless_an_undo_wrote_it
     check(&server, "6..6", 0, &["bad -> off"]);
     assert!(text(&mut client, "configmaps/a/conf").await.contains(r#""mode":"off","size":"1""#));
 }
+
+#[tokio::test]
+#[ignore = "the store does not mark the revisions of an undo, so a colleague's writes pass for one"]
+async fn known_fault_a_plain_key_that_a_colleague_has_set_to_the_same_value_again_is_withheld() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["/app/mode=on", "/app/mode=off", "/app/mode=test", "/app/mode=off"]).await;
+
+    check(&server, "3..3 --prefix /app/", 1, &["withheld"]);
+}
