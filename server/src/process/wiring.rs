@@ -237,7 +237,7 @@ mod tests {
             (AuthServer::<AuthService>::NAME, 17),
             (LockServer::<RecipeService>::NAME, 2),
             (ElectionServer::<RecipeService>::NAME, 5),
-            (HistoryServer::<HistoryService>::NAME, 6),
+            (HistoryServer::<HistoryService>::NAME, 7),
             (BackupServer::<BackupService>::NAME, 1),
             (ActivityServer::<ActivityService>::NAME, 2),
             ("grpc.health.v1.Health", 3),

@@ -170,7 +170,8 @@ impl TypedName<'_> {
                 let namespace = self.namespace().unwrap_or_default();
                 let elsewhere = of_type.iter().filter_map(|object| namespaces.get(object.folder)).flatten();
                 let hint = namespace_hint(&elsewhere.cloned().collect());
-                let (kind, gaps) = (self.word, gap_hint(client, &registry, self.word).await);
+                let kind = self.word;
+                let gaps = gap_hint(client, &registry, kind).await;
                 Err(format!("the history has {kind} only outside the namespace {namespace}{hint}, or -A{gaps}").into())
             }
             several => {
