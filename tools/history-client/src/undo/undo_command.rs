@@ -109,7 +109,7 @@ impl KeySelection {
         match cluster {
             Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
                 let prefix = cluster.prefix().strip_suffix('/').filter(|prefix| !prefix.is_empty()).unwrap_or("/");
-                format!(" --etcd-prefix {}", quoted(&escaped_line(prefix)))
+                format!(" --etcd-prefix {}", quoted(escaped_line(prefix)))
             }
             _ => String::new(),
         }
