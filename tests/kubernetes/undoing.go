@@ -19,7 +19,8 @@ const shops = 50
 
 func undoing(t *test) {
 	// Admission must hear of a restored namespace before a controller hears of its objects, even if it hears late.
-	c, s := t.alone(options{kind: "sternpost", late: "namespaces"})
+	// The Secrets are not encrypted, and must come back after a compaction too.
+	c, s := t.alone(options{kind: "sternpost", late: "namespaces", flags: []string{"--history-plaintext-secrets"}})
 	a, n, config := s.admin, " -n "+t.namespace+" ", filepath.Join(c.dir, "kubeconfig")
 	kubectl := func(p *part, input, line string) string {
 		return p.program(input, "KUBECTL_BINARY", append(strings.Fields(line+n), "--kubeconfig", config, "--cache-dir", c.dir)...)
