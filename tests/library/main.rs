@@ -1,7 +1,8 @@
-//! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and released items.
+//! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and the manual's programs.
 
 mod crash_test;
 mod damage;
+mod documented;
 mod embedded_server;
 mod errors;
 mod kubernetes;
@@ -10,13 +11,14 @@ mod object_watches;
 mod objects;
 mod opening;
 mod range_transactions;
-mod released;
 mod requests;
 mod simulated_disk;
 mod test_server;
 mod transactions;
 mod watches;
 
+// The copy of the example `apiserver` imports this module from the root of its crate.
+use documented::examples::merge_patch;
 use sternpost::fs::SimFs;
 use sternpost::{Keyspace, KeyspaceBuilder, Options, Put, Revision};
 

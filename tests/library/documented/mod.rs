@@ -1,0 +1,11 @@
+//! The programs that the manual of 0.8.0 shows, which must keep compiling and running.
+//!
+//! `examples/` and `pages/` are word for word those of commit b5031144. If one fails, mend the library, not the copy.
+
+#[rustfmt::skip]
+#[allow(dead_code, clippy::all, reason = "the copies cannot follow new lints, and some are only compiled")]
+pub(crate) mod examples;
+mod named_in_prose;
+#[rustfmt::skip]
+#[allow(dead_code, clippy::all, reason = "the copies cannot follow new lints, and some are only compiled")]
+mod pages;
