@@ -25,7 +25,7 @@ choose_architecture() {
     fi
 }
 
-# Rust's target brings musl itself. The C sources of ring, BLAKE3 and mimalloc need its headers in place of glibc's.
+# Rust's target brings musl itself. The C sources of AWS-LC, BLAKE3 and mimalloc need its headers in place of glibc's.
 use_cross_compiler() {
     local headers=$arm64_musl/usr/include/aarch64-linux-musl
     [ -d "$headers" ] || { echo "musl's headers are missing: run packaging/tools dist arm64" >&2 && exit 1; }

@@ -16,7 +16,7 @@ use crate::certificate::ParsedCertificate;
 use crate::encoding::{Malformed, SignedObject};
 use crate::policies;
 use crate::refusal::{UNKNOWN_EXTENSION, of_webpki, refuse};
-use crate::signatures::{OverOriginal, algorithms};
+use crate::signatures::{ALGORITHMS, OverOriginal};
 use crate::trusted::{Purpose, TrustedCertificates};
 
 /// The certificates that the other side has sent, its own first.
@@ -41,7 +41,7 @@ impl<'a> PresentedChain<'a> {
         let (own, intermediates) = self.copies.split_first().expect("a chain has its first certificate");
         let own = EndEntityCert::try_from(own).map_err(of_webpki)?;
 
-        let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, chain: self }).collect();
+        let accepted: Vec<_> = ALGORITHMS.iter().map(|&algorithm| OverOriginal { algorithm, chain: self }).collect();
         let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
 
         let refusal = Cell::new(None);

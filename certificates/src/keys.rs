@@ -1,5 +1,6 @@
 //! The public key of a certificate.
 
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA256_ASN1, ECDSA_P521_SHA256_ASN1, ParsedPublicKey};
 use der::asn1::{AnyRef, BitStringRef, UintRef};
 use der::{Decode, Sequence};
 use rustls::pki_types::alg_id;
@@ -8,8 +9,9 @@ use rustls::pki_types::alg_id;
 const RSA: &[u8] = &[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1];
 const ELLIPTIC_CURVE: &[u8] = &[6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const ED25519: &[u8] = &[6, 3, 0x2b, 0x65, 0x70];
-/// Curves that Go reads and ring does not, with the length of a point.
-const OTHER_CURVES: [(&[u8], usize); 2] = [(&[6, 5, 0x2b, 0x81, 4, 0, 33], 57), (&[6, 5, 0x2b, 0x81, 4, 0, 35], 133)];
+/// Go reads keys on P-224, and AWS-LC does not.
+const P_224: &[u8] = &[6, 5, 0x2b, 0x81, 4, 0, 33];
+const P_224_POINT_BYTES: usize = 57;
 const UNCOMPRESSED: u8 = 4;
 
 /// A SubjectPublicKeyInfo.
@@ -33,14 +35,19 @@ impl<'a> PublicKey<'a> {
         }
         let Some(curve) = algorithm.strip_prefix(ELLIPTIC_CURVE) else { return true };
 
-        let is_point = if algorithm == &*alg_id::ECDSA_P256 {
-            p256::ecdsa::VerifyingKey::from_sec1_bytes(key).is_ok()
-        } else if algorithm == &*alg_id::ECDSA_P384 {
-            p384::ecdsa::VerifyingKey::from_sec1_bytes(key).is_ok()
-        } else {
-            OTHER_CURVES.contains(&(curve, key.len()))
-        };
+        let is_point = if curve == P_224 { key.len() == P_224_POINT_BYTES } else { self.on_curve().is_some() };
         is_point && key.first() == Some(&UNCOMPRESSED)
+    }
+
+    /// The key for ECDSA with SHA-256; `None` unless it is a point of P-256, P-384 or P-521.
+    pub(crate) fn on_curve(&self) -> Option<ParsedPublicKey> {
+        let curves = [
+            (alg_id::ECDSA_P256, &ECDSA_P256_SHA256_ASN1),
+            (alg_id::ECDSA_P384, &ECDSA_P384_SHA256_ASN1),
+            (alg_id::ECDSA_P521, &ECDSA_P521_SHA256_ASN1),
+        ];
+        let (_, algorithm) = curves.into_iter().find(|(curve, _)| **curve == *self.algorithm.value())?;
+        ParsedPublicKey::new(algorithm, self.bits.as_bytes()?).ok()
     }
 
     /// The size of the key, rounded up to bytes; `None` unless it is RSA.
@@ -59,6 +66,6 @@ impl<'a> PublicKey<'a> {
 #[derive(Sequence)]
 struct RsaNumbers<'a> {
     modulus: UintRef<'a>,
-    /// Go ends at 2^31 - 1, and ring at 2^33 - 1.
+    /// Go ends at 2^31 - 1, and AWS-LC at 2^33 - 1.
     exponent: i32,
 }

@@ -36,7 +36,7 @@ pub(crate) fn of_webpki(error: webpki::Error) -> Error {
         }
         WebpkiError::UnsupportedSignatureAlgorithmContext(_)
         | WebpkiError::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => refuse(
-            "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521, or RSA-PSS with a salt of another length than its hash",
+            "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-224, or RSA-PSS with a salt of another length than its hash",
         ),
         WebpkiError::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
         WebpkiError::PathLenConstraintViolated | WebpkiError::MaximumPathDepthExceeded => {

@@ -2,12 +2,13 @@
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::certificate::for_webpki;
+use crate::provider::tls_provider;
 use crate::refusal::refuse;
 use crate::trusted::{Purpose, TrustedCertificates};
 
@@ -21,7 +22,7 @@ pub struct ServerVerifier {
 impl ServerVerifier {
     /// Trusts only these certificates.
     pub fn new(trusted: TrustedCertificates) -> ServerVerifier {
-        ServerVerifier { trusted, handshake: ring::default_provider().signature_verification_algorithms }
+        ServerVerifier { trusted, handshake: tls_provider().signature_verification_algorithms }
     }
 }
 

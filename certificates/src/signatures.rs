@@ -1,23 +1,29 @@
-//! The signature algorithms accepted on certificates and revocation lists: ring's, and ECDSA with SHA-512.
+//! The signature algorithms accepted on certificates and revocation lists.
 
+use std::sync::LazyLock;
+
+use aws_lc_rs::digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use der::Encode;
-use p256::ecdsa::signature::hazmat::PrehashVerifier;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use ring::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
-use sha2::{Digest, Sha512};
 
 use crate::algorithm::{ECDSA_SHA1, RSA_SHA1, StatedAlgorithm, usual_spelling};
 use crate::chain::PresentedChain;
 use crate::encoding::SignedObject;
 use crate::keys::PublicKey;
 
-type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+pub(crate) type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+
+/// The library also knows ML-DSA, which etcd refuses.
+const KEY_KINDS: [AlgorithmIdentifier; 5] =
+    [alg_id::ECDSA_P256, alg_id::ECDSA_P384, alg_id::ECDSA_P521, alg_id::ED25519, alg_id::RSA_ENCRYPTION];
 
 /// Every accepted algorithm.
-pub(crate) fn algorithms() -> impl Iterator<Item = Algorithm> {
-    let more: [Algorithm; 2] = [&EcdsaSha512(Curve::P256), &EcdsaSha512(Curve::P384)];
-    webpki::ALL_VERIFICATION_ALGS.iter().copied().chain(more)
+pub(crate) static ALGORITHMS: LazyLock<Vec<Algorithm>> =
+    LazyLock::new(|| webpki::ALL_VERIFICATION_ALGS.iter().copied().filter(has_accepted_key).collect());
+
+pub(crate) fn has_accepted_key(algorithm: &Algorithm) -> bool {
+    KEY_KINDS.contains(&algorithm.public_key_alg_id())
 }
 
 /// True if the key made the signature of a revocation list. SHA-1 counts here: a list admits nobody.
@@ -34,56 +40,16 @@ pub(crate) fn is_list_signed_by(list: &SignedObject<'_>, key: &PublicKey<'_>) ->
             has_kind(alg_id::RSA_ENCRYPTION) && key.verify(&body, signature).is_ok()
         }
         Ok(ECDSA_SHA1) => {
-            // The same number in 32 bytes, which is a length that both curves take.
+            // The library has no SHA-1 for P-384. ECDSA signs a number, so this is the same one in the length of SHA-256.
             let hash = [&[0; 12], digest(&SHA1_FOR_LEGACY_USE_ONLY, &body).as_ref()].concat();
-            let curve = [Curve::P256, Curve::P384].into_iter().find(|curve| has_kind(curve.key_kind()));
-            curve.is_some_and(|curve| curve.verify(bits, &hash, signature).is_ok())
+            let hash = Digest::import_less_safe(&hash, &SHA256).expect("12 and 20 bytes are 32");
+            key.on_curve().is_some_and(|key| key.verify_digest_sig(&hash, signature).is_ok())
         }
-        _ => algorithms()
+        _ => ALGORITHMS
+            .iter()
             .filter(|known| has_kind(known.public_key_alg_id()))
             .filter(|known| *known.signature_alg_id() == *usual_spelling(list.algorithm).value())
             .any(|known| known.verify_signature(bits, &body, signature).is_ok()),
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Curve {
-    P256,
-    P384,
-}
-
-impl Curve {
-    fn verify(self, key: &[u8], hash: &[u8], signature: &[u8]) -> Result<(), p256::ecdsa::Error> {
-        match self {
-            Curve::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?
-                .verify_prehash(hash, &p256::ecdsa::Signature::from_der(signature)?),
-            Curve::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
-                .verify_prehash(hash, &p384::ecdsa::Signature::from_der(signature)?),
-        }
-    }
-
-    fn key_kind(self) -> AlgorithmIdentifier {
-        match self {
-            Curve::P256 => alg_id::ECDSA_P256,
-            Curve::P384 => alg_id::ECDSA_P384,
-        }
-    }
-}
-
-#[derive(Debug)]
-struct EcdsaSha512(Curve);
-
-impl SignatureVerificationAlgorithm for EcdsaSha512 {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        self.0.verify(key, &Sha512::digest(message), signature).map_err(|_| InvalidSignature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.0.key_kind()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        alg_id::ECDSA_SHA512
     }
 }
 

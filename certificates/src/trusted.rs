@@ -14,7 +14,7 @@ use crate::encoding::{Malformed, SignedObject};
 use crate::name_constraints::NameConstraints;
 use crate::refusal::{UNKNOWN_EXTENSION, refuse};
 
-/// Smaller keys are too weak; ring verifies no larger ones.
+/// Smaller keys are too weak; AWS-LC verifies no larger ones.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use certificates::{ParsedCertificate, PemBlocks, ServerVerifier, TrustedCertificates};
+use certificates::{ParsedCertificate, PemBlocks, ServerVerifier, TrustedCertificates, tls_provider};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -57,8 +57,11 @@ impl CaFile {
 
         let loaded = Mutex::new((self.clone(), self.verifier(&others)?));
         let verifier = Arc::new(ReloadingVerifier { others, loaded });
-        let mut config =
-            ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+        let mut config = ClientConfig::builder_with_provider(Arc::new(tls_provider()))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
         // A resumed session verifies nothing, so it would outlast an expiry.
         config.resumption = Resumption::disabled();
         Ok(config)

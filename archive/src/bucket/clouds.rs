@@ -51,7 +51,7 @@ pub(super) fn connect(address: &BucketAddress, settings: &BucketSettings) -> Res
         return Err("a region is a name such as eu-central-1".to_owned());
     }
     // It fails only if a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(certificates::tls_provider().install_default());
 
     let ca_file = settings.ca_file.clone().or_else(|| amazon_ca_bundle(address, settings));
     let ca_file = ca_file.as_deref().map(CaFile::read).transpose()?;
@@ -115,6 +115,10 @@ fn google(bucket: &str, settings: &BucketSettings, connector: GuardedConnector) 
     let endpoint = settings.endpoint.as_deref().or(variables.get(&Key::BaseUrl));
     let mut builder = GoogleCloudStorageBuilder::new().with_client_options(client_options(endpoint));
     builder = variables.apply(builder, GoogleCloudStorageBuilder::with_config);
+    // Not every make of this API deletes in bulk. `object_store` does so from 0.14.3 on, and has no such key before.
+    if let Ok(key) = "google_disable_bulk_delete".parse() {
+        builder = builder.with_config(key, "true");
+    }
     // Always set, so that no unchecked URL comes from the file of a service account.
     builder = builder.with_base_url(endpoint.unwrap_or("https://storage.googleapis.com").trim_end_matches('/'));
     builder = builder.with_bucket_name(bucket).with_retry(retries()).with_http_connector(connector.clone());

@@ -8,14 +8,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use certificates::PemBlocks;
+use certificates::{PemBlocks, tls_provider};
 use der::Decode;
 use der::asn1::{AnyRef, BitStringRef, UintRef};
-use ring::digest::{SHA256, digest};
-use ring::hmac;
-use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme;
 use rustls::pki_types::SubjectPublicKeyInfoDer;
 use rustls::pki_types::pem::PemObject;
@@ -74,8 +74,9 @@ impl JwtKeys {
             "PS512" => pair(SignatureScheme::RSA_PSS_SHA512, &signature::RSA_PSS_2048_8192_SHA512),
             "ES256" => pair(SignatureScheme::ECDSA_NISTP256_SHA256, &signature::ECDSA_P256_SHA256_FIXED),
             "ES384" => pair(SignatureScheme::ECDSA_NISTP384_SHA384, &signature::ECDSA_P384_SHA384_FIXED),
+            "ES512" => pair(SignatureScheme::ECDSA_NISTP521_SHA512, &signature::ECDSA_P521_SHA512_FIXED),
             "EdDSA" => pair(SignatureScheme::ED25519, &signature::ED25519),
-            _ => Err("sign-method must be HS, RS or PS with 256, 384 or 512, or ES256, ES384 or EdDSA"),
+            _ => Err("sign-method must be HS, RS, PS or ES with 256, 384 or 512, or EdDSA"),
         };
         Ok(JwtKeys { method: method.to_owned(), material: material? })
     }
@@ -93,6 +94,7 @@ impl JwtKeys {
         let signature = match self.method.as_str() {
             "ES256" => side_by_side(&signature, 32)?,
             "ES384" => side_by_side(&signature, 48)?,
+            "ES512" => side_by_side(&signature, 66)?,
             _ => signature,
         };
         Some(format!("{signed}.{}", BASE64.encode(signature)))
@@ -144,8 +146,10 @@ fn key_pair(
         return Ok(KeyMaterial::Pair(None, UnparsedPublicKey::new(algorithm, given)));
     };
     let key = PemBlocks::parse(private).private_key().ok_or("priv-key is no unencrypted private key in PEM")?;
-    let key = rustls::crypto::ring::sign::any_supported_type(&rpc_net::edge::with_public_point(key))
-        .map_err(|_| "priv-key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")?;
+    let key = tls_provider()
+        .key_provider
+        .load_private_key(key)
+        .map_err(|_| "priv-key must be RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")?;
     let signer = key.choose_scheme(&[scheme]).ok_or("priv-key does not suit sign-method")?;
     let own = key.public_key().and_then(|info| key_bits(&info));
     let own = own.filter(|own| given.is_none_or(|given| given == *own)).ok_or("pub-key does not belong to priv-key")?;
@@ -194,7 +198,12 @@ pub(super) mod tests {
     fn the_public_key_accepts_a_token_until_it_expires_and_no_altered_one() {
         let now = Duration::from_secs(10);
         let expires = Duration::from_secs(20);
-        for (method, algorithm) in [("ES256", &rcgen::PKCS_ECDSA_P256_SHA256), ("EdDSA", &rcgen::PKCS_ED25519)] {
+        let methods = [
+            ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
+            ("ES512", &rcgen::PKCS_ECDSA_P521_SHA512),
+            ("EdDSA", &rcgen::PKCS_ED25519),
+        ];
+        for (method, algorithm) in methods {
             let [pair, other] = [(); 2].map(|()| rcgen::KeyPair::generate_for(algorithm).expect("a key"));
             let private = pair.serialize_pem();
             let public = pair.public_key_pem();

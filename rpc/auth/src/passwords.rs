@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use ring::rand::{SystemRandom, generate};
+use aws_lc_rs::rand::{SystemRandom, generate};
 use rpc_net::threads::on_own_thread;
 use rpc_wire::status;
 use storage::access::{Access, PasswordHash};

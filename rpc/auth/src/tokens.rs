@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use aws_lc_rs::rand::{SystemRandom, generate};
 use parking_lot::{Mutex, MutexGuard};
-use ring::rand::{SystemRandom, generate};
 use rpc_wire::status;
 use storage::MemberId;
 use storage::access::{Access, AccessError, Caller, Judged};

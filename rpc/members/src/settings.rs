@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 pub use rpc_net::edge::PeerTrust;
 use rpc_net::edge::{Endpoint, HostCheck, Limits, LoadedCertificates, Tls, TlsSettings};
 use storage::MemberId;

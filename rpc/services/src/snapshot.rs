@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use aws_lc_rs::digest;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use prost::Message;
-use ring::digest;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::{STORAGE_VERSION, buffers, raw_reply, status};
 use storage::SnapshotStream;
@@ -95,7 +95,7 @@ async fn read_all(context: &Arc<Context>, out: &mpsc::Sender<StageOutput>) -> Re
     Ok(())
 }
 
-/// Hashes with ring: on processors without instructions for SHA it is faster than the hash of `storage`.
+/// Hashes with AWS-LC: on processors without instructions for SHA it is faster than the hash of `storage`.
 async fn hash_all(
     context: &Arc<Context>,
     mut read: mpsc::Receiver<StageOutput>,

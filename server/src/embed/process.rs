@@ -188,7 +188,7 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
 
     tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
     let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);
-    let tls = tls.load_in_own_directory().map_err(StartError::Settings)?;
+    let tls = tls.load().map_err(StartError::Settings)?;
     announced.call_once(|| announce::starting(&settings));
     announce::opened(&settings, node.keyspace());
     listeners.iter().map(Listener::endpoint).for_each(announce::listening);

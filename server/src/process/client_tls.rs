@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 
 use rpc_net::edge::{LoadedCertificates, Tls, TlsSettings};
-use tracing::warn;
 
 /// Clones share the loaded files.
 #[derive(Clone, Debug)]
@@ -29,14 +28,5 @@ impl ClientTls {
         let Some(settings) = &self.settings else { return Ok(None) };
         let load = || Tls::load(settings.clone()).map(Arc::new).inspect(|tls| self.certificates.follow(tls));
         self.loaded.get_or_init(load).clone().map(Some)
-    }
-
-    /// Like `load`, once the data directory is locked. A self-signed certificate is kept there, and replaces etcd's.
-    pub(crate) fn load_in_own_directory(&self) -> Result<Option<Arc<Tls>>, String> {
-        let tls = self.load()?;
-        if let Some(Err(error)) = tls.as_ref().map(|tls| tls.replace_files_of_etcd()) {
-            warn!(%error, "fixtures/client/cert.pem is still etcd's; clients need cert.sternpost.pem");
-        }
-        Ok(tls)
     }
 }

@@ -152,7 +152,7 @@ impl BoundServer {
             announce::older_formats(settings, announced).await;
             let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
-            let tls = tls.load_in_own_directory().map_err(NoStart::Refused)?;
+            let tls = tls.load().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, state);
             startup_server.learn(Node::clone(&wired.node), wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;

@@ -7,7 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
 };
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ALL_VERSIONS, ClientConfig, RootCertStore, SupportedProtocolVersion as Version};
@@ -34,11 +34,19 @@ pub struct Pair {
 impl TestCa {
     /// A new one.
     pub fn new(name: &str) -> TestCa {
+        TestCa::with_key(name, KeyPair::generate().expect("a key"))
+    }
+
+    /// A new one whose key is on P-521, as are those of the certificates that it issues.
+    pub fn on_p521(name: &str) -> TestCa {
+        TestCa::with_key(name, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).expect("a key"))
+    }
+
+    fn with_key(name: &str, key: KeyPair) -> TestCa {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.extended_key_usages = Vec::new();
-        let key = KeyPair::generate().expect("a key");
         let pem = params.self_signed(&key).expect("a certificate").pem();
         TestCa { issuer: Issuer::new(params, key), pem }
     }
@@ -65,7 +73,7 @@ impl TestCa {
     pub fn issue(&self, name: &str, hosts: &[&str], alter: impl FnOnce(&mut CertificateParams)) -> Pair {
         let mut params = params(name, hosts);
         alter(&mut params);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(self.issuer.key().algorithm()).expect("a key");
         Pair { cert: params.signed_by(&key, &self.issuer).expect("a certificate").pem(), key: key.serialize_pem() }
     }
 
@@ -126,7 +134,7 @@ pub fn der(pem: &str) -> CertificateDer<'static> {
 pub fn trusting(pem: &str, own: Option<&Pair>, versions: &[&'static Version]) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(der(pem)).expect("a certificate");
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(versions)
         .expect("versions")
         .with_root_certificates(roots);

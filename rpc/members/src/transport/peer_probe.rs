@@ -35,13 +35,9 @@ impl PeerProbe {
     }
 
     /// A failure after the connection is made. The TLS library has a kind of its own, and the system never gives `Other`.
-    fn of_tls_failure(error: io::Error, trust: &PeerTrust) -> io::Result<PeerProbe> {
+    fn of_tls_failure(error: io::Error) -> io::Result<PeerProbe> {
         match error.kind() {
-            // Under `--peer-auto-tls` an etcd has a key on P-521, which its migration replaces.
-            ErrorKind::Unsupported if trust.accepts_any && trust.ca_file.is_none() => Ok(PeerProbe::Etcd),
-            ErrorKind::Unsupported | ErrorKind::InvalidData | ErrorKind::Other => {
-                Ok(PeerProbe::Untrusted(error.to_string()))
-            }
+            ErrorKind::InvalidData | ErrorKind::Other => Ok(PeerProbe::Untrusted(error.to_string())),
             _ => Err(error),
         }
     }
@@ -63,7 +59,7 @@ async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerP
         }),
         Err(error) => Err(error),
     };
-    asked.or_else(|error| PeerProbe::of_tls_failure(error, trust))
+    asked.or_else(PeerProbe::of_tls_failure)
 }
 
 /// Asks as a bootstrapping etcd does, and reads only the head of the answer.

@@ -65,7 +65,7 @@ pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{ServingEnds, SharedListener, serve, serve_shared};
 pub use tls::{
     Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage, HostCheck,
-    LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites, with_public_point,
+    LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites,
 };
 pub use unauthenticated::{LoginCheck, Logins};
 pub use unknown::Methods;

@@ -56,7 +56,7 @@ impl Credentials {
 
         let mut roots = RootCertStore::empty();
         roots.add(ca.der().clone())?;
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = ClientConfig::builder_with_provider(Arc::new(certificates::tls_provider()));
         let tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         Ok(Credentials { kubeconfig, flags, token, tls: Arc::new(tls) })
     }

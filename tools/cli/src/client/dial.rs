@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
+use certificates::tls_provider;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rpc_net::edge::Named;
 use rpc_wire::status;
 use rustls::ClientConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -341,7 +341,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
             format!("{endpoint}: https needs --cacert or ETCDCTL_CACERT, the authority of the server's certificate")
         })?,
     };
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(tls_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| format!("{endpoint}: {error}"))?
         .dangerous()
@@ -351,7 +351,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
         Some((cert, key)) => {
             let cert = Named { flag: "cert", path: cert };
             let key = Named { flag: "key", path: key };
-            let own = cert.with_key(key, &ring::default_provider())?;
+            let own = cert.with_key(key, &tls_provider())?;
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
     })

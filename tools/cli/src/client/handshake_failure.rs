@@ -72,8 +72,8 @@ fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
             .to_owned();
     }
     if alert == Alert::HandshakeFailure {
-        return "the server ended the TLS handshake: it wants another --cert, or shares no cipher or kind of key with us \
-                (P-521, which etcd's --auto-tls makes, is not supported); its log has the reason"
+        return "the server ended the TLS handshake: it wants another --cert, or shares no cipher or kind of key with us; \
+                its log has the reason"
             .to_owned();
     }
     let Some((cert, _)) = &trust.own else {

@@ -2,7 +2,6 @@
 
 use certificates::{Purpose, TrustedCertificates};
 use kit::chains::{TestChain, constrained, names, permits, uri};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{ServerName, UnixTime};
 
 use super::verifier::Verifier;
@@ -33,7 +32,7 @@ fn a_constrained_chain_serves_as_a_server_s_own_and_for_those_who_dial_it() {
     }
     let [cert, key, ca] = paths.each_ref().map(|path| Named { flag: "file", path });
 
-    let sent = cert.with_key(key, &default_provider()).expect("a pair").cert;
+    let sent = cert.with_key(key, &certificates::tls_provider()).expect("a pair").cert;
     assert_eq!(sent, chain.presented);
 
     let (own, intermediates) = sent.split_first().expect("a certificate");

@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use certificates::{PemBlocks, RevocationError, RevocationList, ServerVerifier, TrustedCertificates, for_webpki};
+use certificates::{
+    PemBlocks, RevocationError, RevocationList, ServerVerifier, TrustedCertificates, for_webpki, tls_provider,
+};
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{Error, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
+use rustls::{Error, InconsistentKeys, PeerIncompatible, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
 use super::expiry::{CertificateExpiry, CertificateRole};
@@ -116,7 +118,7 @@ impl TlsSettings {
     }
 
     fn provider(&self) -> CryptoProvider {
-        CryptoProvider { cipher_suites: self.suites.clone(), ..ring::default_provider() }
+        CryptoProvider { cipher_suites: self.suites.clone(), ..tls_provider() }
     }
 }
 
@@ -125,14 +127,20 @@ impl Named<'_> {
     pub fn with_key(&self, key: Named<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = self.certificates()?;
         let checked = CertifiedKey::from_der(chain.iter().map(for_webpki).collect(), key.private_key()?, provider);
-        checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {
+        let usable = checked.and_then(|checked| {
+            // The library also loads keys whose signatures no member and no command would accept.
+            let accepted = provider.signature_verification_algorithms.supported_schemes();
+            checked.key.choose_scheme(&accepted).ok_or(PeerIncompatible::NoSignatureSchemesInCommon)?;
+            Ok(CertifiedKey::new(chain, checked.key))
+        });
+        usable.map_err(|error| match error {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 key.refuse(format_args!("the private key is not that of the certificate in {}", self.path.display()))
             }
             Error::InvalidCertificate(error) => self.refuse(format_args!("the certificate cannot be read: {error}")),
             _ => key.refuse(
-                "the private key is damaged or of a kind that is not supported: RSA of 2048, 3072 or 4096 bits \
-                 with an exponent of 65537 or more, ECDSA on P-256 or P-384, Ed25519",
+                "the private key is damaged or of a kind that is not supported: RSA of 2048 to 8192 bits, \
+                 ECDSA on P-256, P-384 or P-521, Ed25519",
             ),
         })
     }

@@ -1,4 +1,4 @@
-//! Splits and joins DER values, to repair private keys.
+//! Splits and joins DER values, to make odd keys and certificates for tests.
 
 use der::asn1::AnyRef;
 use der::{Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};

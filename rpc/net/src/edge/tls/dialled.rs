@@ -57,14 +57,13 @@ impl DialledStream {
         Ok(DialledStream { stream, verdict: Verdict::Accepted(WhenWoken::new(refusal).boxed()), has_answered: false })
     }
 
-    /// The failure of a handshake in plain words. Its kind is `Unsupported` if the two sides share no algorithm.
+    /// The failure of a handshake in plain words.
     pub(super) fn explain(error: io::Error) -> io::Error {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(_)) => io::Error::other("it does not speak TLS at its https:// URL"),
-            Some(rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)) => io::Error::new(
-                io::ErrorKind::Unsupported,
-                "it shares no cipher suite or signature scheme with this server; a key on P-521 is not supported",
-            ),
+            Some(rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)) => {
+                io::Error::other("it shares no cipher suite or signature scheme with this server")
+            }
             Some(inner) => io::Error::other(reason(inner, TlsSettings::PEER_FLAGS)),
             None => error,
         }

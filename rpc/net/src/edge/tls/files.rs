@@ -10,8 +10,6 @@ use certificates::PemBlocks;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use tracing::warn;
 
-use super::ec_key::with_public_point;
-
 pub(super) const CORRUPT: &str =
     "it is damaged: a PEM block is cut off, indented, or not in base64, or a part is binary";
 
@@ -69,7 +67,7 @@ impl Named<'_> {
         let bytes = self.read()?;
         let blocks = PemBlocks::parse(&bytes);
         if let Some(key) = blocks.private_key() {
-            return Ok(with_public_point(key));
+            return Ok(key);
         }
 
         if bytes.windows(9).any(|window| window == b"ENCRYPTED") {

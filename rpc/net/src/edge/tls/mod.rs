@@ -6,12 +6,14 @@ mod caller_host;
 #[cfg(test)]
 mod chain_tests;
 mod config;
+#[cfg(test)]
 mod der_elements;
 mod dialled;
-mod ec_key;
 mod expiry;
 mod files;
 mod host_check;
+#[cfg(test)]
+mod key_tests;
 mod name;
 mod peer_trust;
 mod refusals;
@@ -29,7 +31,6 @@ mod trust_tests;
 mod verifier;
 
 pub use dialled::DialledStream;
-pub use ec_key::with_public_point;
 pub use expiry::{CertificateExpiry, CertificateRole, ExpiryStage, LoadedCertificates};
 pub use files::Named;
 pub use host_check::HostCheck;

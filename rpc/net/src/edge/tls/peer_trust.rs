@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use certificates::{ServerVerifier, for_webpki};
+use certificates::{ServerVerifier, for_webpki, tls_provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
@@ -54,7 +54,7 @@ impl PeerTrust {
 
     /// The error is one line.
     pub fn config(&self) -> Result<ClientConfig, String> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(tls_provider());
         let loaded = self.rules.as_ref().map(|rules| Arc::clone(&rules.loaded.borrow()));
 
         let verifier = match (loaded.as_ref().and_then(|loaded| loaded.verifier.as_ref()), &self.ca_file) {

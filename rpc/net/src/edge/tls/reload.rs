@@ -46,11 +46,6 @@ impl Tls {
         Ok(Tls { settings, stamps: Mutex::new(stamps), loaded, failures: Mutex::default(), self_check })
     }
 
-    /// Puts a self-signed certificate in place of etcd's, once the data directory is ours. Blocks.
-    pub fn replace_files_of_etcd(&self) -> std::io::Result<()> {
-        self.settings.self_signed.as_ref().map_or(Ok(()), |_| self_signed::replace_files_of_etcd(&self.settings))
-    }
-
     /// The configuration for the next handshake. Blocks to check the files, and reloads them if one has changed. A failed reload keeps the
     /// old configuration and is logged once per change.
     pub(super) fn current(&self) -> Arc<ServerConfig> {

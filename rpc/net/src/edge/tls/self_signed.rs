@@ -9,13 +9,14 @@ use std::time::{Duration, SystemTime};
 use certificates::CertificateSummary;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 use rustls::pki_types::UnixTime;
-use tracing::{info, warn};
+use tracing::info;
 
+use super::expiry::CertificateRole;
 use super::files::Named;
 use super::settings::{SelfSigned, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The name of the curve P-521 in DER. etcd makes its keys on that curve, and the TLS library cannot use them.
+/// The name of the curve P-521 in DER. etcd makes its keys on that curve.
 const P_521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 /// The extension of our files beside those of etcd.
 const BESIDE_ETCD: &str = "sternpost.pem";
@@ -41,35 +42,19 @@ impl SelfSigned {
     }
 }
 
-/// Chooses other file names while the usual ones contain etcd's key: etcd must still start if the migration is called
-/// off.
+/// Chooses other file names for a member while the usual ones contain etcd's key. Members of 0.8 cannot verify that key,
+/// and etcd must still start if the migration is called off. Clients keep the certificate that they already trust.
 pub(super) fn spare_files_of_etcd(settings: &mut TlsSettings) {
+    let [role, _] = settings.flags.roles;
+    if role != CertificateRole::Peer {
+        return;
+    }
+
     let key = Named { flag: settings.flags.auto_tls, path: &settings.key_file }.private_key();
     if key.is_ok_and(|key| memchr::memmem::find(key.secret_der(), P_521).is_some()) {
         settings.cert_file.set_extension(BESIDE_ETCD);
         settings.key_file.set_extension(BESIDE_ETCD);
     }
-}
-
-/// Copies files that have those other names to the usual ones, where clients look. etcd's stay as `*.etcd.pem`.
-pub(super) fn replace_files_of_etcd(settings: &TlsSettings) -> io::Result<()> {
-    let TlsSettings { cert_file, key_file, .. } = settings;
-    if !key_file.to_string_lossy().ends_with(BESIDE_ETCD) {
-        return Ok(());
-    }
-
-    // The key comes last: while it is etcd's, the next start repeats this.
-    for own in [cert_file, key_file] {
-        let usual = own.with_extension("").with_extension("pem");
-        let aside = usual.with_extension("etcd.pem");
-        if usual.exists() && !aside.exists() {
-            write(&aside, &fs::read_to_string(&usual)?)?;
-        }
-        write(&usual, &fs::read_to_string(own)?)?;
-    }
-
-    warn!(path = %cert_file.display(), "etcd's self-signed certificate is replaced: its curve P-521 is not supported");
-    Ok(())
 }
 
 fn has_expired(cert_file: Named<'_>) -> Result<bool, String> {
@@ -110,36 +95,24 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use base64::Engine;
-
-    use super::super::{Tls, Versions, suites};
+    use super::super::{Tls, tests};
     use super::*;
 
     #[test]
-    fn the_files_of_etcd_change_only_after_the_migration() {
+    fn clients_get_the_certificate_of_etcd_and_members_another_beside_it() {
         let dir = tempfile::tempdir().unwrap();
-        let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
-        let curve = base64::engine::general_purpose::STANDARD.encode(P_521);
-        let key = format!("-----BEGIN EC PRIVATE KEY-----\n{curve}\n-----END EC PRIVATE KEY-----\n");
-        let settings = TlsSettings {
-            caller: None,
-            self_signed: Some(SelfSigned { hosts: vec!["localhost".to_owned()], validity_days: 1 }),
-            flags: TlsSettings::PEER_FLAGS,
-            cert_file: dir.path().join("cert.pem"),
-            key_file: dir.path().join("key.pem"),
-            clients: None,
-            versions: Versions { tls12: true, tls13: true },
-            suites: suites::all().suites,
-        };
-        fs::write(&settings.key_file, &key).unwrap();
-        fs::write(&settings.cert_file, "of etcd").unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
+        let cert = CertificateParams::default().self_signed(&key).unwrap();
+        let mut settings = tests::settings(dir.path());
+        settings.self_signed = Some(SelfSigned { hosts: vec!["localhost".to_owned()], validity_days: 1 });
+        fs::write(&settings.cert_file, cert.pem()).unwrap();
+        fs::write(&settings.key_file, key.serialize_pem()).unwrap();
 
-        let tls = Tls::load(settings.clone()).unwrap();
-        assert_eq!([read("cert.pem"), read("key.pem")], ["of etcd", &key]);
-
-        tls.replace_files_of_etcd().unwrap();
-        Tls::load(settings).unwrap();
-        assert_eq!(read("cert.pem"), read("cert.sternpost.pem"));
-        assert_eq!([read("cert.etcd.pem"), read("key.etcd.pem")], ["of etcd", &key]);
+        for (flags, is_of_etcd) in [(TlsSettings::CLIENT_FLAGS, true), (TlsSettings::PEER_FLAGS, false)] {
+            let tls = Tls::load(TlsSettings { flags, ..settings.clone() }).unwrap();
+            assert_eq!(tls.loaded.borrow().own.cert.contains(cert.der()), is_of_etcd);
+            assert_eq!(fs::read_to_string(&settings.cert_file).unwrap(), cert.pem());
+            assert_eq!(fs::read_to_string(&settings.key_file).unwrap(), key.serialize_pem());
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Cipher suites under the names that etcd gives them.
 
 use rustls::SupportedCipherSuite;
-use rustls::crypto::ring::ALL_CIPHER_SUITES;
+use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 
 /// Suites that etcd knows and this server does not offer: they lack forward secrecy or authenticated encryption.
 const NOT_OFFERED: &[&str] = &[

@@ -5,8 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use certificates::{Purpose, RevocationError, RevocationList, TrustedCertificates};
-use rustls::crypto::ring::default_provider;
+use certificates::{Purpose, RevocationError, RevocationList, TrustedCertificates, tls_provider};
 use rustls::pki_types::UnixTime;
 use tempfile::NamedTempFile;
 
@@ -68,7 +67,7 @@ fn a_key_works_under_any_label() {
         let key = key.replace("RSA PRIVATE", "PRIVATE").replace("EC PRIVATE", "PRIVATE");
         for label in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ECDSA PRIVATE KEY"] {
             let file = file_with(&key.replace("PRIVATE KEY", label));
-            let pair = named(&fixture(name, "crt")).with_key(named(file.path()), &default_provider());
+            let pair = named(&fixture(name, "crt")).with_key(named(file.path()), &tls_provider());
             assert_eq!(pair.err(), None, "{name} as {label}");
         }
     }
@@ -108,7 +107,7 @@ fn files_that_were_joined_without_a_newline_are_read_whole() {
         assert_eq!(cas, Ok(vec![kit::pki::der(&old.pem), kit::pki::der(&new.pem)]), "{gap:?}");
 
         let all = joined(&[&own.cert, &own.key, &new.pem]);
-        let pair = named(all.path()).with_key(named(all.path()), &default_provider());
+        let pair = named(all.path()).with_key(named(all.path()), &tls_provider());
         assert_eq!(pair.map(|pair| pair.cert.len()), Ok(2), "{gap:?}");
 
         let lists = named(joined(&[&list, &list]).path()).revocation_lists();
@@ -135,7 +134,7 @@ fn a_half_written_chain_does_not_replace_the_whole_one() {
     let load = |text, in_use| {
         let file = file_with(text);
         let files = ["cert-file", "key-file"].map(|flag| (flag, file.path().to_owned()));
-        super::config::whole_key_pair(&files, in_use, &rustls::crypto::ring::default_provider())
+        super::config::whole_key_pair(&files, in_use, &tls_provider())
     };
 
     let in_use = load(&whole, None).unwrap();

@@ -1,8 +1,8 @@
 //! Decides which clients are let in, and which members may be dialled.
 
-use certificates::{ParsedCertificate, Purpose, RevocationList, TrustedCertificates, for_webpki, refuse};
+use certificates::{ParsedCertificate, Purpose, RevocationList, TrustedCertificates, for_webpki, refuse, tls_provider};
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -30,7 +30,7 @@ impl PartialEq for Verifier {
 impl Verifier {
     pub(super) fn new(cas: TrustedCertificates, revoked: Vec<RevocationList>, allowed: Allowed) -> Verifier {
         let hints = cas.subjects();
-        let handshake = ring::default_provider().signature_verification_algorithms;
+        let handshake = tls_provider().signature_verification_algorithms;
         Verifier { cas, hints, handshake, revoked, allowed }
     }
 
