@@ -4,6 +4,7 @@
 //! any input that needs no disk: a read, a heartbeat, new frames, a confirmation. Likewise, the thread that writes the
 //! log tells the node itself when a write has finished.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -67,6 +68,7 @@ struct SharedState {
     newest_term: AtomicU64,
     write_blockage: Mutex<Option<WriteBlockage>>,
     reluctant: ReluctantMembers,
+    absent: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
 struct ThreadSurroundings {
@@ -126,6 +128,7 @@ impl ClusterHandle {
             newest_term: AtomicU64::new(node.raw.raft.term),
             write_blockage: Mutex::default(),
             reluctant: node.reluctant.clone(),
+            absent: Arc::clone(&node.absent),
         });
         let around = ThreadSurroundings {
             shared: Arc::clone(&shared),
@@ -230,6 +233,12 @@ impl ClusterHandle {
     #[doc(hidden)]
     pub fn reluctant(&self) -> &ReluctantMembers {
         &self.shared.reluctant
+    }
+
+    /// Names the members that do not answer this one. Its leader does not resign in favour of a quorum that needs them.
+    #[doc(hidden)]
+    pub fn set_absent(&self, members: BTreeSet<MemberId>) {
+        *self.shared.absent.lock() = members;
     }
 
     /// Changes a member, if this one leads. Returns the committed table.

@@ -34,6 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft::StateRole;
 use raft::prelude::{Message, MessageType};
 use storage::log::Standing;
@@ -154,6 +155,8 @@ pub(crate) struct RaftNode {
     pub(crate) raw: RaftAdapter,
     pub(crate) view: ClusterView,
     pub(crate) reluctant: ReluctantMembers,
+    /// The members that do not answer this one's probes. Raft cannot tell: followers send each other nothing.
+    pub(crate) absent: Arc<Mutex<BTreeSet<MemberId>>>,
     store: RaftStore,
     settings: NodeSettings,
     reads: PendingReads,
@@ -197,6 +200,7 @@ impl RaftNode {
             raw: RaftAdapter::new(settings, &store)?,
             view: ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) },
             reluctant: ReluctantMembers::default(),
+            absent: Arc::default(),
             recent_commits: [0; 2],
             store,
             settings,
@@ -403,7 +407,7 @@ impl RaftNode {
             },
             MessageType::MsgHeartbeatResponse => MessageNotes::HeartbeatAnswer {
                 is_reluctant: self.reluctant.contains(self.settings.id) || self.has_resigned_lately(),
-                report: self.own_report(),
+                report: self.report_to(MemberId(message.to)),
                 pin: self.pins.name_one(false, self.ticks),
             },
             MessageType::MsgPropose => MessageNotes::Proposal { echo: self.proposals.echo(raft.term) },

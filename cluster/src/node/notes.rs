@@ -28,22 +28,24 @@ pub(super) struct PinNote {
     pub(super) index: u64,
 }
 
-/// What a follower tells its leader about writes. An older release tells neither fact, so no leader resigns for it.
+/// What a follower tells its leader about writes. Release 0.7.0 tells nothing, so no leader resigns for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FollowerReport {
     /// It has fsynced every entry that it has received.
     pub(super) is_synced: bool,
     /// Its proposals do not come back.
     pub(super) has_lost_proposals: bool,
+    /// It reaches no quorum without its leader. Release 0.8.0 does not tell this.
+    pub(super) needs_leader: bool,
 }
 
 impl FollowerReport {
     fn from_bits(bits: u64) -> FollowerReport {
-        FollowerReport { is_synced: bits & 1 != 0, has_lost_proposals: bits & 2 != 0 }
+        FollowerReport { is_synced: bits & 1 != 0, has_lost_proposals: bits & 2 != 0, needs_leader: bits & 4 != 0 }
     }
 
     fn bits(self) -> u64 {
-        u64::from(self.is_synced) | (u64::from(self.has_lost_proposals) << 1)
+        u64::from(self.is_synced) | (u64::from(self.has_lost_proposals) << 1) | (u64::from(self.needs_leader) << 2)
     }
 }
 
@@ -150,6 +152,7 @@ mod tests {
         let untold = FollowerReport::default();
         let synced = FollowerReport { is_synced: true, ..untold };
         let lost = FollowerReport { has_lost_proposals: true, ..untold };
+        let alone = FollowerReport { needs_leader: true, ..untold };
 
         // The fields are in the order of the table.
         for (msg_type, notes, fields) in [
@@ -159,6 +162,7 @@ mod tests {
             (MsgHeartbeat, bare, [0; 5]),
             (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: true, report: synced, pin }, [1, 1, 90, 3, 0]),
             (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, report: lost, pin }, [0, 2, 90, 3, 0]),
+            (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, report: alone, pin }, [0, 4, 90, 3, 0]),
             (MsgHeartbeatResponse, HeartbeatAnswer { is_reluctant: false, report: untold, pin: None }, [0; 5]),
             (MsgPropose, Proposal { echo: moment }, [0, 7, 20, 0, 0]),
             (MsgPropose, Proposal { echo: None }, [0; 5]),

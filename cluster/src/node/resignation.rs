@@ -15,8 +15,13 @@
 //! With the default election timeout, the first case takes 5 s, and the second 6.5 s. Large entries get 1 s more per
 //! 256 KiB and follower.
 //!
-//! The leader cannot tell whether a silent member is down, or only cut off from it. So it may resign in vain, and win
-//! again. Followers of release 0.7.0 or earlier do not report their disks, so they count towards neither quorum.
+//! A resignation in vain costs the reads: the next leader serves none until it has committed an entry. The leader cannot
+//! tell whether a silent member is down, or only cut off from it. So each follower also tells whether it reaches a quorum
+//! without the leader, and the leader stays unless one does. If a resignation does not help all the same, the member
+//! waits twice as long before its next one.
+//!
+//! Followers of release 0.7.0 or earlier do not report their disks, so they count towards neither quorum. Those of 0.8.0
+//! count as reaching all members.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +38,8 @@ use super::notes::FollowerReport;
 const ABSTAIN_ELECTIONS: usize = 6;
 /// For so many election timeouts after a resignation, the member is a leader's last choice for a transfer.
 const RELUCTANT_ELECTIONS: usize = 60;
-/// The time for large entries doubles with each resignation that no commit follows, up to so many times. Otherwise they
-/// would never pass a very slow link to a follower that every quorum needs.
+/// The wait before a resignation doubles with each one that has not helped, up to so many times. That also lets large
+/// entries pass a very slow link.
 const DOUBLINGS_MAX: u32 = 5;
 
 /// The evidence against a leader in its term.
@@ -59,7 +64,7 @@ pub(super) struct Resignation {
     abstains_until: usize,
     reluctant_until: usize,
     committed: u64,
-    /// The resignations at that commit.
+    /// The resignations since the last one that has helped.
     count: u32,
 }
 
@@ -68,10 +73,12 @@ impl RaftNode {
         self.trouble.reports.insert(from, report);
     }
 
-    pub(super) fn own_report(&self) -> FollowerReport {
+    pub(super) fn report_to(&self, leader: MemberId) -> FollowerReport {
+        let absent = self.absent.lock();
         FollowerReport {
             is_synced: self.store.last_synced() >= self.raw.raft.raft_log.last_index(),
             has_lost_proposals: self.has_lost_proposals(),
+            needs_leader: !self.view.table.majority(|id| id != leader && !absent.contains(&id)),
         }
     }
 
@@ -80,21 +87,30 @@ impl RaftNode {
         if self.raw.raft.leader_id != raft::INVALID_ID {
             self.resignation.abstains_until = 0;
         }
+        if self.has_resignation_helped() {
+            self.resignation.count = 0;
+        }
         if !self.leads() {
             self.trouble = LeaderTrouble::default();
+            return;
+        }
+
+        // A leader that cannot commit still serves reads and renewals. A member that returns may have a good link to it,
+        // so the wait begins anew then.
+        if !self.can_be_replaced() {
+            self.trouble.undelivered_ticks = 0;
+            self.trouble.complaint_ticks = 0;
             return;
         }
 
         self.time_delivery();
         self.time_complaints();
 
-        // One of two voters can have no successor, and as the leader it still serves reads and renewals.
-        let can_be_replaced = self.view.table.majority(|id| id != self.settings.id);
         // A commit that waits for one election timeout ends the complaints, so they must last longer.
         let complaint_ticks_max = self.settings.election_ticks * 3 / 2;
-        if can_be_replaced && self.is_delivery_overdue() {
+        if self.is_delivery_overdue() {
             self.resign("its entries do not reach a quorum");
-        } else if self.trouble.complaint_ticks >= complaint_ticks_max {
+        } else if self.trouble.complaint_ticks >= complaint_ticks_max << self.doublings() {
             self.resign("the writes of a quorum do not reach it");
         }
     }
@@ -113,6 +129,25 @@ impl RaftNode {
     pub(super) fn lets_pass(&self, request: &Message) -> bool {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         self.abstains() && (request.log_term, request.index) >= (committed_term, committed)
+    }
+
+    /// True if the other voters could elect one of them, and commit without this member.
+    fn can_be_replaced(&self) -> bool {
+        let table = &self.view.table;
+        let is_other = |id| id != self.settings.id;
+        let could_lead = |id| is_other(id) && self.is_alive(id) && !self.live_report(id).needs_leader;
+        table.majority(is_other) && table.voters().any(could_lead)
+    }
+
+    /// True if entries were committed since, and this member has been out of trouble for a while. Where all links are bad,
+    /// each new leader commits its first entry, and the leadership soon returns.
+    fn has_resignation_helped(&self) -> bool {
+        let is_in_trouble = self.trouble.undelivered_ticks > 0 || self.trouble.complaint_ticks > 0;
+        self.raw.raft.raft_log.committed > self.resignation.committed && !self.has_resigned_lately() && !is_in_trouble
+    }
+
+    fn doublings(&self) -> u32 {
+        self.resignation.count.min(DOUBLINGS_MAX)
     }
 
     fn time_delivery(&mut self) {
@@ -143,7 +178,8 @@ impl RaftNode {
 
     fn is_delivery_overdue(&self) -> bool {
         let election = self.settings.election_ticks;
-        let Some(extra_ticks) = self.trouble.undelivered_ticks.checked_sub(BLOCKED_ELECTIONS * election) else {
+        let ticks_min = (BLOCKED_ELECTIONS * election) << self.doublings();
+        let Some(extra_ticks) = self.trouble.undelivered_ticks.checked_sub(ticks_min) else {
             return false;
         };
         // The size may have to be read from the disk, so not on each tick.
@@ -151,8 +187,7 @@ impl RaftNode {
             return false;
         }
 
-        let doublings = self.fruitless_resignations().min(DOUBLINGS_MAX);
-        extra_ticks >= self.travel_ticks(self.bytes_on_their_way()) << doublings
+        extra_ticks >= self.travel_ticks(self.bytes_on_their_way()) << self.doublings()
     }
 
     /// The size of the next append to each live follower that lacks the awaited entry. They share the leader's link.
@@ -174,13 +209,9 @@ impl RaftNode {
             abstains_until: self.ticks + ABSTAIN_ELECTIONS * self.settings.election_ticks,
             reluctant_until: self.ticks + RELUCTANT_ELECTIONS * self.settings.election_ticks,
             committed: self.raw.raft.raft_log.committed,
-            count: self.fruitless_resignations().saturating_add(1),
+            count: self.resignation.count.saturating_add(1),
         };
         self.raw.become_follower();
-    }
-
-    fn fruitless_resignations(&self) -> u32 {
-        if self.resignation.committed == self.raw.raft.raft_log.committed { self.resignation.count } else { 0 }
     }
 
     /// True for a live follower that waits neither for its own disk, nor for old entries from the leader's.

@@ -2,6 +2,7 @@
 
 use raft::prelude::{Message, MessageType};
 use storage::MemberId;
+use tokio::sync::oneshot;
 
 use super::bench::{A, B, Bench, C, ELECTION_TICKS, is_proposal};
 use crate::WriteBlockage::{self, LostProposals, NoCommit};
@@ -39,6 +40,20 @@ fn keep_proposing(bench: &mut Bench, writes: &[(MemberId, &str)], elections: usi
         }
         bench.pass(ELECTION_TICKS);
     }
+}
+
+/// Ends a member, and lets the probes of the others notice that.
+fn take_down(bench: &mut Bench, id: MemberId) {
+    bench.nodes.remove(&id);
+    for node in bench.nodes.values() {
+        node.absent.lock().insert(id);
+    }
+}
+
+fn serves_read(bench: &mut Bench, id: MemberId) -> bool {
+    let (reply, mut answer) = oneshot::channel();
+    bench.submit(id, NodeInput::Read(reply));
+    answer.try_recv().is_ok()
 }
 
 fn mend(bench: &mut Bench) {
@@ -96,6 +111,67 @@ fn a_reluctant_member_succeeds_a_leader_that_has_resigned() {
     assert!(matches!(bench.leader_of(C), Some(B | C)));
 }
 
+#[test]
+fn a_leader_that_every_quorum_needs_stays_and_serves_reads_until_a_member_returns() {
+    for voters in [3, 5] {
+        let members: Vec<_> = (1..=voters).map(MemberId).collect();
+        let mut bench = Bench::of(&members, None);
+        let first_term = term(&bench);
+        for id in &members[members.len() / 2 + 1..] {
+            take_down(&mut bench, *id);
+        }
+        bench.delays = exceeds_mtu_of_a;
+        bench.propose(A, &large("a"));
+
+        for _ in 0..60 {
+            bench.pass(ELECTION_TICKS);
+            assert_eq!([serves_read(&mut bench, A), serves_read(&mut bench, B)], [true; 2], "{voters} voters");
+        }
+        assert_eq!((term(&bench), blockages(&bench)[0]), (first_term, Some(NoCommit)));
+
+        let returned = MemberId(voters);
+        bench.start(returned);
+        for node in bench.nodes.values() {
+            node.absent.lock().remove(&returned);
+        }
+        keep_proposing(&mut bench, &[(B, "small")], 10);
+        assert_ne!(bench.leader_of(B), Some(A));
+        assert_eq!(bench.frames(B), ["small"]);
+    }
+}
+
+#[test]
+fn leaders_resign_ever_more_slowly_if_all_links_are_bad_and_promptly_again_after_a_good_time() {
+    let mut bench = Bench::new();
+    bench.delays = |message| message.entries.iter().any(|entry| entry.data.len() > MTU);
+    let mut elections_within = |seconds| {
+        let first_term = term(&bench);
+        for _ in 0..seconds {
+            if let Some(leader) = bench.leader_of(B) {
+                bench.propose(leader, &large("a"));
+            }
+            bench.pass(ELECTION_TICKS);
+        }
+        term(&bench) - first_term
+    };
+    assert!(elections_within(30) >= 3);
+    // Without a back-off, there is an election every 7 s.
+    let later = elections_within(210);
+    assert!((1..=15).contains(&later), "{later} elections");
+
+    mend(&mut bench);
+    bench.pass(70 * ELECTION_TICKS);
+    let leader = bench.leader_of(B).unwrap();
+    bench.submit(leader, NodeInput::HandOver(Some(A)));
+    bench.pass(ELECTION_TICKS);
+    assert_eq!(bench.leader_of(B), Some(A));
+    bench.delays = exceeds_mtu_of_a;
+    bench.propose(A, &large("b"));
+    bench.pass(8 * ELECTION_TICKS);
+    assert!(matches!(bench.leader_of(B), Some(B | C)));
+}
+
+/// A follower of release 0.8.0 does not tell that it misses a member.
 #[test]
 fn the_only_possible_leader_returns_and_nobody_looks_healthy_until_its_link_is_mended() {
     let mut bench = Bench::new();
@@ -231,12 +307,12 @@ fn a_link_that_is_slower_still_gets_more_time_in_each_term() {
     bench.propose(A, &"a".repeat(256 << 10));
 
     let mut led_ticks = std::collections::BTreeMap::<u64, usize>::new();
-    for _ in 0..60 * ELECTION_TICKS {
+    for _ in 0..120 * ELECTION_TICKS {
         bench.pass(1);
         if bench.leader_of(A) == Some(A) {
             *led_ticks.entry(bench.store(A).hard().term).or_default() += 1;
         }
     }
     let led_elections: Vec<_> = led_ticks.values().take(4).map(|ticks| ticks / ELECTION_TICKS).collect();
-    assert_eq!(led_elections, [6, 7, 9, 13]);
+    assert_eq!(led_elections, [6, 12, 24, 48]);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
+use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use rpc_net::threads::until_aligned_tick;
 use rpc_wire::status;
 use storage::log::Standing;
@@ -111,6 +111,8 @@ impl Membership {
                 }
                 let are_all_recent = table.peers.keys().all(|id| self.peers.takes_several_frames(*id));
                 self.handle.allow_several_frames(are_all_recent);
+                let absent = table.peers.iter().filter(|(_, health)| matches!(health, PeerHealth::Absent));
+                self.handle.set_absent(absent.map(|(id, _)| *id).collect());
                 rules.tick(self.started.elapsed(), election, table)
             });
             for action in actions {
