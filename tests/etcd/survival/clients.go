@@ -15,8 +15,6 @@ import (
 const (
 	watchedKey = "/watched"
 	lastValue  = "last"
-	// The streams of a client with all endpoints go to any member. Among so many, some meet the fault.
-	clientsWithAllEndpoints = 5
 )
 
 // check tells after the event why a client has not survived it.
@@ -25,17 +23,17 @@ type check func(context.Context) error
 // use begins to use a client. The prefix is its own.
 type use func(ctx context.Context, client *clientv3.Client, prefix string) (check, error)
 
-// uses reports the renewals of the short lease to a receiver that waits for one.
-func uses(renewed chan<- struct{}) map[string]use {
-	return map[string]use{
-		"a watch":                        watch,
-		"a watch that requires a leader": requiringLeader(watch),
-		"a lease of 6 s":                 keepAlive(6, renewed),
-		"a lease that requires a leader": requiringLeader(keepAlive(60, nil)),
-		"a mutex":                        mutex,
-		"an election":                    election,
-	}
+var uses = map[string]use{
+	"a watch":                        watch,
+	"a watch that requires a leader": requiringLeader(watch),
+	"a lease that requires a leader": requiringLeader(longLease),
+	"a mutex":                        mutex,
+	"an election":                    election,
 }
+
+// Whether a short lease outlasts a fault depends on the time since its last renewal. So these begin together, just before the
+// event, however long the other clients have taken.
+var lastUses = map[string]use{"a lease of 6 s": shortLease}
 
 type openClient struct {
 	kind  string
@@ -57,41 +55,69 @@ func (c *cluster) singlePlaces() []place {
 	return places
 }
 
+// longLivedPlaces has one place with all endpoints for each member, which is listed first.
+func (c *cluster) longLivedPlaces() []place {
+	places := append(c.singlePlaces(), place{"all endpoints", c.members[:1], second})
+	if len(c.members) == 1 {
+		return places
+	}
+	for first := range c.members {
+		places = append(places, place{"all endpoints", slices.Concat(c.members[first:], c.members[:first]), 0})
+	}
+	return places
+}
+
 // openAll starts every client. It returns the long-lived ones; the cluster keeps the writers and holders.
-func (c *cluster) openAll(course course) (clients []openClient, err error) {
+func (c *cluster) openAll(course course) ([]openClient, error) {
 	if err := c.openWriters(); err != nil {
 		return nil, err
 	}
-	if course != writersOnly {
-		if clients, err = c.openClients(); err != nil {
-			return nil, err
+	if course == writersOnly {
+		return nil, c.openHolders()
+	}
+
+	// gRPC would open each stream at any endpoint, so chance would decide whether one meets the fault. A client therefore
+	// learns its other endpoints only when its streams are open.
+	places := c.longLivedPlaces()
+	clients := make([]*clientv3.Client, len(places))
+	err := inParallel(len(places), func(i int) (err error) {
+		clients[i], err = c.connect("app", places[i].autoSync, places[i].members[0])
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	opened, err := c.beginUses(uses, places, clients)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range c.members {
+		go c.keepWriting(m)
+	}
+	// The holders come late, so that the lease of the crashed one is still running when the event begins.
+	if err := c.openHolders(); err != nil {
+		return nil, err
+	}
+	last, err := c.beginUses(lastUses, places, clients)
+
+	for i, p := range places {
+		if len(p.members) > 1 {
+			clients[i].SetEndpoints(endpoints(p.members)...)
 		}
 	}
-	// The holders come last, so that the lease of the crashed one is still running when the event begins.
-	return clients, c.openHolders()
+	return slices.Concat(opened, last), err
 }
 
-func (c *cluster) openClients() ([]openClient, error) {
-	places := append(c.singlePlaces(), place{"all endpoints", c.members[:1], second})
-	if len(c.members) > 1 {
-		places = append(places, slices.Repeat([]place{{"all endpoints", c.members, 0}}, clientsWithAllEndpoints-1)...)
-	}
-
+// beginUses begins each use with the client of each place.
+func (c *cluster) beginUses(uses map[string]use, places []place, clients []*clientv3.Client) ([]openClient, error) {
 	opened := make([][]openClient, len(places))
 	err := inParallel(len(places), func(i int) error {
-		client, err := c.connect("app", places[i].autoSync, places[i].members...)
-		if err != nil {
-			return err
-		}
-		var renewed chan struct{}
-		if i == leader {
-			renewed = c.renewedAtLeader
-		}
-		for name, begin := range uses(renewed) {
+		for name, begin := range uses {
 			// etcd refuses a new token at a member that has not applied its login yet.
 			var check check
 			err := c.retry(func(context.Context) (err error) {
-				check, err = begin(c.ctx, client, fmt.Sprintf("/%d/%s/%d", i, name, time.Now().UnixNano()))
+				check, err = begin(c.ctx, clients[i], fmt.Sprintf("/%d/%s/%d", i, name, time.Now().UnixNano()))
 				return err
 			})
 			if err != nil {
@@ -101,10 +127,6 @@ func (c *cluster) openClients() ([]openClient, error) {
 		}
 		return nil
 	})
-
-	for _, m := range c.members {
-		go c.keepWriting(m)
-	}
 	return slices.Concat(opened...), err
 }
 
@@ -129,6 +151,7 @@ func (c *cluster) check(clients []openClient) (outcome, error) {
 		}
 	}
 
+	clients = append(clients, c.readers...)
 	for _, w := range c.writers {
 		clients = append(clients, openClient{w.kind, w.check})
 	}
@@ -187,42 +210,47 @@ func watch(ctx context.Context, client *clientv3.Client, _ string) (check, error
 	}), nil
 }
 
+func longLease(ctx context.Context, client *clientv3.Client, _ string) (check, error) {
+	return keepAlive(ctx, client, 60)
+}
+
+// shortLease has a stream of its own, which sends the first renewal at once. An open one would take up to half a second.
+func shortLease(ctx context.Context, client *clientv3.Client, _ string) (check, error) {
+	leases := clientv3.NewLease(client)
+	context.AfterFunc(ctx, func() { _ = leases.Close() })
+	return keepAlive(ctx, leases, 6)
+}
+
 // A lease survives if the client goes on renewing it, and the server has it.
-func keepAlive(ttl int64, renewed chan<- struct{}) use {
-	return func(ctx context.Context, client *clientv3.Client, _ string) (check, error) {
-		lease, err := client.Grant(ctx, ttl)
-		if err != nil {
-			return nil, err
-		}
-		renewals, err := client.KeepAlive(ctx, lease.ID)
-		if err != nil {
-			return nil, err
-		}
-		if <-renewals == nil {
-			return nil, errors.New("no first renewal")
-		}
-
-		givenUp := make(chan struct{})
-		go func() {
-			defer close(givenUp)
-			for range renewals {
-				select {
-				case renewed <- struct{}{}:
-				default:
-				}
-			}
-		}()
-
-		return func(ctx context.Context) error {
-			select {
-			case <-givenUp:
-				return errors.New("the client has given it up")
-			default:
-				_, err := client.KeepAliveOnce(ctx, lease.ID)
-				return err
-			}
-		}, nil
+func keepAlive(ctx context.Context, leases clientv3.Lease, ttl int64) (check, error) {
+	lease, err := leases.Grant(ctx, ttl)
+	if err != nil {
+		return nil, err
 	}
+	renewals, err := leases.KeepAlive(ctx, lease.ID)
+	if err != nil {
+		return nil, err
+	}
+	if <-renewals == nil {
+		return nil, errors.New("no first renewal")
+	}
+
+	givenUp := make(chan struct{})
+	go func() {
+		defer close(givenUp)
+		for range renewals {
+		}
+	}()
+
+	return func(ctx context.Context) error {
+		select {
+		case <-givenUp:
+			return errors.New("the client has given it up")
+		default:
+			_, err := leases.KeepAliveOnce(ctx, lease.ID)
+			return err
+		}
+	}, nil
 }
 
 func mutex(ctx context.Context, client *clientv3.Client, prefix string) (check, error) {

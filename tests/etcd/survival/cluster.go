@@ -39,10 +39,9 @@ type cluster struct {
 	founders string
 	// The leader is the first.
 	members []*member
-	// Signals a renewal of the short lease at the leader.
-	renewedAtLeader chan struct{}
 
 	writers []*writer
+	readers []openClient
 	holders holders
 	// Set for three members without passwords and TLS.
 	grpcio *grpcio

@@ -69,18 +69,20 @@ func withLearner(setups []setup) []setup {
 	return slices.Concat(setups, []setup{{members: 3, access: open, hasLearner: true}})
 }
 
-// Those that lose clients on both servers come first, because they take longest.
+// Those that lose clients on both servers come first, because they take longest. Each event begins just after a renewal of
+// the leases of 6 s, and the next follows after 2 or 2.5 s.
 var events = []event{
 	{"the leader's link has a small MTU", varying, plain, sickLink(smallMTU, leader, follower, other)},
+	{"a follower is silent, and the leader's link has a small MTU", varying, plain, degraded},
 	// On both servers, this outage may outlast any lease.
 	{"the leader dies beside a slow voter", writersOnly, plain, slowVoter},
 	{"a follower catches up slowly", varying, plain, catchUp},
 	{"the leader sends, but receives nothing", varying, plain, sickLink(deaf, leader, follower, other)},
 	// A member of etcd receives over connections that it has opened, so it follows the new leader. Sternpost's has no leader.
 	{"the leader calls, but cannot be called", writersOnly, plain, sickLink(uncallable, leader, follower, other)},
-	{"the leader is cut off for 7 s, just after a renewal", fixed, plain, during(7*second, afterRenewal(0), links(cut, leader))},
-	{"the leader is cut off for 6.5 s, between two renewals", fixed, three, during(second*13/2, afterRenewal(second*3/4), links(cut, leader))},
-	{"the leader is cut off for 5.5 s, just before a renewal", fixed, plain, during(second*11/2, afterRenewal(second*7/4), links(cut, leader))},
+	{"the leader is cut off for 7 s, just after a renewal", fixed, plain, during(7*second, links(cut, leader))},
+	{"the leader is cut off for 6.5 s, between two renewals", fixed, three, during(second*13/2, wait(second*3/4), links(cut, leader))},
+	{"the leader is cut off for 5.5 s, just before a renewal", fixed, plain, during(second*11/2, wait(second*7/4), links(cut, leader))},
 	// With a member down, a cut-off leader renews no lease. A cut as long as the TTL would leave the verdict to etcd's luck.
 	{"the leader is cut off for 9 s", varying, withLearner(nil), during(9*second, links(cut, leader))},
 	{"a follower is cut off for 7 s", fixed, plain, during(7*second, links(cut, follower))},
@@ -117,6 +119,12 @@ var moveLeader = leadershipTo(other)
 var slowVoter = inOrder(
 	during(0, disks(second*8/5, other), linkedOnlyTo(follower, other), acknowledgedPut(follower), kill(leader), served(follower)),
 	start(leader),
+)
+
+// degraded leaves a quorum that can commit no large put, whoever leads. It outlasts the 5 s after which a leader may
+// resign, and ends well before the sessions at the silent member expire.
+var degraded = during(0,
+	links(cut, other), links(smallMTUOutbound, leader), noReadFails(8*second, leader, follower), noPutPasses(leader),
 )
 
 // catchUp starts a follower whose link needs a minute for the writes that it has missed.
@@ -174,20 +182,6 @@ func heal(c *cluster) (err error) {
 		}
 	}
 	return err
-}
-
-// afterRenewal lets an event begin at the same point between two renewals on both servers. The client renews the lease
-// of 6 s every 2 or 2.5 s.
-func afterRenewal(delay time.Duration) action {
-	return func(c *cluster) error {
-		select {
-		case <-c.renewedAtLeader:
-			time.Sleep(delay)
-			return nil
-		case <-c.ctx.Done():
-			return errors.New("no renewal at the leader")
-		}
-	}
 }
 
 // disks delays each fsync of those members that exist.
@@ -265,6 +259,18 @@ func stillBehind(role int) action {
 		defer cancel()
 		if _, err := client.Get(ctx, watchedKey); err == nil || !m.Alive() {
 			return fmt.Errorf("%s is not catching up any more\n%s", roleNames[role], m.LogTail())
+		}
+		return nil
+	}
+}
+
+// noPutPasses fails if the member commits a large put, because the event has then shown nothing.
+func noPutPasses(role int) action {
+	return func(c *cluster) error {
+		ctx, cancel := context.WithTimeout(c.ctx, second/2)
+		defer cancel()
+		if _, err := c.members[role].admin.Put(ctx, watchedKey, writtenValue); err == nil {
+			return fmt.Errorf("%s commits large puts", roleNames[role])
 		}
 		return nil
 	}

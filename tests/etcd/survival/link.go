@@ -55,6 +55,8 @@ var (
 	smallMTU   = dropping(func(p packet) bool { return len(p.bytes) > segmentBytes })
 	deaf       = dropping(func(p packet) bool { return p.isInbound })
 	uncallable = dropping(func(p packet) bool { return p.peerHasCalled })
+	// etcd's followers send proposals and the answers to heartbeats over one connection, which this leaves open.
+	smallMTUOutbound = dropping(func(p packet) bool { return !p.isInbound && len(p.bytes) > segmentBytes })
 )
 
 // lossy drops that share of the segments. The sender repeats each, and doubles its wait with every loss.

@@ -119,7 +119,7 @@ func runAll(jobs []func() verdict, together int) <-chan verdict {
 
 func (t trial) run(kind servers.Kind) (outcome, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), trialLimit)
-	c := &cluster{ctx: ctx, access: t.access, renewedAtLeader: make(chan struct{})}
+	c := &cluster{ctx: ctx, access: t.access}
 	defer c.close()
 	defer cancel()
 
