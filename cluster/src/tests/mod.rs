@@ -11,6 +11,7 @@ mod formats;
 mod grown_log;
 mod network;
 mod pauses;
+mod peer_messages;
 mod reluctant;
 mod rules;
 pub(crate) mod simulation;

@@ -6,6 +6,8 @@ mod adoption;
 pub(super) mod etcd_call;
 pub(super) mod headers;
 mod rejoin;
+#[cfg(test)]
+mod release_tests;
 mod reports;
 
 use std::time::Duration;
