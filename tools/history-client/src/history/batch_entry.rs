@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::bookkeeping::{MANAGERS, are_controllers, is_manual};
 use super::facts::{items, text};
 use super::helm_records::HelmPart;
+use super::series::{WritePatterns, patterns};
 use crate::client::detached;
 use crate::{ChangeStory, KeySelection, KubeRegistry, pb};
 
@@ -43,6 +44,10 @@ pub struct BatchEntry {
     pub is_leased: bool,
     /// Equal for edits of the same fields of one key, and for a tool's creations or deletions in one folder.
     pub(super) shape: u64,
+    pub(super) patterns: WritePatterns,
+    /// The list sets these: it is an edit that is made again and again, or a plain key's change outside a series.
+    pub(super) recurs: bool,
+    pub(super) is_alone: bool,
 }
 
 impl BatchEntry {
@@ -89,6 +94,9 @@ impl BatchEntry {
             is_teardown: kind == WriteKind::Deletion && selection.is_container(key),
             is_leased: !leases.is_empty() && !leases.contains(&0),
             shape,
+            patterns: patterns(key, after.as_ref().map_or(&[], |version| &version.value)),
+            recurs: false,
+            is_alone: false,
         }
     }
 

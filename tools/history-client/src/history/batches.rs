@@ -5,7 +5,8 @@
 //!
 //! - That batch deleted its namespace, definition or owner, and it is a deletion too.
 //! - That batch is a run of Helm, and the release's record shows that it belongs to it.
-//! - Both have the same [`BatchSource`], no key in common, and no pause between them.
+//! - Both have the same [`BatchSource`], no key in common, and no pause between them. Plain keys must also be part
+//!   of a [series](super::series).
 
 use std::collections::{HashMap, HashSet};
 
@@ -34,7 +35,7 @@ pub(super) enum BatchSource {
 }
 
 impl BatchSource {
-    pub(super) fn of(entry: &BatchEntry, recurs: bool) -> BatchSource {
+    fn of(entry: &BatchEntry) -> BatchSource {
         let tool = entry.tool.clone();
         match (entry.kind, entry.namespace.clone()) {
             (WriteKind::Deletion, Some(namespace)) => BatchSource::Namespace { program: tool, namespace },
@@ -42,7 +43,8 @@ impl BatchSource {
                 BatchSource::Tool { tool, namespace }
             }
             (kind, _) => {
-                BatchSource::Folder { program: tool, folder: entry.key.slice_ref(folder(&entry.key)), kind, recurs }
+                let folder = entry.key.slice_ref(folder(&entry.key));
+                BatchSource::Folder { program: tool, folder, kind, recurs: entry.recurs }
             }
         }
     }
@@ -95,7 +97,7 @@ pub struct ChangeBatch {
 }
 
 impl ChangeBatch {
-    pub(super) fn new(entry: BatchEntry, source: BatchSource, selection: &KeySelection) -> ChangeBatch {
+    pub(super) fn new(entry: BatchEntry, selection: &KeySelection) -> ChangeBatch {
         let revisions = RevisionSet::span(entry.moment.revision, entry.moment.revision);
         ChangeBatch {
             count: 1,
@@ -106,7 +108,7 @@ impl ChangeBatch {
             is_cut: false,
             is_selected: selection.has(&entry.key),
             has_deletion: entry.kind == WriteKind::Deletion,
-            source: if entry.is_teardown { None } else { Some(source) },
+            source: if entry.is_teardown { None } else { Some(BatchSource::of(&entry)) },
             helm: None,
             keys: HashSet::from([hash(&entry.key)]),
             shapes: HashMap::from([(entry.shape, entry.kind)]),

@@ -12,6 +12,7 @@ use super::batch_entry::{BatchEntry, WriteKind};
 use super::batches::{BatchSource, ChangeBatch, LONG_PAUSE_MS, PAUSE_MS, STEADY_WRITES};
 use super::bookkeeping::is_manual;
 use super::helm_records::HelmRun;
+use super::series;
 use crate::{KeySelection, KubeRegistry, pb};
 
 /// An edit that is made this often stays apart from others, and is folded.
@@ -79,6 +80,11 @@ impl<'a> ChangeList<'a> {
             *edits.entry(entry.shape).or_default() += 1;
         }
 
+        for entry in &mut entries {
+            entry.recurs = edits.get(&entry.shape).is_some_and(|count| *count >= RECURRING_EDITS);
+        }
+        series::mark(&mut entries);
+
         for entry in entries {
             if entry.moment.revision > self.newest.first().map_or(0, |batch| batch.last.revision) {
                 self.place_newest();
@@ -92,9 +98,7 @@ impl<'a> ChangeList<'a> {
                 continue;
             }
 
-            let recurs = edits.get(&entry.shape).is_some_and(|count| *count >= RECURRING_EDITS);
-            let source = BatchSource::of(&entry, recurs);
-            let single = ChangeBatch::new(entry, source, self.selection);
+            let single = ChangeBatch::new(entry, self.selection);
             match self.newest.iter_mut().find(|batch| batch.cluster == single.cluster) {
                 Some(batch) => batch.absorb(single, self.previous, self.entries_max),
                 None => self.newest.push(single),
@@ -162,6 +166,9 @@ impl<'a> ChangeList<'a> {
 
         let (number, batch) = find(BatchLink::Source(next.source.clone()?))?;
         let is_interrupted = next.cluster.is_none() && batch.last.revision != self.previous;
+        if entry.is_alone || batch.first().is_alone {
+            return None;
+        }
         let is_like = batch.source == next.source && batch.keys.is_disjoint(&next.keys);
         (is_like && !is_interrupted && batch.reaches(next.last, PAUSE_MS)).then_some(number)
     }

@@ -2,7 +2,8 @@
 //!
 //! - `naming.rs` finds the keys that kubectl's words mean, and `selection.rs` is such a set of keys.
 //! - `user_changes.rs` decides which changes are listed: those of people and their tools, and not of controllers.
-//! - `change_list.rs` groups them into `batches.rs`, by the evidence in `batch_entry.rs` and `helm_records.rs`.
+//! - `change_list.rs` groups them into `batches.rs`, by the evidence in `batch_entry.rs`,
+//!   `helm_records.rs` and `series.rs`.
 
 pub(crate) mod batch_entry;
 pub(crate) mod batches;
@@ -17,6 +18,7 @@ pub(crate) mod naming;
 pub(crate) mod nearby;
 pub(crate) mod revision_set;
 pub(crate) mod selection;
+mod series;
 pub(crate) mod story;
 #[cfg(test)]
 mod tests;

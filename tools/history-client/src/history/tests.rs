@@ -154,15 +154,21 @@ fn a_run_of_helm_lasts_as_long_as_its_record_says() {
 }
 
 #[test]
-fn plain_keys_share_a_batch_for_one_action_in_one_folder_without_interruption() {
+fn plain_keys_share_a_batch_only_in_a_series_of_one_action_in_one_folder_without_interruption() {
+    let series = |sign: &str, numbers: std::ops::Range<u8>| {
+        Vec::from_iter(numbers.map(|nth| format!("1::{sign}://c/k{nth}"))).join(" ")
+    };
+    let [first, rest] = [series("~", 0..5), series("~", 5..10)];
     let rows = [
-        "1::-://c/a 1::-://c/b 1::+://c/a 1::+://c/new 1::+://t/a | 1..2 3..4 5..5",
-        "1::~://c/a 1::+://o/1 1::~://c/b | 1..1 2..2 3..3",
-        "1::~://c/a 1::L://c/leader 1::~://c/b | 1..1 3..3",
-        "1::~://c/a =::~://c/b 1::~://c/c =::~://c/a | 1..1 2..2",
-        "1::-://c/a/1 =::-://c/b/1 1::-://c/b/2 =::-://c/c/1 1::-://c/c/2 | 1..2 3..3",
-        "1::+://a/1 =::+://b/1 1::+://c/1 =::+://d/1 | 1..1 2..2",
-        "1::~://c/beat 1::~://c/a 2::~://c/beat 3::~://c/beat | 1..1 2..2 3..3 4..4",
+        "1::~://c/a 1::~://c/b 1::-://c/k1 1::-://c/k2 | 1..1 2..2 3..3 4..4",
+        "1::~://c/a =::~://c/b 1::~://c/c =::~://c/d | 1..1 2..2",
+        &format!("{first} {rest} | 1..10"),
+        &format!("{} {} | 1..10 11..20", series("-", 0..10), series("+", 0..10)),
+        &format!("{first} 1::+://o/1 {rest} | 1..5 6..6 7..11"),
+        &format!("{first} 1::L://c/leader {rest} | 1..5 7..11"),
+        &format!("1::~://c/a {first} 1::~://c/b {rest} 1::~://c/c | 1..1 2..6 7..7 8..12 13..13"),
+        &format!("{first} 1::?://c/k77 {rest} | 1..5 6..6 7..11"),
+        &format!("{first} 1::~://c/beat 1::~://c/beat 1::~://c/beat {rest} | 1..5 6..6 7..7 8..8 9..13"),
     ];
     check(&everything(), &rows);
 }
