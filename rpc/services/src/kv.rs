@@ -82,6 +82,7 @@ impl Kv for KvService {
         let reply = written.reply(convert::txn_reply).await?;
         if let Some(undo) = undo {
             undo.log(reply.get_ref());
+            self.context.undo_revisions.record(reply.get_ref());
         }
         Ok(reply)
     }

@@ -83,7 +83,7 @@ async fn a_prefix_is_deleted_in_pieces_and_the_named_undo_restores_it() {
     fill(&mut client, "a0", 1, "v").await;
 
     let ended = server.client_command("del a/ --prefix --batch-size 100").run();
-    let undo = format!("undo --to 5 --prefix a/ --endpoints {}", server.url());
+    let undo = format!("undo --to 5 --until 8 --prefix a/ --endpoints {}", server.url());
     assert_eq!(ended.stderr, format!("sternpost: to undo: sternpost {undo}\n"));
     assert_eq!(ended.printed(), "250\n");
     let rest = client.get("a000000", None).await.unwrap();
@@ -106,7 +106,10 @@ async fn an_interrupted_deletion_in_pieces_names_the_undo() {
     kill_process(Pid::from_child(&deleting), Signal::INT).unwrap();
     let ended = deleting.wait_with_output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
-    assert!(said.contains("to undo: sternpost undo --to 101 ") && said.contains("interrupted"), "{said}");
+    assert!(
+        said.contains("run: sternpost history --deleted --since 101 --prefix a/") && said.contains("interrupted"),
+        "{said}"
+    );
     assert_eq!(ended.status.code(), Some(1));
 }
 
@@ -207,8 +210,8 @@ async fn the_named_undo_restores_no_later_deletion_and_needs_a_deletion() {
     assert_eq!(server.client_command("del a/ --prefix --batch-size 5").run().stderr, "");
 
     let undo = said.strip_prefix("sternpost: to undo: sternpost ").unwrap().trim_end();
-    sternpost(&format!("{undo} --yes")).run().check(0, "wrote 2 keys");
-    check(&server, "get a/ --prefix", "a/00000\nv\na/00001\nv\n");
+    sternpost(&format!("{undo} --yes")).run().check(0, "wrote 1 key");
+    check(&server, "get a/ --prefix", "a/00001\nv\n");
 
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
     let refused = server.client_command("del a/ --prefix --batch-size 1").run();

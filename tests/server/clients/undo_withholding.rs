@@ -193,10 +193,41 @@ async fn a_value_that_somebody_chose_again_is_a_conflict_unless_an_undo_wrote_it
 }
 
 #[tokio::test]
-#[ignore = "the store does not mark the revisions of an undo, so a colleague's writes pass for one"]
-async fn known_fault_a_plain_key_that_a_colleague_has_set_to_the_same_value_again_is_withheld() {
+async fn a_plain_key_that_a_colleague_has_given_the_same_state_again_is_withheld() {
     let (server, mut client) = connected().await;
-    write(&mut client, &["/app/mode=on", "/app/mode=off", "/app/mode=test", "/app/mode=off"]).await;
+    for changes in [
+        ["/a=on", "/a=off", "/a=test", "/a=off"].as_slice(),
+        &["/b=on", "/b=off", "/b=off"],
+        &["/c=on", "/c", "/c=mine", "/c"],
+        &["/other=1", "/d=new", "/d", "/d=new"],
+    ] {
+        let mistake = write(&mut client, &changes[..2]).await;
+        write(&mut client, &changes[2..]).await;
+        check(&server, &format!("{mistake}..{mistake}"), 1, &["withheld 1 key", "conflict"]);
+        check(&server, &format!("{mistake}..{mistake} --force"), 0, &["wrote 1 key"]);
+    }
+}
 
-    check(&server, "3..3 --prefix /app/", 1, &["withheld"]);
+#[tokio::test]
+async fn the_changes_of_one_key_are_undone_in_turn() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["/a=good", "/a=bad", "/a", "/a=worse", "/a=worst"]).await;
+    for revision in (3..=6).rev() {
+        check(&server, &format!("{revision}..{revision}"), 0, &["wrote 1 key"]);
+    }
+    assert_eq!(client.get("/a", None).await.unwrap().kvs()[0].value(), b"good");
+
+    // The undo of a later write does not hide the colleague's before it.
+    let mistake = write(&mut client, &["/a=bad"]).await;
+    let last = write(&mut client, &["/a=mine", "/a=bad", "/a=other"]).await;
+    check(&server, &format!("{last}..{last}"), 0, &["other -> bad"]);
+    check(&server, &format!("{mistake}..{mistake}"), 1, &["chose this value again"]);
+}
+
+#[tokio::test]
+async fn an_undo_to_a_moment_takes_back_no_write_after_its_end() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["/a=good", "/a=bad", "/a=mine"]).await;
+    check(&server, "/a --to 2 --until 3 --changed", 1, &["/a has changed"]);
+    check(&server, "/a --to 2 --until 4 --changed", 0, &["mine -> good"]);
 }

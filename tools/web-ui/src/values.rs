@@ -109,7 +109,9 @@ pub(super) async fn value(
     let facts =
         found.as_ref().map(|kv| json!({"bytes": kv.value.len(), "version": kv.version, "leased": kv.lease != 0}));
     let mut shown = ShownValue { is_veiled: secrets.hides(&key, None), ..ShownValue::default() };
-    if let Some(mut found) = found.filter(|_| !shown.is_veiled) {
+    if !shown.is_veiled
+        && let Some(mut found) = found
+    {
         let bytes = permit.memory_for_or_abridge(&mut found.value);
         shown = permit.run(bytes, move || ShownValue::of(&found.value, secrets)).await?;
     }

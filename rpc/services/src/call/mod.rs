@@ -30,7 +30,7 @@ pub(crate) mod inline_reads;
 mod no_space;
 mod read;
 pub(crate) mod requests;
-mod undo_log;
+pub(crate) mod undo_log;
 mod undo_size;
 mod write;
 mod write_reply;

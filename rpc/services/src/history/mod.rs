@@ -169,7 +169,10 @@ impl HistoryService {
                 let chunk = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
                 Ok((chunk, keys, walk))
             });
-            let (chunk, keys, walk) = read.await?;
+            let (mut chunk, keys, walk) = read.await?;
+            for change in chunk.iter_mut().flat_map(|chunk| &mut chunk.changes) {
+                change.is_by_undo = change.moment.is_some_and(|at| service.0.undo_revisions.contains(at.revision));
+            }
             Ok(chunk.map(|chunk| (chunk, (service, keys, walk))))
         });
         Ok(message_stream::reply(call.stream(range, chunks).await.boxed()))

@@ -48,6 +48,7 @@ const ADMISSION: &str = "note: these writes bypass admission control; -o patch p
 #[command(after_help = after_help(HELP))]
 #[command(group = ArgGroup::new("keys").args(KEY_CHOICES).arg("deleted").multiple(true).required(true))]
 #[command(group = ArgGroup::new("period").args(["since", "key", "namespace"]).multiple(true))]
+#[command(group = ArgGroup::new("start").args(["since", "to"]))]
 pub(crate) struct UndoArgs {
     #[command(flatten)]
     keys: ManyKeys,
@@ -57,8 +58,8 @@ pub(crate) struct UndoArgs {
     /// With --deleted, only later deletions [default for one key or namespace: its last deletion]
     #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "deleted", conflicts_with = "to")]
     since: Option<When>,
-    /// With --since, no deletion that began after this moment
-    #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "since")]
+    /// With --since or --to, take back no deletion or edit that began after this moment
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "start")]
     until: Option<When>,
     /// The moment to go back to [default for one key: before its last change]
     #[arg(long, value_name = "WHEN", value_parser = when::parse)]
@@ -144,11 +145,19 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
             inquiry.check_known(&resolved).await?;
         }
 
+        let is_planned_in_the_past = until.is_some() && (args.changed || args.delete_new);
+        if is_planned_in_the_past && until < Some(to.revision) {
+            return Err(CommandError::Usage("--until lies before --to: give the earlier moment as --to".to_owned()));
+        }
         // An edit that follows the chosen one must fail the guard, not join the plan.
         let now = if let Some(implied) = &implied
             && kind == UndoKind::Changes
         {
             implied.now
+        } else if let Some(until) = until
+            && is_planned_in_the_past
+        {
+            until
         } else {
             resolved.now.unwrap_or_default().revision
         };
@@ -170,7 +179,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         };
 
         let mut plan = make_plan(&inquiry, &scope).await?;
-        let may_wait = args.output == Format::Text && !args.dry_run && !args.no_wait;
+        let may_wait = args.output == Format::Text && !args.dry_run && !args.no_wait && !is_planned_in_the_past;
         if may_wait && plan.stopping(&scope.selection).next().is_some() {
             await_deletions(&inquiry, &scope, &plan).await?;
             scope.now = inquiry.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
@@ -213,7 +222,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
         let mut failures = Vec::from_iter(shortfall);
         if args.output == Format::Patch {
-            failures.extend(patch::print_commands(&inquiry, &plan)?);
+            failures.extend(patch::print_commands(&inquiry, &plan).await?);
         } else if args.dry_run {
             print(format_args!("dry run: would write {}", keys(plan.key_count())))?;
         } else {

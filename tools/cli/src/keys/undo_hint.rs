@@ -1,7 +1,7 @@
 //! Finds the undo that restores exactly the keys that `del --prefix` has deleted.
 //!
 //! One request deletes all keys that the prefix had a revision earlier. `undo --to` that revision restores those, and
-//! no key that is deleted later. The same holds for a deletion in batches, unless others wrote below the prefix
+//! `--until` spares each key that is deleted later. The same holds for a deletion in batches, unless others wrote below the prefix
 //! meanwhile.
 
 use objects::escaped_line;
@@ -53,23 +53,24 @@ pub(super) async fn line(client: &Client, args: &RangeArgs, span: DeletionSpan) 
         return None;
     }
 
-    let deletions = match span.last {
-        Some(last) => format!("this and the concurrent deletions: sternpost undo --deleted --until {last}"),
-        None => "this and all later deletions: sternpost undo --deleted".to_owned(),
-    };
+    let flags = client.connection().repeated();
     // An undo takes no other range than a prefix.
-    if !args.prefix {
-        let flags = client.connection().repeated();
-        return Some(escaped_line(format!("to undo {deletions} --since {}{flags}", span.before)));
-    }
+    let keys = if args.prefix { format!(" {}", shell::flag("--prefix", prefix)) } else { String::new() };
+    let since = span.before;
+    // The request without an answer may still arrive, so only a later listing can print an undo with an end.
+    let Some(last) = span.last else {
+        return Some(escaped_line(format!(
+            "for the undo, run: sternpost history --deleted --since {since}{keys}{flags}"
+        )));
+    };
 
-    let rest = format!("{} {}{}", span.before, shell::flag("--prefix", prefix), client.connection().repeated());
-    let has_foreign_deletions = span.last.is_some() && changes.deletions != span.count;
-    Some(escaped_line(if changes.has_puts || has_foreign_deletions {
-        format!("others wrote there meanwhile; to undo {deletions} --since {rest}")
-    } else {
-        format!("to undo: sternpost undo --to {rest}")
-    }))
+    let has_foreign_writes = changes.has_puts || changes.deletions != span.count;
+    if args.prefix && !has_foreign_writes {
+        return Some(escaped_line(format!("to undo: sternpost undo --to {since} --until {last}{keys}{flags}")));
+    }
+    let opening = if args.prefix { "others wrote there meanwhile; " } else { "" };
+    let command = format!("sternpost undo --deleted --until {last} --since {since}{keys}{flags}");
+    Some(escaped_line(format!("{opening}to undo this and the concurrent deletions: {command}")))
 }
 
 async fn changes_within(client: &Client, keys: pb::Keys, span: DeletionSpan) -> Result<SpanChanges, Status> {

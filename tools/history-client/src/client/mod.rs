@@ -10,7 +10,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use futures_util::future::try_join_all;
+use futures_util::future::{self, TryFutureExt, try_join_all};
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
@@ -152,9 +152,10 @@ impl ApiClient {
     }
 
     async fn authenticate(&self, login: &AuthenticateRequest) -> Result<Option<AsciiMetadataValue>, Status> {
-        match self.send("/etcdserverpb.Auth/Authenticate", Request::new(login.clone())).await {
+        let replies = self.send("/etcdserverpb.Auth/Authenticate", Request::new(login.clone()));
+        match replies.and_then(only_reply::<AuthenticateResponse>).await {
             Err(refusal) if status::is_auth_disabled(&refusal) => Ok(None),
-            replies => Ok(only_reply::<AuthenticateResponse>(replies?).await?.token.parse().ok()),
+            reply => Ok(reply?.token.parse().ok()),
         }
     }
 
@@ -169,13 +170,17 @@ impl ApiClient {
     }
 
     /// A call that is refused for its token has had no effect, so it is repeated after a login.
-    async fn send_as_user<Q, R>(
+    ///
+    /// `read` is part of each attempt: at a TLS port that also serves HTTP, etcd sends its refusal in the trailers.
+    async fn send_as_user<Q, R, T, F>(
         &self,
         path: &'static str,
         message: Q,
         headers: MetadataMap,
-    ) -> Result<Streaming<R>, Status>
+        read: fn(Streaming<R>) -> F,
+    ) -> Result<T, Status>
     where
+        F: Future<Output = Result<T, Status>>,
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
     {
@@ -187,7 +192,7 @@ impl ApiClient {
             if let Some(token) = renewed.or_else(|| self.token.clone()) {
                 request.metadata_mut().insert("token", token);
             }
-            let login = match (self.send(path, request).await, &self.login) {
+            let login = match (self.send(path, request).and_then(read).await, &self.login) {
                 (Err(refusal), Some(login)) if status::asks_for_login(&refusal) && logins < LOGINS_MAX => login,
                 (outcome, _) => return outcome,
             };
@@ -202,7 +207,7 @@ impl ApiClient {
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
     {
-        self.send_as_user(path, message, MetadataMap::new()).await
+        self.send_as_user(path, message, MetadataMap::new(), future::ok).await
     }
 
     pub async fn call<Q: Message + Clone + 'static, R: Message + Default + 'static>(
@@ -210,7 +215,7 @@ impl ApiClient {
         path: &'static str,
         message: Q,
     ) -> Result<R, Status> {
-        only_reply(self.stream(path, message).await?).await
+        self.send_as_user(path, message, MetadataMap::new(), only_reply).await
     }
 
     /// Opens a watch stream, which a member ends when it loses its leader. A void token cancels the watch, not the call.
@@ -235,7 +240,7 @@ impl ApiClient {
     pub(crate) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
         let mut headers = MetadataMap::new();
         headers.insert(UNDO_HEADER, to.into());
-        only_reply(self.send_as_user("/etcdserverpb.KV/Txn", txn, headers).await?).await
+        self.send_as_user("/etcdserverpb.KV/Txn", txn, headers, only_reply).await
     }
 
     pub async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {

@@ -54,7 +54,7 @@ pub(crate) fn has_status(folder: &str) -> bool {
 }
 
 /// The metadata that decide about an object. A value that is no object has the defaults.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectFacts {
     pub(crate) is_object: bool,
     /// An apiserver wrote it, but encrypted, or in an encoding or of a type that is unknown here.
@@ -63,7 +63,7 @@ pub(crate) struct ObjectFacts {
     pub(crate) has_finalizers: bool,
     pub(crate) generation: i64,
     pub(crate) uid: String,
-    pub(crate) owners: Vec<Value>,
+    pub(crate) owners: Vec<OwnerLink>,
     /// The name of the PersistentVolume that it is or claims.
     pub(crate) volume: Option<String>,
     /// As a PersistentVolume, the uid of its claim.
@@ -85,11 +85,23 @@ pub(crate) struct ObjectFacts {
 }
 
 /// One of an object's `ownerReferences`. It prints as kind and name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct OwnerLink {
     pub(crate) uid: String,
     pub(crate) name: String,
     pub(crate) kind: String,
+    pub(crate) is_controller: bool,
+}
+
+impl OwnerLink {
+    fn of(owner: &Value) -> OwnerLink {
+        OwnerLink {
+            uid: text(owner, "/uid").to_owned(),
+            name: text(owner, "/name").to_owned(),
+            kind: text(owner, "/kind").to_owned(),
+            is_controller: owner.get("controller") == Some(&Value::Bool(true)),
+        }
+    }
 }
 
 impl fmt::Display for OwnerLink {
@@ -104,10 +116,6 @@ pub(crate) fn text<'a>(object: &'a Value, path: &str) -> &'a str {
 
 pub(crate) fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
     object.pointer(path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
-pub(crate) fn owner_name(owner: &Value) -> String {
-    escaped_line(format!("{} {}", text(owner, "/kind"), text(owner, "/name")))
 }
 
 impl ObjectFacts {
@@ -147,7 +155,7 @@ impl ObjectFacts {
             has_finalizers: object.pointer("/metadata/finalizers/0").is_some(),
             generation: object.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0),
             uid: text(object, "/metadata/uid").to_owned(),
-            owners: object.pointer("/metadata/ownerReferences").and_then(Value::as_array).cloned().unwrap_or_default(),
+            owners: items(object, "/metadata/ownerReferences").iter().map(OwnerLink::of).collect(),
             volume: match text(object, "/kind") {
                 "PersistentVolume" => Some(text(object, "/metadata/name").to_owned()),
                 "PersistentVolumeClaim" => Some(text(object, "/spec/volumeName").to_owned()),
@@ -184,23 +192,14 @@ impl ObjectFacts {
     }
 
     pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {
-        self.owners.iter().map(|owner| text(owner, "/uid"))
-    }
-
-    pub(crate) fn owner_links(&self) -> Vec<OwnerLink> {
-        let link = |owner| OwnerLink {
-            uid: text(owner, "/uid").to_owned(),
-            name: text(owner, "/name").to_owned(),
-            kind: text(owner, "/kind").to_owned(),
-        };
-        self.owners.iter().map(link).collect()
+        self.owners.iter().map(|owner| owner.uid.as_str())
     }
 
     pub(crate) fn upkeep(&self, folder: &str, kind: ActionKind) -> Option<Upkeep> {
         if let Some(kind) = Ephemeral::in_folder(folder) {
             return Some(Upkeep::Ephemeral(kind));
         }
-        let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
+        let controller = self.owners.iter().find(|owner| owner.is_controller);
         match folder {
             "ranges" | "ipaddresses" => Some(Upkeep::Repaired),
             _ if self.is_automanaged => Some(Upkeep::Repaired),
@@ -208,7 +207,7 @@ impl ObjectFacts {
             "services/endpoints" if self.is_generated => Some(Upkeep::Controlled("its Service".to_owned())),
             _ if kind == ActionKind::Revive && !MADE_AGAIN.contains(&folder) => None,
             _ if kind == ActionKind::Revert && contains_data(folder) => None,
-            _ => controller.map(|owner| Upkeep::Controlled(owner_name(owner))),
+            _ => controller.map(|owner| Upkeep::Controlled(owner.to_string())),
         }
     }
 }

@@ -38,9 +38,14 @@ impl fmt::Display for UniqueAddress {
     }
 }
 
+/// Empty for the types without addresses.
+pub(super) fn addresses_in(folder: &str, stored: &[u8]) -> Vec<UniqueAddress> {
+    if [SERVICES, NODES].contains(&folder) { addresses(stored) } else { Vec::new() }
+}
+
 /// Empty for a value that cannot be read.
-fn addresses(stored: Option<&Bytes>) -> Vec<UniqueAddress> {
-    let Some(value) = stored.map(|stored| ReadableValue::of(stored)) else { return Vec::new() };
+fn addresses(stored: &[u8]) -> Vec<UniqueAddress> {
+    let value = ReadableValue::of(stored);
     let Some(spec) = value.object().and_then(|object| object.get("spec")) else { return Vec::new() };
     let list = |name: &str| spec.get(name).and_then(Value::as_array).into_iter().flatten();
 
@@ -178,8 +183,8 @@ impl UndoPlan {
         }
 
         for address_user in newer {
-            let value = client.get(address_user.clone(), 0).await?.map(|version| version.value);
-            for address in addresses(value.as_ref()) {
+            let value = client.get(address_user.clone(), 0).await?.unwrap_or_default().value;
+            for address in addresses(&value) {
                 if let Some(key) = wanted.get(&address) {
                     let [key, address_user] = [escaped_line(key), escaped_line(&address_user)];
                     return Err(
@@ -196,8 +201,8 @@ impl PlannedAddressUser {
     fn of(action: &KeyAction) -> PlannedAddressUser {
         PlannedAddressUser {
             key: action.key.clone(),
-            present: addresses(action.replaced.as_ref()),
-            planned: addresses(action.value.as_ref()),
+            present: action.present.iter().flat_map(|it| it.addresses.clone()).collect(),
+            planned: action.planned.iter().flat_map(|it| it.addresses.clone()).collect(),
         }
     }
 
@@ -215,7 +220,7 @@ async fn users_of(
     let mut address_users = Vec::new();
     let mut living = client.range(with_prefix(scope.selection.registry.key(folder, "")), scope.now).await?;
     while let Some(change) = living.next().await? {
-        for address in addresses(change.after.as_ref().map(|version| &version.value)) {
+        for address in addresses(&change.after.unwrap_or_default().value) {
             if wanted.contains(&address) {
                 address_users.push((address, detached(&change.key)));
             }

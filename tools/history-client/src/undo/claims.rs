@@ -15,7 +15,6 @@ use super::families::WORKLOADS;
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::owners::last_change;
-use super::references::named_by;
 use crate::client::{detached, if_permitted};
 use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
@@ -76,9 +75,11 @@ fn gained_claims<'a>(registry: &KubeRegistry, workload: &KeyAction, claims: &'a 
         return claims.iter().filter(|claim| name_of(claim).contains(&name)).collect();
     }
 
-    let named = |value: Option<&Bytes>| value.map(|it| named_by(registry, &workload.key, it)).unwrap_or_default();
-    let wanted = named(workload.value.as_ref());
-    let present = if workload.revives.is_some() { HashSet::new() } else { named(workload.replaced.as_ref()) };
+    let wanted: HashSet<&Bytes> = workload.planned.iter().flat_map(|it| &it.named).collect();
+    let mut present = HashSet::<&Bytes>::new();
+    if workload.revives.is_none() {
+        present.extend(workload.present.iter().flat_map(|it| &it.named));
+    }
     claims.iter().filter(|claim| wanted.contains(*claim) && !present.contains(*claim)).collect()
 }
 
@@ -108,7 +109,7 @@ async fn read_if_gone(
     Ok(Some(GoneClaim {
         workload: workload.key.clone(),
         claim: pb::Change { key: key.clone(), before, after: last.after, moment, ..Default::default() },
-        went_with_pod: !is_anew && newest.owner_links().iter().any(|owner| owner.kind == "Pod"),
+        went_with_pod: !is_anew && newest.owners.iter().any(|owner| owner.kind == "Pod"),
     }))
 }
 

@@ -82,7 +82,7 @@ impl DataOwners {
                 }
 
                 let namespace = namespace_of(&key);
-                for link in facts.owner_links() {
+                for link in facts.owners {
                     let named = by_name.get(&link.name).into_iter().flatten();
                     let in_reach =
                         named.filter(|owner| namespace_of(owner).is_none() || namespace_of(owner) == namespace);

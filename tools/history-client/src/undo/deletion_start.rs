@@ -24,6 +24,7 @@ use serde_json::Value;
 
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
+use super::values::ValueFacts;
 use crate::client::{READS_AT_ONCE, detached};
 use crate::history::facts::{ObjectFacts, has_status};
 use crate::history::helm_records::release_of;
@@ -319,7 +320,8 @@ impl DeletionStart {
         action.valid_at = self.skipped.last().map_or(action.valid_at, |first| first.moment.revision - 1);
         action.facts = ObjectFacts::in_folder(scope.selection.registry.folder(&action.key), &self.version.value);
         action.mod_revision = self.version.mod_revision;
-        action.value = Some(detached(&self.version.value));
+        action.planned = ValueFacts::of(&scope.selection.registry, &action.key, &self.version.value);
+        action.set_value(detached(&self.version.value));
     }
 }
 

@@ -28,17 +28,11 @@ pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPl
 async fn add_to_revived(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     // Chosen changes include no deletion by a controller, so the selection covers no dependent.
     let alone = |key: &Bytes| KeySelection::key(scope.selection.registry.clone(), key.clone());
-    let revived: Vec<_> =
-        plan.actions.iter().filter(|action| action.revives.is_some()).map(|action| alone(&action.key)).collect();
-    let Some(selection) = revived.first().cloned() else { return Ok(()) };
-    let containers = revived.into_iter().map(KeySelection::with_contents).filter(|keys| !keys.is_one_key()).collect();
-    let to = plan
-        .actions
-        .iter()
-        .filter(|action| action.revives.is_some())
-        .map(|action| action.as_of)
-        .min()
-        .unwrap_or(scope.to);
+    let revived = Vec::from_iter(plan.actions.iter().filter(|action| action.revives.is_some()));
+    let Some(selection) = revived.first().map(|action| alone(&action.key)) else { return Ok(()) };
+    let contents = revived.iter().map(|action| alone(&action.key).with_contents());
+    let containers = contents.filter(|keys| !keys.is_one_key()).collect();
+    let to = revived.iter().map(|action| action.as_of).min().unwrap_or(scope.to);
     add_unselected(client, &UndoScope { selection, to, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers)
         .await
 }
@@ -133,6 +127,7 @@ async fn add_unselected(
 
     opaque::identify_owners(registry, &mut plan.actions, &links);
     let revived = plan.actions.iter().filter(|action| action.revives.is_some() && !action.uid.is_empty());
+    let revived = revived.filter(|action| by_owner.contains_key(&action.uid));
     let mut owners: Vec<String> = revived.map(|action| action.uid.clone()).collect();
     let doubtful =
         opaque::possible_dependents(client, scope, &nearby, plan, unreadable.keys().cloned().collect()).await?;
@@ -254,7 +249,7 @@ impl LostObjects {
         let is_replaced = !is_same_life && new.as_ref().is_some_and(|new| new.uid != old.uid);
         if is_replaced || new.is_none_or(|new| new.is_terminating) {
             let lost = LostObject { change, uid: old.uid.clone(), is_replaced };
-            for owner in old.owner_links() {
+            for owner in old.owners {
                 self.by_owner.entry(owner.uid.clone()).or_default().push(lost.clone());
                 self.links.push((lost.change.key.clone(), owner));
             }

@@ -38,7 +38,7 @@ pub(super) struct ResourceKeys {
 /// `None` unless the action writes an object.
 fn encryption_of(registry: &KubeRegistry, action: &KeyAction) -> Option<Encryption> {
     let is_object = action.facts.is_of_apiserver() && !registry.folder(&action.key).is_empty();
-    if is_object { action.value.as_deref().map(EncryptionKey::of) } else { None }
+    (is_object && !action.deletes()).then(|| action.planned.as_ref()?.encryption.clone())
 }
 
 /// By the folders that the actions write to.

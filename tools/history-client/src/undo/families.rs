@@ -14,7 +14,7 @@
 //! An object with an owner follows that owner instead, in the same transaction if both fit. Objects that own each other
 //! are restored too.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::key_action::{KeyAction, UndoStage};
 use crate::KubeRegistry;
@@ -83,6 +83,7 @@ pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
     advance_owners(actions);
 
     let contents = contents(registry, actions);
+    let owners: HashSet<String> = actions.iter().flat_map(|it| it.facts.owner_uids()).map(str::to_owned).collect();
     let mut sort_keys = HashMap::<String, (UndoStage, ActionGroup<FamilyRank>, ActionGroup<BranchRank>)>::new();
     for (nth, (action, contents)) in actions.iter_mut().zip(contents).enumerate() {
         let branch_rank = match (contents.has_data, WORKLOADS.contains(&registry.folder(&action.key))) {
@@ -101,9 +102,12 @@ pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
                 action.branch = *branch;
             }
         }
-        sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
+        if owners.contains(&action.uid) {
+            sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
+        }
     }
-    actions.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
+    // This moves the actions in place, and keeps the order of equal ones.
+    actions.sort_by_cached_key(|action| (action.stage.clone(), action.family, action.branch));
 }
 
 fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -> FamilyRank {
@@ -125,7 +129,7 @@ fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -
 /// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.
 fn advance_owners(actions: &mut [KeyAction]) {
     let mut needed_by = HashMap::<String, UndoStage>::new();
-    for action in actions.iter_mut().rev().filter(|action| action.value.is_some()) {
+    for action in actions.iter_mut().rev().filter(|action| !action.deletes()) {
         if let Some(stage) = needed_by.get(&action.uid).filter(|stage| **stage < action.stage) {
             action.stage = stage.clone();
         }

@@ -47,6 +47,8 @@ async fn each_difference(
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
 ) -> Result<(), ClientError> {
+    let gaps = gaps::hiding(client, scope, selection).await?;
+    let may_hide_keys = scope.to < scope.now && selection.notable_gaps(&gaps, scope.to).next().is_some();
     let mut seen = HashSet::new();
     let mut differences = client.differences_past_corruption(&selection.keys, scope.to, scope.now).await?;
     while let Some(change) = differences.next().await? {
@@ -54,7 +56,9 @@ async fn each_difference(
             continue;
         }
         let key = detached(&change.key);
-        seen.insert(key.clone());
+        if may_hide_keys {
+            seen.insert(key.clone());
+        }
         if !change.before_is_corrupt && !change.after_is_corrupt {
             visit(KeyFinding::Change(Box::new(change)));
         } else if change.after.is_none() || if change.before.is_some() { scope.changed } else { scope.delete_new } {
@@ -62,8 +66,7 @@ async fn each_difference(
         }
     }
 
-    let gaps = gaps::hiding(client, scope, selection).await?;
-    if scope.to < scope.now && selection.notable_gaps(&gaps, scope.to).next().is_some() {
+    if may_hide_keys {
         hidden_keys(client, scope, selection, &seen).await?.into_values().for_each(visit);
     }
     Ok(())

@@ -8,36 +8,27 @@ use rpc_state::registry::NAMESPACES;
 
 use super::key_action::KeyAction;
 use crate::history::facts::ObjectFacts;
-use crate::{ApiClient, ClientError, UndoKind, UndoScope, pb};
+use crate::{ApiClient, ClientError, KubeRegistry, UndoKind, UndoScope, pb};
 
-/// Prepares the values of deleted and terminating objects, which are in key order.
-/// An object loses the marks of its deletion, and its generation goes above every later one.
-pub(super) async fn revive(
+/// Raises `highest_generation` of the deleted and terminating objects, which are in key order.
+pub(super) async fn find_highest(
     client: &ApiClient,
     scope: &UndoScope,
     actions: &mut [KeyAction],
 ) -> Result<(), ClientError> {
-    let needs_edit =
-        |action: &KeyAction| action.revives.is_some() && (action.highest_generation > 0 || action.facts.is_terminating);
-    let mut actions: Vec<&mut KeyAction> = actions.iter_mut().filter(|action| needs_edit(action)).collect();
+    // No version is later than the last one.
+    if scope.kind == UndoKind::Deletions {
+        return Ok(());
+    }
+
+    let has_generation = |action: &&mut KeyAction| action.revives.is_some() && action.highest_generation > 0;
+    let mut actions: Vec<&mut KeyAction> = actions.iter_mut().filter(has_generation).collect();
     let registry = &scope.selection.registry;
     for of_one_type in actions.chunk_by_mut(|one, next| registry.folder(&one.key) == registry.folder(&next.key)) {
         let keys: Vec<Bytes> = of_one_type.iter().map(|action| action.key.clone()).collect();
-        let later = match scope.kind {
-            UndoKind::Moment | UndoKind::Changes => highest_since(client, scope, &keys).await?,
-            // No version is later than the last one.
-            UndoKind::Deletions => HashMap::new(),
-        };
+        let later = highest_since(client, scope, &keys).await?;
         for action in of_one_type {
-            let highest = later.get(&action.key).copied().unwrap_or(0);
-            revive_one(action, highest)?;
-            // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.
-            if action.facts.is_terminating
-                && registry.folder(&action.key) == NAMESPACES
-                && let Some(active) = action.value.as_deref().and_then(active_namespace)
-            {
-                action.value = Some(active.into());
-            }
+            action.highest_generation = action.highest_generation.max(later.get(&action.key).copied().unwrap_or(0));
         }
     }
     Ok(())
@@ -64,15 +55,19 @@ async fn highest_since(
     Ok(highest)
 }
 
-fn revive_one(action: &mut KeyAction, later: i64) -> Result<(), ClientError> {
-    let Some(value) = action.value.as_ref().filter(|_| action.facts.is_object) else { return Ok(()) };
-    let highest = later.max(action.highest_generation);
+/// An object that returns loses the marks of its deletion, and its generation goes above every later one.
+pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes) -> Result<Bytes, ClientError> {
+    let highest = action.highest_generation;
     let generation = (highest > action.facts.generation).then_some(highest.saturating_add(1));
-
-    if generation.is_some() || action.facts.is_terminating {
-        let edit = ObjectEdit { generation, living: None };
-        action.value =
-            Some(edited(value, edit).ok_or_else(|| format!("{} cannot be edited", escaped_line(&action.key)))?.into());
+    if action.revives.is_none() || (generation.is_none() && !action.facts.is_terminating) {
+        return Ok(value);
     }
-    Ok(())
+
+    let value = edited(&value, ObjectEdit { generation, living: None })
+        .ok_or_else(|| format!("{} cannot be edited", escaped_line(&action.key)))?;
+    // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.
+    if action.facts.is_terminating && registry.folder(&action.key) == NAMESPACES {
+        return Ok(active_namespace(&value).unwrap_or(value).into());
+    }
+    Ok(value.into())
 }

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use crate::client::{detached, if_permitted};
-use crate::history::helm_records::{is_unfinished, release_of};
+use crate::history::helm_records::release_of;
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, ClientError, UndoScope};
 
 fn rewritten_record(action: &KeyAction) -> Option<(&str, u64)> {
-    if action.guard != 0 && action.value.is_some() { release_of(&action.key) } else { None }
+    if action.guard != 0 && !action.deletes() { release_of(&action.key) } else { None }
 }
 
 /// The living records that were written since the undo's moment, of the releases that the actions rewrite.
@@ -40,7 +40,7 @@ pub(super) async fn recent_records(
 
 pub(super) fn objection(action: &KeyAction, recent: &[Bytes], planned: &HashSet<Bytes>) -> Option<LeftOutReason> {
     let (release, number) = rewritten_record(action)?;
-    if is_unfinished(&action.key, action.value.as_ref()?) {
+    if action.planned.as_ref().is_some_and(|record| record.is_unfinished) {
         return Some(LeftOutReason::UnfinishedRelease);
     }
 

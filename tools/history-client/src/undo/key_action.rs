@@ -3,19 +3,21 @@
 use bytes::Bytes;
 
 use super::addresses::CheckedAddressUsers;
-use super::deferred::DeferredKeys;
 use super::families::{ActionGroup, BranchRank, FamilyRank};
 use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
+use super::values::{ActionValues, ValueFacts};
 use crate::history::facts::ObjectFacts;
-use crate::{KubeRegistry, RevisionSet, pb};
+use crate::{KubeRegistry, RevisionSet, UndoScope, pb};
 
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
 pub struct UndoPlan {
     pub actions: Vec<KeyAction>,
-    /// The plain keys that follow the actions.
-    pub(super) deferred: DeferredKeys,
+    /// The request, with which a complete plan reads the values that it does not hold.
+    pub(super) scope: Option<UndoScope>,
+    /// The memory that all values would take.
+    pub(super) value_bytes: usize,
     /// Keys, each with its reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
     /// The keys that should be written, but whose values cannot be read.
@@ -43,11 +45,17 @@ pub struct UndoPlan {
 }
 
 /// One planned write: a put or a deletion of a key.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct KeyAction {
     pub key: Bytes,
-    /// `None` deletes the key.
-    pub(super) value: Option<Bytes>,
+    pub(super) is_deletion: bool,
+    /// `None` if the plan does not hold them.
+    pub(super) values: Option<Box<ActionValues>>,
+    /// The bytes of both values.
+    pub(super) value_bytes: usize,
+    /// Of the written value, and of the replaced one.
+    pub(super) planned: Option<Box<ValueFacts>>,
+    pub(super) present: Option<Box<ValueFacts>>,
     pub(super) facts: ObjectFacts,
     /// The revision at which the key had the value.
     pub(super) as_of: i64,
@@ -61,7 +69,7 @@ pub struct KeyAction {
     pub(super) reverses: Option<RevisionSet>,
     /// The writes after the value that belong to its deletion.
     pub(super) skipped_writes: usize,
-    /// The highest generation of the value and of those writes.
+    /// The highest generation of the value and of all later writes.
     pub(super) highest_generation: i64,
     /// The revision of the action's transaction, once it is written.
     pub(super) written_at: i64,
@@ -82,10 +90,8 @@ pub struct KeyAction {
     pub(super) family: ActionGroup<FamilyRank>,
     /// Within a family, a workload and the data that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
-    /// The value that the action replaces.
-    pub(super) replaced: Option<Bytes>,
     /// Set until the object has its owners, if its first write lacks them.
-    pub(super) late_owners: Option<LateOwners>,
+    pub(super) late_owners: Option<Box<LateOwners>>,
 }
 
 /// The order of writes. Deletions come last, and their stages in reverse.
@@ -101,16 +107,25 @@ pub(super) enum UndoStage {
     ContentDeletion,
     DefinitionDeletion,
     NamespaceDeletion,
-    /// A window of the deferred keys.
-    Deferred,
 }
 
 impl KeyAction {
     /// True if the action writes or deletes a Kubernetes object.
     pub(super) fn is_object(&self, registry: &KubeRegistry) -> bool {
-        match &self.value {
-            Some(_) => self.facts.is_of_apiserver(),
-            None => registry.parse(&self.key).is_some(),
-        }
+        if self.deletes() { registry.parse(&self.key).is_some() } else { self.facts.is_of_apiserver() }
+    }
+}
+
+impl UndoPlan {
+    pub fn key_count(&self) -> usize {
+        self.actions.len()
+    }
+
+    pub fn written_count(&self) -> usize {
+        self.written
+    }
+
+    pub fn written_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.actions.iter().take(self.written).map(|action| &action.key)
     }
 }

@@ -46,14 +46,14 @@ impl KeyAction {
         let namespace = key.namespace.map(|name| format!(" --namespace={}", quoted(name))).unwrap_or_default();
         let target = |resource: &str| quoted(escaped_line(format!("{resource}/{}", key.name))) + &namespace;
 
-        let Some(value) = &self.value else {
+        let Some(value) = self.value() else {
             let target = target(&resource);
             let tests = quoted(escaped_json(&self.tests_before_deletion(), false));
             // `sh -e` goes on after a failure before `&&`.
             return Ok(format!("kubectl patch {target} --type=json -p {tests} && kubectl delete {target} || false"));
         };
         let new = readable(value)?;
-        let old = self.replaced.as_deref().map(readable).transpose()?;
+        let old = self.replaced().map(|living| readable(living)).transpose()?;
         if let Some((group, version)) = text(&new, "/apiVersion").split_once('/') {
             // The paths are those of the stored version.
             resource = format!("{}.{version}.{group}", resource.split('.').next().unwrap_or_default());
@@ -79,7 +79,7 @@ impl KeyAction {
 
     /// A patch that changes nothing, and fails if the object was edited or made anew. A new status may pass.
     fn tests_before_deletion(&self) -> Value {
-        let living = ObjectFacts::of(self.replaced.as_deref().unwrap_or_default());
+        let living = ObjectFacts::of(self.replaced().map_or(&[], |living| living));
         if living.generation == 0 {
             return json!([test("/metadata/resourceVersion", &self.guard.to_string().into())]);
         }

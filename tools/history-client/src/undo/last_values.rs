@@ -1,6 +1,6 @@
 //! Finds the last values of the keys that were deleted since a moment, without what was removed on purpose.
 //!
-//! The deletions are read twice. The first pass keeps no value, so routine deletions take little memory.
+//! The deletions are read several times. Only the last pass keeps values, so routine deletions take little memory.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -51,7 +51,7 @@ struct DeletionScan<'a> {
     last: BTreeMap<Bytes, LastDeletion>,
     /// By uid. An earlier undo may have given an object several.
     lives: HashMap<String, Vec<EndedLife>>,
-    /// The deleted keys whose values cannot be read.
+    /// The deleted owners whose values cannot be read.
     opaque: HashSet<Bytes>,
 }
 
@@ -84,6 +84,10 @@ impl DeletionScan<'_> {
 
             let key = detached(&change.key);
             let revision = change.moment.unwrap_or_default().revision;
+            // A search for dependents needs a chosen key only as an owner.
+            if self.scope.changes.0.contains_key(&key) {
+                continue;
+            }
             let deletion = match change.before.as_ref().filter(|_| !change.before_is_corrupt) {
                 Some(last) => self.classify(&key, last, revision),
                 None => self.without_value(&change, revision),
@@ -103,29 +107,51 @@ impl DeletionScan<'_> {
         LastDeletion { revision, verdict, data_facts: None, terminating: None }
     }
 
-    /// Classifies one deletion. Also records the object's lifetime, for its dependents.
-    fn classify(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
+    fn classify(&self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
         let folder = self.selection.registry.folder(key);
         let facts = ObjectFacts::in_folder(folder, &last.value);
         let verdict = match facts.why_left_out(folder, ActionKind::Revive) {
             _ if self.scope.selection.names(key) => DeletionVerdict::Restore,
             Some(why) => DeletionVerdict::LeftOut(why),
-            None if facts.is_finished || !facts.owners.is_empty() => DeletionVerdict::Doubtful(facts.owner_links()),
+            None if facts.is_finished || !facts.owners.is_empty() => DeletionVerdict::Doubtful(facts.owners.clone()),
             None => DeletionVerdict::Restore,
         };
 
-        if facts.is_object && !matches!(verdict, DeletionVerdict::LeftOut(_)) {
-            let revisions = last.create_revision..revision;
-            let life = EndedLife {
-                key: key.clone(),
-                revisions,
-                was_terminating: facts.is_terminating && last.mod_revision < revision,
-            };
-            self.lives.entry(facts.uid.clone()).or_default().push(life);
-        }
-        self.opaque.extend(facts.is_opaque.then(|| key.clone()));
         let data_facts = (contains_data(folder) || folder == "configmaps").then(|| Box::new(facts));
         LastDeletion { revision, verdict, data_facts, terminating: None }
+    }
+
+    /// Records the lifetime of an object, for its dependents.
+    fn add_life(&mut self, key: &[u8], last: &KeyValue, revision: i64) {
+        let key = detached(key);
+        let folder = self.selection.registry.folder(&key);
+        let facts = ObjectFacts::in_folder(folder, &last.value);
+        let may_return = self.scope.selection.names(&key) || facts.why_left_out(folder, ActionKind::Revive).is_none();
+        if facts.is_opaque {
+            self.opaque.insert(key);
+        } else if facts.is_object && may_return {
+            let was_terminating = facts.is_terminating && last.mod_revision < revision;
+            let life = EndedLife { key, revisions: last.create_revision..revision, was_terminating };
+            self.lives.entry(facts.uid).or_default().push(life);
+        }
+    }
+
+    /// Reads the deletions again for these owners alone: the lives of all objects would take too much memory.
+    async fn read_lives(&mut self, owners: &HashSet<&OwnerLink>) -> Result<(), ClientError> {
+        let names: HashSet<&str> = owners.iter().map(|owner| owner.name.as_str()).collect();
+        let mut deletions = self.client.deletions(&self.selection.keys, self.scope.to + 1, self.scope.now).await?;
+        while let Some(change) = deletions.next().await? {
+            let has_name = self.selection.registry.parse(&change.key).is_some_and(|object| names.contains(object.name));
+            let is_readable_deletion = change.after.is_none() && !change.before_is_corrupt;
+            if has_name
+                && is_readable_deletion
+                && self.selection.has(&change.key)
+                && let Some(last) = &change.before
+            {
+                self.add_life(&change.key, last, change.moment.unwrap_or_default().revision);
+            }
+        }
+        Ok(())
     }
 
     /// Drops the keys that exist again, and adds the objects that have begun to terminate.
@@ -180,6 +206,7 @@ impl DeletionScan<'_> {
     async fn add_terminating(&mut self, key: &Bytes, present: KeyValue) -> Result<(), ClientError> {
         let began = deletion_began(self.client, key, present.mod_revision).await?;
         if began > self.scope.to {
+            self.add_life(key, &present, began);
             let deletion = self.classify(key, &present, began);
             self.last.insert(key.clone(), LastDeletion { terminating: Some(Box::new(present)), ..deletion });
         }
@@ -199,6 +226,7 @@ impl DeletionScan<'_> {
         let registry = &self.selection.registry;
         let links: Vec<(Bytes, OwnerLink)> = doubtful.flatten().collect();
         let owners: HashSet<&OwnerLink> = links.iter().map(|(_, owner)| owner).collect();
+        self.read_lives(&owners).await?;
         let living = living_owners(self.client, self.scope, &links).await?;
         let opaque = OpaqueOwners::new(registry, self.opaque.drain().map(|key| (key, ())));
         let teardowns = Teardowns::find(self.client, self.scope).await?;

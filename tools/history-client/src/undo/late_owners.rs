@@ -15,10 +15,11 @@ use rpc_state::registry::DEFINITIONS;
 
 use super::key_action::KeyAction;
 use super::managers::signed;
+use super::values;
 use super::writing::guarded_put;
 use crate::client::READS_AT_ONCE;
 use crate::history::facts::ObjectFacts;
-use crate::{ApiClient, ClientError, KeySelection, SuggestedRetry, UndoPlan};
+use crate::{ApiClient, ClientError, KeySelection, SuggestedRetry, UndoPlan, UndoScope};
 
 /// The time that the collector gets to see the objects.
 const DELAY: Duration = Duration::from_secs(2);
@@ -28,7 +29,7 @@ const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
 const ATTEMPTS_MAX: usize = 20;
 
 /// The owners that an action adds after its first write.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LateOwners {
     /// The value of the first write.
     pub(super) ownerless: Bytes,
@@ -36,8 +37,9 @@ pub(super) struct LateOwners {
 }
 
 /// Marks the actions. An owner that lives counts too: an earlier undo may have restored it.
-pub(super) fn mark(selection: &KeySelection, actions: &mut [KeyAction]) {
-    let written = || actions.iter().filter(|action| action.value.is_some());
+pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [KeyAction]) -> Result<(), ClientError> {
+    let selection = &scope.selection;
+    let written = || actions.iter().filter(|action| !action.deletes());
     let owners: HashSet<String> = written().flat_map(|action| action.facts.owner_uids()).map(str::to_owned).collect();
     let is_definition =
         |action: &&KeyAction| action.guard == 0 && selection.registry.folder(&action.key) == DEFINITIONS;
@@ -47,19 +49,19 @@ pub(super) fn mark(selection: &KeySelection, actions: &mut [KeyAction]) {
     let is_custom =
         |action: &KeyAction| selection.registry.parse(&action.key).is_some_and(|key| key.definition().is_some());
 
-    for action in actions.iter_mut().filter(|action| action.guard == 0) {
-        if !(owners.contains(&action.uid) || (has_opaque && is_custom(action))) {
-            continue;
-        }
-        let Some(value) = &action.value else { continue };
-        if ObjectFacts::of(value).owners.is_empty() {
+    for action in actions {
+        let has_dependents = owners.contains(&action.uid) || (has_opaque && is_custom(action));
+        if action.guard != 0 || action.facts.owners.is_empty() || !has_dependents {
             continue;
         }
 
+        values::load(client, scope, vec![&mut *action]).await?;
         let is_of_new_type = selection.containers_of(&action.key).iter().any(|key| definitions.contains(key));
         let delay = if is_of_new_type { NEW_TYPE_DELAY } else { DELAY };
-        action.late_owners = without_owners(value).map(|ownerless| LateOwners { ownerless: ownerless.into(), delay });
+        let ownerless = action.value().and_then(|value| without_owners(value));
+        action.late_owners = ownerless.map(|value| Box::new(LateOwners { ownerless: value.into(), delay }));
     }
+    Ok(())
 }
 
 impl UndoPlan {
@@ -95,7 +97,7 @@ impl UndoPlan {
     pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
         let waiting =
             self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.late_owners.is_some());
-        waiting.filter_map(|action| SuggestedRetry::rewrite(&selection.registry, action)).collect()
+        waiting.filter_map(|action| SuggestedRetry::rewrite(&selection.registry, action, action.written_at)).collect()
     }
 }
 
@@ -106,7 +108,7 @@ async fn add_to_one(client: &ApiClient, action: &mut KeyAction, to: i64) -> Resu
 }
 
 async fn write_owners(client: &ApiClient, action: &KeyAction, to: i64) -> Result<i64, ClientError> {
-    let whole = action.value.as_ref().expect("only a put has owners");
+    let whole = action.value().expect("only a put has owners");
     let key = escaped_line(&action.key);
     for _ in 0..ATTEMPTS_MAX {
         // The check names an object that was deleted or replaced meanwhile.

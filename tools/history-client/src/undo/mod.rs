@@ -4,7 +4,7 @@
 //! 2. `findings.rs` reads the wanted and the living version of each key. To undo single edits of an object,
 //!    `merge.rs` reverses them field by field.
 //! 3. `verdict.rs` decides about one key: write it, or leave it out. Each write becomes a `KeyAction`.
-//!    In a large plan, `deferred.rs` keeps plain keys without their values.
+//!    A large plan keeps only facts about its values, and `values.rs` reads them again.
 //! 4. `plan.rs` adds the dependents of restored objects, and finds their versions before the deletion.
 //! 5. `surroundings.rs` reads the facts around those keys once, and then withholds what could harm a cluster.
 //!    `left_out.rs` lists the reasons to leave a key out, and `tests/reasons.rs` has an example of each.
@@ -15,7 +15,6 @@
 mod addresses;
 mod claims;
 mod data_owners;
-mod deferred;
 mod definitions;
 mod deletion_start;
 mod dependents;
@@ -52,6 +51,7 @@ mod tests;
 pub(crate) mod undo_command;
 mod update;
 mod validation;
+mod values;
 mod verdict;
 pub(crate) mod verification;
 mod writing;

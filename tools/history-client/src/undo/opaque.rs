@@ -40,7 +40,7 @@ impl<T> OpaqueOwners<T> {
 
 /// Gives the opaque objects that come back the uids by which their readable dependents name them.
 pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction], links: &[(Bytes, OwnerLink)]) {
-    let opaque = actions.iter().enumerate().filter(|(_, action)| action.facts.is_opaque && action.value.is_some());
+    let opaque = actions.iter().enumerate().filter(|(_, action)| action.facts.is_opaque && !action.deletes());
     let owners = OpaqueOwners::new(registry, opaque.map(|(nth, action)| (action.key.clone(), nth)));
 
     for (dependent, link) in links {

@@ -46,17 +46,19 @@ pub(super) async fn repeat_shared(
     let shared = sharing_a_revision(registry, actions.iter().copied());
     let mut done = 0;
     for some in shared.chunks(READS_AT_ONCE) {
-        let mut puts = Vec::new();
-        for action in some {
-            if let Some(value) = &action.value {
-                let put = guarded_put(action.key.clone(), action.written_at, value.clone());
-                puts.push(client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", put));
-            }
-        }
+        let puts: Vec<_> = some.iter().map(|action| repeat(client, action)).collect();
         try_join_all(puts).await?;
 
         done += some.len();
         progress(done, shared.len());
+    }
+    Ok(())
+}
+
+async fn repeat(client: &ApiClient, action: &KeyAction) -> Result<(), ClientError> {
+    if let Some(living) = client.get(action.key.clone(), 0).await?.filter(|kv| kv.mod_revision == action.written_at) {
+        let put = guarded_put(action.key.clone(), action.written_at, living.value);
+        client.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", put).await?;
     }
     Ok(())
 }

@@ -8,8 +8,9 @@ use tonic::Status;
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
 use super::opaque::{OpaqueOwners, identify_owners};
+use super::verdict::changed_fields;
 use crate::client::if_permitted;
-use crate::history::facts::{ObjectFacts, OwnerLink, contains_data, owner_name};
+use crate::history::facts::{ObjectFacts, OwnerLink, contains_data};
 use crate::history::selection::containing;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope, pb};
 
@@ -26,14 +27,24 @@ pub(super) fn leave_orphans_out(
 ) {
     let planned = plan.keys();
     plan.leave_out(|action| {
-        action.value.as_ref()?;
+        if action.deletes() {
+            return None;
+        }
         let mut containers = scope.selection.containers_of(&action.key).into_iter();
         containers.find(|key| gone.contains(key) && !planned.contains(key)).map(LeftOutReason::ContainerGone)
     });
 
-    let mut waiting = std::mem::take(&mut plan.actions);
-    let links = links_of(&waiting);
-    identify_owners(&scope.selection.registry, &mut waiting, &links);
+    let links = links_of(&plan.actions);
+    identify_owners(&scope.selection.registry, &mut plan.actions, &links);
+    let owners: HashSet<String> = links.into_iter().map(|(_, link)| link.uid).collect();
+    let owners_among = |actions: &[KeyAction]| {
+        let written = actions.iter().filter(|action| !action.deletes() && owners.contains(&action.uid));
+        Vec::from_iter(written.map(|action| action.uid.clone()))
+    };
+    let lacks_owner = |action: &mut KeyAction| action.facts.owner_uids().any(|owner| !present.contains(owner));
+    let mut waiting: Vec<KeyAction> = plan.actions.extract_if(.., lacks_owner).collect();
+    present.extend(owners_among(&plan.actions));
+
     // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
     let mut one_is_enough = false;
     loop {
@@ -56,7 +67,7 @@ pub(super) fn leave_orphans_out(
             }
         }
         one_is_enough = ready.is_empty();
-        present.extend(ready.iter().filter(|action| action.value.is_some()).map(|action| action.uid.clone()));
+        present.extend(owners_among(&ready));
         plan.actions.extend(ready);
     }
     for orphan in waiting {
@@ -77,14 +88,14 @@ pub(super) fn leave_orphans_out(
 pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
     let mut links = Vec::new();
     for action in actions {
-        links.extend(action.facts.owner_links().into_iter().map(|link| (action.key.clone(), link)));
+        links.extend(action.facts.owners.iter().map(|link| (action.key.clone(), link.clone())));
     }
     links
 }
 
 /// Takes the objects that own each other, directly or through others. None of them can come back behind its owner.
 fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
-    let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| action.value.is_some()).collect();
+    let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| !action.deletes()).collect();
     // Drop those that own no candidate or that no candidate owns, until only the circles are left.
     loop {
         let uids: HashSet<&str> = candidates.iter().map(|action| action.uid.as_str()).collect();
@@ -107,23 +118,34 @@ fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
 /// The garbage collector would delete an object whose owners are gone. So a living object keeps the owners that it has now,
 /// and one that the user names comes back without any.
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) {
-    if let (Some(old), Some(living), None) = (&orphan.value, &orphan.replaced, orphan.revives)
-        && let Some(value) = objects::with_owners_of(old, living)
-    {
-        orphan.facts.owners = ObjectFacts::of(living).owners;
-        orphan.value = Some(value.into());
+    let is_revert = orphan.replaces_object() && orphan.revives.is_none();
+    // The plan holds the values of every object whose owners would change.
+    if is_revert && orphan.values.is_none() {
         return plan.actions.push(orphan);
     }
-    let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
-    let why = LeftOutReason::OwnerGone(owners.join(", "));
-    match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(objects::without_owners) {
-        Some(value) => {
-            plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
-            orphan.value = Some(value.into());
+    if is_revert
+        && let Some((old, living)) = orphan.value().zip(orphan.replaced())
+        && let Some(value) = objects::with_owners_of(old, living)
+    {
+        if changed_fields(living, &value, &orphan.facts).is_some() {
+            orphan.facts.owners = ObjectFacts::of(living).owners;
+            orphan.set_value(value.into());
             plan.actions.push(orphan);
         }
-        None => plan.left_out.push((orphan.key, why)),
+        return;
     }
+
+    let owners: Vec<String> = orphan.facts.owners.iter().map(ToString::to_string).collect();
+    let why = LeftOutReason::OwnerGone(owners.join(", "));
+    if scope.selection.names(&orphan.key)
+        && let Some(value) = orphan.values.as_ref().and_then(|held| objects::without_owners(held.value.as_ref()?))
+    {
+        plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
+        orphan.facts.owners.clear();
+        orphan.set_value(value.into());
+        return plan.actions.push(orphan);
+    }
+    plan.left_out.push((orphan.key, why));
 }
 
 /// The namespaces and definitions of the actions that were deleted or are terminating. One that never existed is not gone.

@@ -12,9 +12,10 @@ use super::left_out::LeftOutReason;
 use super::preview::legible;
 use super::scope::{UndoKind, UndoScope};
 use super::surroundings::Surroundings;
+use super::values::{ActionValues, ValueFacts};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
-use super::{claims, deletion_start, dependents, families, gaps, generations, late_owners, managers, reversal};
+use super::{claims, deletion_start, dependents, families, gaps, generations, late_owners, reversal};
 use crate::client::detached;
 use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
@@ -50,7 +51,7 @@ impl UndoPlan {
         scope: &UndoScope,
         mut progress: impl FnMut(usize),
     ) -> Result<UndoPlan, ClientError> {
-        let mut plan = UndoPlan { to: scope.to, ..UndoPlan::default() };
+        let mut plan = UndoPlan { to: scope.to, scope: Some(scope.clone()), ..UndoPlan::default() };
         let mut compared = 0;
         findings::each(client, scope, &scope.selection, |finding| {
             plan.add_finding(scope, finding);
@@ -58,7 +59,6 @@ impl UndoPlan {
             progress(compared);
         })
         .await?;
-        plan.deferred.waiting.make_contiguous().sort_unstable_by(|one, other| one.key.cmp(&other.key));
 
         plan.complete_revivals(client, scope).await?;
         reversal::find_earlier_lives(client, scope, &mut plan).await?;
@@ -66,7 +66,7 @@ impl UndoPlan {
         plan.withhold_harm(scope, surroundings);
         plan.warn_of_opaque_values();
         gaps::name(client, scope, &mut plan).await?;
-        plan.prepare_writes(scope);
+        plan.prepare_writes(client, scope).await?;
         Ok(plan)
     }
 
@@ -74,21 +74,21 @@ impl UndoPlan {
     async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         dependents::add(client, scope, self).await?;
         claims::add_scaled_down(client, scope, self).await?;
-        self.actions.sort_by(|one, other| one.key.cmp(&other.key));
+        self.actions.sort_unstable_by(|one, other| one.key.cmp(&other.key));
         deletion_start::rewind(client, scope, self).await?;
-        generations::revive(client, scope, &mut self.actions).await?;
+        generations::find_highest(client, scope, &mut self.actions).await?;
         self.review_revived(scope);
         Ok(())
     }
 
     /// Orders the actions and completes their values. The sort needs the order of `leave_orphans_out` and the stages of
     /// `defer`. `mark` copies the signed values.
-    fn prepare_writes(&mut self, scope: &UndoScope) {
+    async fn prepare_writes(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         families::sort(&scope.selection.registry, &mut self.actions);
-        for action in self.actions.iter_mut().filter(|action| action.facts.is_object) {
-            action.value = action.value.take().map(|value| managers::signed(value, action.replaced.as_ref()));
+        for action in self.actions.iter_mut().filter(|action| action.values.is_some()) {
+            action.finish_value(&scope.selection.registry)?;
         }
-        late_owners::mark(&scope.selection, &mut self.actions);
+        late_owners::mark(client, scope, &mut self.actions).await
     }
 
     pub(super) fn keys(&self) -> HashSet<Bytes> {
@@ -178,7 +178,7 @@ impl UndoPlan {
 
     fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
         let pb::Change { key, before, after, moment, .. } = change;
-        let key = detached(&key);
+        let key = scope.changes.0.get_key_value(&key).map_or_else(|| detached(&key), |(chosen, _)| chosen.clone());
         let is_container = scope.selection.is_container(&key);
         for (applies, text) in [
             (
@@ -216,7 +216,14 @@ impl UndoPlan {
         };
         let VersionPair { old, new, kind, .. } = pair;
         let folder = scope.selection.registry.folder(&key);
-        let is_plain = folder.is_empty() && !old.is_of_apiserver() && !new.is_of_apiserver();
+        let replaced = after.as_ref().map(|kv| &kv.value);
+        let value_bytes = value.iter().chain(replaced).map(Bytes::len).sum();
+        // The rule for orphans may edit the owners of these.
+        let may_be_edited = scope.selection.names(&key) || (kind == ActionKind::Revert && old.owners != new.owners);
+        let values = (self.make_room(value_bytes) || may_be_edited).then(|| {
+            Box::new(ActionValues { value: value.as_deref().map(detached), replaced: replaced.map(|it| detached(it)) })
+        });
+        let facts_of = |value: &Bytes| ValueFacts::of(&scope.selection.registry, &key, value);
         let action = KeyAction {
             stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
             returns_binding: kind == ActionKind::Revive && ["rolebindings", "clusterrolebindings"].contains(&folder),
@@ -229,14 +236,17 @@ impl UndoPlan {
             mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
             deleted,
             highest_generation: old.generation,
+            is_deletion: value.is_none(),
+            values,
+            value_bytes,
+            planned: value.as_ref().and_then(facts_of),
+            present: replaced.and_then(facts_of),
             key,
-            value: value.as_deref().map(detached),
             facts: old,
             guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
-            replaced: after.map(|kv| detached(&kv.value)),
             ..KeyAction::default()
         };
-        self.actions.extend(if is_plain { self.deferred.unless_in_window(scope, action) } else { Some(action) });
+        self.actions.push(action);
     }
 }
 
@@ -246,15 +256,9 @@ fn often_has_dependents(folder: &str) -> bool {
 }
 
 impl KeyAction {
-    /// Only an object can have been edited since `add` compared it.
-    pub(super) fn changes_something(&self) -> bool {
-        let values = self.replaced.as_ref().zip(self.value.as_ref()).filter(|_| self.facts.is_object);
-        values.is_none_or(|(now, written)| changed_fields(now, written, &self.facts).is_some())
-    }
-
     /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
     pub fn fields(&self) -> Vec<FieldChange> {
-        let values = self.replaced.as_ref().zip(self.value.as_ref());
+        let values = self.replaced().zip(self.value());
         let changed = values.and_then(|(now, written)| changed_fields(&legible(now), &legible(written), &self.facts));
         let mut fields = changed.unwrap_or_default();
 
@@ -266,7 +270,7 @@ impl KeyAction {
 
     /// True if the fields are those of a Secret.
     pub fn is_secret(&self) -> bool {
-        [&self.value, &self.replaced]
+        [self.value(), self.replaced()]
             .into_iter()
             .flatten()
             .any(|value| is_secret(&self.key, Some(&ReadableValue::of(value))))
@@ -287,15 +291,15 @@ impl KeyAction {
             }
             None => String::new(),
         };
-        match (&self.value, self.guard) {
-            (Some(_), 0) => format!("restore   {key}{}{skipped}{owners}", self.grant()),
-            (Some(_), guard) => format!("put back  {key} (now at revision {guard}){}{skipped}", self.grant()),
-            (None, guard) => format!("delete    {key} (now at revision {guard})"),
+        match (self.deletes(), self.guard) {
+            (false, 0) => format!("restore   {key}{}{skipped}{owners}", self.grant()),
+            (false, guard) => format!("put back  {key} (now at revision {guard}){}{skipped}", self.grant()),
+            (true, guard) => format!("delete    {key} (now at revision {guard})"),
         }
     }
 
     pub fn deletes(&self) -> bool {
-        self.value.is_none()
+        self.is_deletion
     }
 
     /// True if the action overwrites a Kubernetes object.

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line, escaped_text, has_kubernetes_magic};
 
-use super::deferred::DeferredKey;
 use super::key_action::{KeyAction, UndoPlan};
 use crate::history::facts::{items, text};
 use crate::{ApiClient, ClientError};
@@ -24,10 +23,8 @@ pub fn legible(stored: &Bytes) -> Bytes {
 impl UndoPlan {
     /// As in `restores 299, overwrites 1, deletes 2`.
     pub fn counts(&self) -> String {
-        let held = self.actions.iter().map(|action| (action.deletes(), action.overwrites()));
-        let steps = held.chain(self.deferred.waiting.iter().map(|key| (key.as_of.is_none(), key.guard != 0)));
-        let deletions = steps.clone().filter(|(deletes, _)| *deletes).count();
-        let overwrites = steps.filter(|(deletes, overwrites)| !deletes && *overwrites).count();
+        let deletions = self.actions.iter().filter(|action| action.deletes()).count();
+        let overwrites = self.actions.iter().filter(|action| !action.deletes() && action.overwrites()).count();
         let restores = self.key_count() - deletions - overwrites;
 
         let mut counts = format!("restores {restores}, overwrites {overwrites}, deletes {deletions}");
@@ -49,19 +46,8 @@ impl UndoPlan {
         client: &ApiClient,
         mut visit: impl FnMut(&KeyAction) -> Result<(), E>,
     ) -> Result<(), E> {
-        for is_risky in [true, false] {
-            self.actions.iter().filter(|action| action.is_risky() == is_risky).try_for_each(&mut visit)?;
-
-            let keys: Vec<&DeferredKey> =
-                self.deferred.waiting.iter().filter(|key| (key.guard != 0) == is_risky).collect();
-            let mut rest = keys.as_slice();
-            while !rest.is_empty() {
-                let window = self.read_window(client, rest).await?;
-                window.iter().try_for_each(&mut visit)?;
-                rest = rest.get(window.len()..).unwrap_or_default();
-            }
-        }
-        Ok(())
+        self.each_action(client, KeyAction::is_risky, &mut visit).await?;
+        self.each_action(client, |action| !action.is_risky(), visit).await
     }
 }
 
@@ -81,7 +67,7 @@ impl KeyAction {
         if !self.returns_binding {
             return String::new();
         }
-        let value = ReadableValue::of(self.value.as_deref().unwrap_or_default());
+        let value = ReadableValue::of(self.value().map_or(&[], |value| value));
         let Some(binding) = value.object() else { return " (grants access again)".to_owned() };
 
         let name = |part| format!("{} {}", text(part, "/kind"), text(part, "/name"));

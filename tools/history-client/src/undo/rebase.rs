@@ -9,6 +9,7 @@ use super::key_action::{KeyAction, UndoStage};
 use super::managers;
 use super::merge::{Scaler, reverse_edit};
 use super::update::ObjectUpdate;
+use super::values::ActionValues;
 use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
@@ -48,20 +49,20 @@ impl UndoPlan {
 
 impl KeyAction {
     fn rebase(&mut self, living: KeyValue) -> bool {
-        let Some(planned) = self.replaced.clone() else { return false };
+        let Some(planned) = self.replaced().cloned() else { return false };
         let facts = ObjectFacts::of(&living.value);
         if self.revives.is_some() || !facts.is_object || facts.is_terminating || living.create_revision > self.guard {
             return false;
         }
 
-        if let Some(value) = &self.value {
+        if let Some(value) = self.value() {
             let scaler = Scaler::of(&compared(&planned, &living.value));
             let Some(reversed) = reverse_edit(value, &planned, &living.value, scaler) else { return false };
             let update = ObjectUpdate::of(&living.value, reversed.value);
             if !reversed.conflicts.is_empty() || update.refusal.is_some() {
                 return false;
             }
-            self.value = Some(managers::signed(update.value, Some(&living.value)));
+            self.set_value(managers::signed(update.value, Some(&living.value)));
         } else {
             let before = Some(KeyValue { value: planned, ..KeyValue::default() });
             if ChangeStory::new(pb::Change { before, after: Some(living.clone()), ..Default::default() }).is_edit() {
@@ -70,7 +71,7 @@ impl KeyAction {
         }
 
         self.guard = living.mod_revision;
-        self.replaced = Some(living.value);
+        self.values = Some(Box::new(ActionValues { value: self.value().cloned(), replaced: Some(living.value) }));
         true
     }
 }

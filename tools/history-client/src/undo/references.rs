@@ -26,15 +26,17 @@ const FIELDS: [(&str, &[&str]); 5] = [
 /// The same for objects outside namespaces.
 const CLUSTER_FIELDS: [(&str, &str); 2] =
     [("priorityclasses", "priorityClassName"), ("runtimeclasses", "runtimeClassName")];
+const INGRESSES: &str = "ingress";
 /// The replicas of a StatefulSet whose claims are looked at.
 const REPLICAS_MAX: i64 = 10_000;
 
 /// The keys of the objects that a stored workload names. Empty if it cannot be read.
 pub(super) fn named_by(registry: &KubeRegistry, key: &[u8], stored: &[u8]) -> HashSet<Bytes> {
     let mut named = HashSet::new();
+    let is_workload = |folder| WORKLOADS.contains(&folder) || folder == INGRESSES;
+    let Some(workload) = registry.parse(key).filter(|object| is_workload(object.folder)) else { return named };
     let value = ReadableValue::of(stored);
-    let (Some(workload), Some(object)) = (registry.parse(key), value.object()) else { return named };
-    let Some(spec) = object.get("spec") else { return named };
+    let Some(spec) = value.object().and_then(|object| object.get("spec")) else { return named };
     let in_namespace =
         |folder, name: &str| registry.key(folder, &format!("{}/{name}", workload.namespace.unwrap_or("")));
 
@@ -92,7 +94,7 @@ impl ObjectUsers {
 
         let mut users = ObjectUsers::default();
         for place in places {
-            for folder in WORKLOADS.into_iter().chain(["ingress"]) {
+            for folder in WORKLOADS.into_iter().chain([INGRESSES]) {
                 let listing = client.range(with_prefix(registry.key(folder, &place)), scope.now).await;
                 let Some(mut listing) = if_permitted(listing)? else {
                     users.is_unchecked = true;
@@ -120,7 +122,7 @@ impl ObjectUsers {
         let mut reasons = HashMap::new();
         for (key, workloads) in &self.workloads {
             let goes_on_naming = |workload: &&Bytes| match planned.get(workload) {
-                Some(action) => action.value.as_ref().is_some_and(|it| named_by(registry, workload, it).contains(key)),
+                Some(action) => action.planned.as_ref().is_some_and(|it| it.named.contains(key)),
                 None => true,
             };
             if let Some(workload) = workloads.iter().find(goes_on_naming) {
@@ -139,6 +141,6 @@ fn stays_by_itself(stored: &[u8]) -> bool {
     const PARENTS: [&str; 7] =
         ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "CronJob", "Job", "ReplicationController"];
     let facts = ObjectFacts::of(stored);
-    let has_parent = facts.owner_links().iter().any(|owner| PARENTS.contains(&owner.kind.as_str()));
+    let has_parent = facts.owners.iter().any(|owner| PARENTS.contains(&owner.kind.as_str()));
     !(facts.is_terminating || facts.is_finished || has_parent)
 }

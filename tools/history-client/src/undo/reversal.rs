@@ -1,6 +1,9 @@
 //! Finds what each key would be without some of its changes. It reverses them one by one, newest first.
+//!
+//! A user's later write is a conflict even if it leaves the same value: somebody has chosen that value again. Only the
+//! writes that an undo has taken back do not count, so several batches of one key can be undone in turn.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,9 +27,9 @@ use crate::{
 const CONFLICTS_MAX: usize = 5;
 const SHOWN_BYTES_MAX: usize = 160;
 
-/// The revisions to reverse, by key. Clones share them.
+/// The revisions to reverse, by key, in order. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ChosenChanges(pub(super) Arc<BTreeMap<Bytes, BTreeSet<i64>>>);
+pub struct ChosenChanges(pub(super) Arc<BTreeMap<Bytes, Vec<i64>>>);
 
 impl ChosenChanges {
     /// The changes that `history` lists for these keys and revisions.
@@ -58,7 +61,10 @@ impl ChosenChanges {
     }
 
     pub fn add(&mut self, key: &[u8], revision: i64) {
-        Arc::make_mut(&mut self.0).entry(detached(key)).or_default().insert(revision);
+        let revisions = Arc::make_mut(&mut self.0).entry(detached(key)).or_default();
+        if let Err(place) = revisions.binary_search(&revision) {
+            revisions.insert(place, revision);
+        }
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
@@ -66,7 +72,7 @@ impl ChosenChanges {
     }
 
     pub fn count(&self) -> usize {
-        self.0.values().map(BTreeSet::len).sum()
+        self.0.values().map(Vec::len).sum()
     }
 
     pub fn revisions_of(&self, key: &[u8]) -> Option<RevisionSet> {
@@ -90,11 +96,11 @@ pub(super) async fn each(
     Ok(())
 }
 
-async fn reverse_key(
+pub(super) async fn reverse_key(
     client: &ApiClient,
     scope: &UndoScope,
     key: &Bytes,
-    revisions: &BTreeSet<i64>,
+    revisions: &[i64],
 ) -> Result<KeyFinding, ClientError> {
     let lost = |why| Ok(KeyFinding::Lost(key.clone(), why));
     let mut walk = client.back_from(key.clone(), scope.now);
@@ -110,7 +116,7 @@ async fn reverse_key(
     // The changes only scaled the object, and an autoscaler has done so since.
     let mut is_overtaken = true;
     let moment = loop {
-        if revisions.contains(&change.moment.unwrap_or_default().revision) {
+        if revisions.binary_search(&change.moment.unwrap_or_default().revision).is_ok() {
             if let Err(why) = reversal.reverse(&change) {
                 return lost(why);
             }
@@ -124,6 +130,7 @@ async fn reverse_key(
             let is_by_user = story.is_by_user(client, &alone).await?;
             let scaler = Scaler::of(&story.changes).map(|scaler| if is_by_user { scaler } else { Scaler::Autoscaler });
             reversal.has_other_changes |= is_by_user;
+            reversal.count_write(&story.change, is_by_user);
             reversal.scaler = reversal.scaler.or(scaler);
             reversal.pass(story, is_by_user);
         }
@@ -177,6 +184,10 @@ pub(super) struct KeyReversal {
     pub(super) state: Option<KeyValue>,
     /// A user has made a later change that stays.
     pub(super) has_other_changes: bool,
+    /// The same, without undos and what they took back.
+    pub(super) has_lasting_write: bool,
+    /// The state that a later undo wrote, until the walk reaches the write that had replaced it.
+    pub(super) restored: Option<Restored>,
     pub(super) scaler: Option<Scaler>,
     /// What later writes did, as in `deleted it`.
     pub(super) conflicts: Vec<String>,
@@ -184,7 +195,31 @@ pub(super) struct KeyReversal {
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
 }
 
+/// A value, or `None` for a missing key.
+pub(super) struct Restored(Option<Bytes>);
+
 impl KeyReversal {
+    /// Takes each later change that stays, newest first.
+    fn count_write(&mut self, change: &pb::Change, is_by_user: bool) {
+        if self.restored.is_none() && change.is_by_undo {
+            self.restored = Some(Restored(change.after.as_ref().map(|kv| detached(&kv.value))));
+            return;
+        }
+
+        match &self.restored {
+            Some(Restored(value)) if value.as_ref() == change.before.as_ref().map(|kv| &kv.value) => {
+                self.restored = None
+            }
+            Some(_) => {}
+            None => self.has_lasting_write |= is_by_user,
+        }
+    }
+
+    /// An undo that went back to no state since the chosen change is a write like any other.
+    fn was_written_again(&self) -> bool {
+        self.has_lasting_write || self.restored.is_some()
+    }
+
     /// Takes a later change that stays. An undo's write is no new choice, and only an object's managers tell it apart.
     fn pass(&mut self, story: ChangeStory, is_by_user: bool) {
         let Some(object) = story.value.as_ref().and_then(ReadableValue::object) else { return };
@@ -222,6 +257,9 @@ impl KeyReversal {
                 }
             }
             (None, ..) => return Err(LossReason::NotKept),
+            (Some(_), None, None) if self.was_written_again() => {
+                self.conflicts.push("created it anew, and another deleted it".to_owned())
+            }
             (Some(_), None, None) => {}
             (Some(deleted), None, Some(state))
                 if is_same_object(deleted, &state) || is_container_again(deleted, &state) =>
@@ -267,7 +305,14 @@ impl KeyReversal {
 
     /// For a value that goes back as a whole, every later edit is a conflict.
     fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
-        if !self.has_other_changes || written.value == state.value {
+        if !self.has_other_changes {
+            return;
+        }
+        if written.value == state.value {
+            // An apiserver never writes the same bytes twice.
+            if self.was_written_again() && !ObjectFacts::of(&state.value).is_of_apiserver() {
+                self.conflicts.push("chose this value again".to_owned());
+            }
             return;
         }
 

@@ -8,7 +8,6 @@ use super::addresses::{self, AddressUsers};
 use super::claims::{self, DoomedVolume, GoneClaim};
 use super::data_owners::DataOwners;
 use super::encryption::{self, ResourceKeys};
-use super::key_action::KeyAction;
 use super::late_rollouts::{self, PossibleOwners};
 use super::left_out::LeftOutReason;
 use super::references::ObjectUsers;
@@ -80,9 +79,8 @@ impl UndoPlan {
             found.object_users.withhold_deletions(registry, self);
         }
 
-        // An owner that was dropped above leaves orphans. An orphan that keeps its living owners may change nothing.
+        // An owner that was dropped above leaves orphans.
         owners::leave_orphans_out(scope, self, &found.gone_containers, found.living_owners);
-        self.actions.retain(KeyAction::changes_something);
         late_rollouts::defer(scope, self, found.rollout_owners);
     }
 

@@ -170,7 +170,8 @@ impl SuggestedRetry {
         let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
         if action.facts.is_opaque && !is_container {
             // Where its next deletion began is unknown too, so the command names the version.
-            return Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {}", action.valid_at)));
+            let flags = format!(" --to {} --until {until}", action.valid_at);
+            return Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, flags));
         }
 
         let target = UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?;
@@ -190,7 +191,7 @@ impl SuggestedRetry {
         let revisions = match &action.reverses {
             Some(reversed) if action.replaces_object() => reversed.clone(),
             _ if action.facts.is_opaque || until <= action.written_at => {
-                return SuggestedRetry::rewrite(registry, action);
+                return SuggestedRetry::rewrite(registry, action, until);
             }
             _ => RevisionSet::span(action.written_at + 1, until),
         };
@@ -198,13 +199,15 @@ impl SuggestedRetry {
         Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions) })
     }
 
-    /// Gives the action's key alone the action's version again.
-    pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
+    /// Gives the action's key alone the action's version again, unless it is edited after a revision. That is 0 after
+    /// a write without an answer.
+    pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let to = action.valid_at;
-        let flag = if action.value.is_some() { "--changed" } else { "--delete-new" };
+        let until = if until > 0 { format!(" --until {until}") } else { String::new() };
+        let flag = if action.deletes() { "--delete-new" } else { "--changed" };
         let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
         let force = if is_unchecked { " --force" } else { "" };
-        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to} {flag}{force}")))
+        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to}{until} {flag}{force}")))
     }
 
     /// The command with further flags, each behind a space.

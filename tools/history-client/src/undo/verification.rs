@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::key_action::KeyAction;
 use super::own_revisions;
+use crate::client::READS_AT_ONCE;
 use crate::history::bookkeeping::{
     MANAGERS, REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_manual, is_taint, manual_taints,
 };
@@ -108,6 +109,7 @@ impl fmt::Display for Relapse {
 
 /// The watch of one undo.
 pub struct UndoCheck<'a> {
+    plan: &'a UndoPlan,
     registry: &'a KubeRegistry,
     /// In key order.
     objects: Vec<WatchedObject<'a>>,
@@ -127,13 +129,13 @@ impl<'a> UndoCheck<'a> {
         let is_object = |action: &&KeyAction| action.is_object(registry);
         let watched = |action: &'a KeyAction| WatchedObject {
             action,
-            seen: if action.value.is_some() { action.written_at } else { 0 },
+            seen: if action.deletes() { 0 } else { action.written_at },
             relapse: None,
         };
 
         let mut objects: Vec<_> = plan.actions.iter().take(plan.written).filter(is_object).map(watched).collect();
         objects.sort_by_key(|object| &object.action.key);
-        (!objects.is_empty()).then_some(UndoCheck { registry, objects })
+        (!objects.is_empty()).then_some(UndoCheck { plan, registry, objects })
     }
 
     pub fn objects(&self) -> usize {
@@ -186,10 +188,14 @@ impl<'a> UndoCheck<'a> {
 
         for objects in self.objects.chunk_by_mut(is_same_type) {
             let revisions = mod_revisions(client, objects).await?;
-            for (object, _) in objects.iter_mut().zip(revisions).filter(|(object, revision)| object.seen != *revision) {
-                let living = client.get(object.action.key.clone(), 0).await?;
-                object.seen = living.as_ref().map_or(0, |living| living.mod_revision);
-                object.relapse = relapse(object.action, registry.folder(&object.action.key), living.as_ref());
+            let changed = objects.iter_mut().zip(revisions).filter(|(object, revision)| object.seen != *revision);
+            for some in Vec::from_iter(changed).chunks_mut(READS_AT_ONCE) {
+                let actions = Vec::from_iter(some.iter().map(|(object, _)| object.action));
+                for ((object, _), action) in some.iter_mut().zip(self.plan.loaded(client, &actions).await?) {
+                    let living = client.get(action.key.clone(), 0).await?;
+                    object.seen = living.as_ref().map_or(0, |living| living.mod_revision);
+                    object.relapse = relapse(&action, registry.folder(&action.key), living.as_ref());
+                }
             }
         }
         Ok(())
@@ -214,7 +220,7 @@ async fn mod_revisions(client: &ApiClient, objects: &[WatchedObject<'_>]) -> Res
 }
 
 fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Option<RelapseKind> {
-    let (written, living) = match (&action.value, living) {
+    let (written, living) = match (action.value(), living) {
         (None, None) => return None,
         (None, Some(_)) => return Some(RelapseKind::MadeAnew),
         (Some(_), None) => return Some(RelapseKind::Deleted),

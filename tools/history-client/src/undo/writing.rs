@@ -48,7 +48,7 @@ impl UndoPlan {
         let mut keys_max = TXN_KEYS;
         let mut attempts = 0;
         let mut paused_at = None;
-        while self.written < self.actions.len() || self.advance_window(client).await? {
+        while self.written < self.actions.len() {
             // A dropped action moves the later pauses. A retry does not pause again: its guards would be stale by then.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
@@ -58,7 +58,8 @@ impl UndoPlan {
 
             let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.actions.len());
             let actions = first_txn(self.actions.get(self.written..end).unwrap_or_default(), keys_max);
-            self.check_addresses_again(client, actions).await?;
+            let actions = self.loaded(client, &Vec::from_iter(actions)).await?;
+            self.check_addresses_again(client, &actions).await?;
             let mut txn = etcd::TxnRequest::default();
             let count = actions.len();
             actions.iter().for_each(|action| action.add_to(&mut txn));
@@ -85,6 +86,8 @@ impl UndoPlan {
                 reply => reply?,
             };
             if !reply.succeeded {
+                // No revision has a rebased value, so the plan holds it.
+                self.actions.splice(self.written..self.written + count, actions);
                 if self.skip_made_again(client, count).await? {
                     continue;
                 }
@@ -132,9 +135,7 @@ impl UndoPlan {
         let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
         self.too_large.push(action.key.clone());
         let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == action.uid);
-        let is_needed = is_owner
-            || ![UndoStage::Content, UndoStage::Deferred].contains(&action.stage)
-            || action.branch.rank.has_data();
+        let is_needed = is_owner || action.stage != UndoStage::Content || action.branch.rank.has_data();
         if !is_needed {
             self.actions.remove(self.written);
         }
@@ -155,7 +156,7 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
     let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
     let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
     let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
-        Some([last, next]) if last.stage == next.stage && last.stage != UndoStage::Deferred => {
+        Some([last, next]) if last.stage == next.stage => {
             !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
         }
         _ => true,
@@ -168,12 +169,14 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
 
 impl KeyAction {
     fn bytes(&self) -> usize {
-        ACTION_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+        // A value that is not held is read together with the one that it replaces.
+        let value_bytes = if self.values.is_some() { self.value().map_or(0, Bytes::len) } else { self.value_bytes };
+        ACTION_BYTES + 2 * self.key.len() + value_bytes
     }
 
     fn add_to(&self, txn: &mut etcd::TxnRequest) {
         let ownerless = self.late_owners.as_ref().map(|late| &late.ownerless);
-        add_write(txn, self.key.clone(), self.guard, ownerless.or(self.value.as_ref()).cloned());
+        add_write(txn, self.key.clone(), self.guard, ownerless.or(self.value()).cloned());
     }
 }
 

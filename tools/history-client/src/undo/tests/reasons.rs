@@ -64,7 +64,8 @@ fn reasons(key: &str, wanted: &str, living: &str, circumstance: &str) -> Vec<Str
         "" => {}
         "it had no owner" => plan.left_out.push((key, cleanup_objection(&[], |_| OwnerFate::Gone).unwrap())),
         "its owner lived" => {
-            let owner = OwnerLink { uid: "u".to_owned(), name: "a".to_owned(), kind: "K".to_owned() };
+            let owner =
+                OwnerLink { uid: "u".to_owned(), name: "a".to_owned(), kind: "K".to_owned(), is_controller: false };
             plan.left_out.push((key, cleanup_objection(&[owner], |_| OwnerFate::Lived).unwrap()));
         }
         "its namespace is deleted" => found.gone_containers.extend([in_registry("namespaces/n")]),

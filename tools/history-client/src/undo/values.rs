@@ -1,0 +1,232 @@
+//! Keeps a large plan small: it holds only its first values, and reads the others again for each transaction.
+//!
+//! The rules that relate keys to each other see only [`ValueFacts`]. A value is read in the way that the plan had found
+//! it, at the plan's own revisions, so it is the same unless the server has dropped it meanwhile.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use objects::{EncryptionKey, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
+
+use super::addresses::{UniqueAddress, addresses_in};
+use super::findings::KeyFinding;
+use super::key_action::{KeyAction, UndoPlan};
+use super::references::named_by;
+use super::verdict::{KeyVerdict, VersionPair};
+use super::{generations, managers, reversal};
+use crate::client::{READS_AT_ONCE, detached};
+use crate::history::helm_records::is_unfinished;
+use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, one_key, pb};
+
+/// The values that a plan holds, and those that it reads at a time.
+const HELD_BYTES_MAX: usize = 16 << 20;
+const WINDOW_BYTES_MAX: usize = 2 << 20;
+/// The memory that two held values take beside their bytes.
+const OVERHEAD_BYTES: usize = 256;
+
+#[derive(Clone, Debug)]
+pub(super) struct ActionValues {
+    /// `None` deletes the key.
+    pub(super) value: Option<Bytes>,
+    pub(super) replaced: Option<Bytes>,
+}
+
+/// What the rules need of one value.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct ValueFacts {
+    pub(super) encryption: Option<EncryptionKey>,
+    pub(super) addresses: Vec<UniqueAddress>,
+    /// The keys of the objects that it names as a workload.
+    pub(super) named: Vec<Bytes>,
+    /// It is a record that Helm wrote in the middle of a run.
+    pub(super) is_unfinished: bool,
+}
+
+impl ValueFacts {
+    /// `None` for most values, which have no such facts.
+    pub(super) fn of(registry: &KubeRegistry, key: &[u8], value: &[u8]) -> Option<Box<ValueFacts>> {
+        let facts = ValueFacts {
+            encryption: EncryptionKey::of(value),
+            addresses: addresses_in(registry.folder(key), value),
+            named: Vec::from_iter(named_by(registry, key, value)),
+            is_unfinished: is_unfinished(key, value),
+        };
+        (facts != ValueFacts::default()).then(|| Box::new(facts))
+    }
+}
+
+impl KeyAction {
+    fn values(&self) -> &ActionValues {
+        self.values.as_deref().expect("the caller has loaded the values")
+    }
+
+    pub(super) fn value(&self) -> Option<&Bytes> {
+        self.values().value.as_ref()
+    }
+
+    pub(super) fn replaced(&self) -> Option<&Bytes> {
+        self.values().replaced.as_ref()
+    }
+
+    /// Does nothing if the values are not held: the caller must also record how `load` gets this one.
+    pub(super) fn set_value(&mut self, value: Bytes) {
+        if let Some(values) = &mut self.values {
+            values.value = Some(value);
+        }
+    }
+
+    /// Makes the edits that follow all decisions. It must run once for each reading of the values.
+    pub(super) fn finish_value(&mut self, registry: &KubeRegistry) -> Result<(), ClientError> {
+        if self.facts.is_object
+            && let Some(value) = self.value()
+        {
+            let value = generations::revived(registry, self, value.clone())?;
+            self.set_value(managers::signed(value, self.replaced()));
+        }
+        Ok(())
+    }
+}
+
+impl UndoPlan {
+    /// Counts the values of a new action. False if the plan has no room for them.
+    pub(super) fn make_room(&mut self, bytes: usize) -> bool {
+        let has_room = self.value_bytes < HELD_BYTES_MAX;
+        self.value_bytes += OVERHEAD_BYTES + bytes;
+        has_room
+    }
+
+    /// Copies of some actions, with their values.
+    pub(super) async fn loaded(
+        &self,
+        client: &ApiClient,
+        actions: &[&KeyAction],
+    ) -> Result<Vec<KeyAction>, ClientError> {
+        let mut copies = Vec::from_iter(actions.iter().copied().cloned());
+        let scope = self.scope.as_ref().expect("a complete plan has its scope");
+        load(client, scope, copies.iter_mut().collect()).await?;
+        Ok(copies)
+    }
+
+    /// Visits the chosen actions in order, each with its values.
+    pub async fn each_action<E: From<ClientError>>(
+        &self,
+        client: &ApiClient,
+        is_chosen: fn(&KeyAction) -> bool,
+        mut visit: impl FnMut(&KeyAction) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut window = Vec::new();
+        let mut bytes = 0;
+        for action in &self.actions {
+            if is_chosen(action) {
+                window.push(action);
+                bytes += OVERHEAD_BYTES + action.value_bytes;
+            }
+            if bytes > WINDOW_BYTES_MAX {
+                self.loaded(client, &window).await?.iter().try_for_each(&mut visit)?;
+                window.clear();
+                bytes = 0;
+            }
+        }
+        self.loaded(client, &window).await?.iter().try_for_each(visit)
+    }
+}
+
+/// Gives the actions that lack their values the finished ones.
+pub(super) async fn load(
+    client: &ApiClient,
+    scope: &UndoScope,
+    mut actions: Vec<&mut KeyAction>,
+) -> Result<(), ClientError> {
+    actions.retain(|action| action.values.is_none());
+    let registry = &scope.selection.registry;
+    // One range finds the keys of a run.
+    let is_same_run = |one: &&mut KeyAction, next: &&mut KeyAction| {
+        (one.valid_at, registry.folder(&one.key)) == (next.valid_at, registry.folder(&next.key))
+            && one.key < next.key
+            && !is_merged(one)
+            && !is_merged(next)
+    };
+    let mut runs = Vec::from_iter(actions.chunk_by_mut(is_same_run));
+    for some in runs.chunks_mut(READS_AT_ONCE) {
+        let loads: Vec<_> = some.iter_mut().map(|run| load_run(client, scope, run)).collect();
+        try_join_all(loads).await?;
+    }
+    Ok(())
+}
+
+/// True if the value may be a merge, which no revision has.
+fn is_merged(action: &KeyAction) -> bool {
+    action.reverses.is_some() && action.facts.is_object && action.skipped_writes == 0
+}
+
+async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyAction]) -> Result<(), ClientError> {
+    let keys = Vec::from_iter(run.iter().map(|action| action.key.clone()));
+    let Some(first) = run.first() else { return Ok(()) };
+    if is_merged(first) {
+        let revisions = scope.changes.0.get(&first.key).expect("it reverses chosen changes");
+        let change = match reversal::reverse_key(client, scope, &first.key, revisions).await? {
+            KeyFinding::Change(change) => *change,
+            KeyFinding::LeftOut(..) | KeyFinding::Lost(..) => pb::Change::default(),
+        };
+        return run.first_mut().expect("it has a first action").take_versions(scope, change);
+    }
+
+    let wanted = versions_at(client, &keys, first.valid_at).await;
+    let has_living = run.iter().any(|action| action.guard != 0);
+    let living = if has_living { versions_at(client, &keys, scope.now).await } else { vec![None; keys.len()] };
+    for ((action, mut before), mut after) in run.iter_mut().zip(wanted).zip(living) {
+        // The history of a busy key has its last value only in the deletion.
+        if !action.deletes() && before.as_ref().is_none_or(|kv| kv.mod_revision != action.mod_revision) {
+            let next = client.back_from(action.key.clone(), action.valid_at + 1).next().await?;
+            before = next.and_then(|change| if change.before_is_corrupt { None } else { change.before });
+            before.take_if(|kv| kv.mod_revision != action.mod_revision);
+        }
+        if action.guard != 0 && after.is_none() {
+            after = client.get(action.key.clone(), scope.now).await?;
+        }
+        let key = action.key.clone();
+        action.take_versions(scope, pb::Change { key, before, after, ..Default::default() })?;
+    }
+    Ok(())
+}
+
+/// For keys in order. The range between them may be forbidden, corrupt or no longer kept: the caller reads each missing
+/// key by itself, and gets the error that concerns it.
+async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<Option<KeyValue>> {
+    let mut versions = vec![None; keys.len()];
+    let Some((first, last)) = keys.first().zip(keys.last()) else { return versions };
+    let range_end = if first == last { Bytes::new() } else { [last.as_ref(), &[0]].concat().into() };
+
+    let Ok(mut range) = client.range(pb::Keys { range_end, ..one_key(first.clone()) }, revision).await else {
+        return versions;
+    };
+    while let Ok(Some(found)) = range.next().await {
+        if let Some(version) = keys.binary_search(&found.key).ok().and_then(|nth| versions.get_mut(nth)) {
+            *version = found.after.map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv });
+        }
+    }
+    versions
+}
+
+impl KeyAction {
+    /// `change` has the wanted version and the living one, as for the verdict.
+    fn take_versions(&mut self, scope: &UndoScope, change: pb::Change) -> Result<(), ClientError> {
+        let value = match &change.before {
+            _ if self.deletes() => None,
+            Some(_) if self.replaces_object() && self.revives.is_none() => {
+                match VersionPair::of(scope, &change).verdict() {
+                    KeyVerdict::Write(value) => value,
+                    _ => None,
+                }
+            }
+            wanted => wanted.as_ref().map(|kv| detached(&kv.value)),
+        };
+        let living_revision = change.after.as_ref().map_or(0, |kv| kv.mod_revision);
+        if value.is_none() != self.deletes() || living_revision != self.guard {
+            return Err(format!("the old value of {} is no longer kept", escaped_line(&self.key)).into());
+        }
+
+        self.values = Some(Box::new(ActionValues { value, replaced: change.after.map(|kv| detached(&kv.value)) }));
+        self.finish_value(&scope.selection.registry)
+    }
+}
