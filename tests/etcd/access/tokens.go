@@ -2,7 +2,6 @@
 package main
 
 import (
-	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -14,7 +13,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -63,28 +61,13 @@ func signedTokens(t *tally) {
 	for method, key := range map[string]any{
 		"HS256": secret, "HS384": secret, "HS512": secret, "RS256": rsaKey, "RS384": rsaKey, "RS512": rsaKey,
 		"PS256": rsaKey, "PS384": rsaKey, "PS512": rsaKey, "ES256": onCurve(elliptic.P256()), "ES384": onCurve(elliptic.P384()),
-		"EdDSA": must(edKey, err),
+		"ES512": onCurve(elliptic.P521()), "EdDSA": must(edKey, err),
 	} {
 		group.Go(func() {
 			withPair(t, "-only tokens ("+method+")", []string{tokenFlag(dir, method, key)}, func(p *pair) { p.exchangeTokens(method, key) })
 		})
 	}
 	group.Wait()
-	if !*twin {
-		refusedAtStart(t, dir, tokenFlag(dir, "ES512", onCurve(elliptic.P521())), "sign-method")
-	}
-}
-
-func refusedAtStart(t *tally, dir, flag, reason string) {
-	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, must(servers.Binary(servers.Sternpost)), flag,
-		"--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", "http://"+must(servers.FreePort()))
-	if output, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(output), reason) {
-		t.fail("the start was not refused for "+reason, fmt.Sprintf("%v: %s", err, output))
-	} else {
-		t.add(&t.passed)
-	}
 }
 
 func (p *pair) exchangeTokens(method string, key any) {

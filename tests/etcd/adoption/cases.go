@@ -160,7 +160,7 @@ func membersThereAndBack(t *trial, version servers.Version) {
 	t.holds(c[0].members() == members, "the members were\n%s\nand are\n%s", members, c[0].members())
 }
 
-// selfSigned has etcd make its keys on P-521, which Sternpost cannot use.
+// selfSigned has etcd make its keys on P-521, which a member of Sternpost leaves unused.
 func selfSigned(t *trial, version servers.Version) {
 	c := t.newCluster(version, 3)
 	for _, n := range c {

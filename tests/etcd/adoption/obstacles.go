@@ -52,7 +52,8 @@ func obstacles(versions []servers.Version) []story {
 	newest := versions[len(versions)-1]
 	add(newest, "the check and the start name the same obstacles", sameObstacles)
 	add(newest, "the check accepts a peer CA on P-256", peerCA(elliptic.P256(), 0, "ok +peers .*accepts connections"))
-	add(newest, "the check refuses a peer CA on P-521", peerCA(elliptic.P521(), 1, "obstacle +peers .*P-521"))
+	add(newest, "the check accepts a peer CA on P-521", peerCA(elliptic.P521(), 0, "ok +peers .*accepts connections"))
+	add(newest, "the check refuses a peer CA on P-224", peerCA(elliptic.P224(), 1, "obstacle +peers .*P-224"))
 	add(newest, "peers with TLS need a CA", peersWithoutCA)
 	add(newest, "--force-new-cluster is an obstacle beside running members", leftoverForce)
 	add(newest, "a second WAL is an obstacle", secondWal)

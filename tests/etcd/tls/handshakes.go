@@ -40,6 +40,11 @@ func suite(id uint16) func(*process, *pki) string {
 	})
 }
 
+// group offers one key exchange.
+func group(id tls.CurveID) func(*process, *pki) string {
+	return with("none", func(config *tls.Config) { config.CurvePreferences = []tls.CurveID{id} })
+}
+
 func inTheClear(s *process, _ *pki) string { return s.call(s.client, nil) }
 
 // get fetches a page from the client URL, or from the other one.
@@ -101,6 +106,13 @@ var houses = []house{
 		{"none", served, served, nil},
 		{"other CA", served, served, nil},
 		{"in the clear", refused, refused, inTheClear},
+		{"X25519MLKEM768", served, served, group(tls.X25519MLKEM768)},
+		{"SecP256r1MLKEM768", served, served, group(tls.SecP256r1MLKEM768)},
+		{"SecP384r1MLKEM1024", served, served, group(tls.SecP384r1MLKEM1024)},
+		{"X25519", served, served, group(tls.X25519)},
+		{"a key exchange on P-256", served, served, group(tls.CurveP256)},
+		{"a key exchange on P-384", served, served, group(tls.CurveP384)},
+		{"a key exchange on P-521", served, refused, group(tls.CurveP521)},
 		{"TLS 1.1", refused, refused, versions("none", tls.VersionTLS10, tls.VersionTLS11)},
 		{"TLS 1.2", served, served, versions("none", tls.VersionTLS12, tls.VersionTLS12)},
 		{"TLS 1.3", served, served, versions("none", tls.VersionTLS13, tls.VersionTLS13)},
@@ -124,7 +136,7 @@ var houses = []house{
 		{"good, TLS 1.2", served, served, versions("good", tls.VersionTLS12, tls.VersionTLS12)},
 		{"rsa", served, served, nil},
 		{"ed25519", served, served, nil},
-		{"p521", served, refused, nil},
+		{"p521", served, served, nil},
 		{"other CN", served, served, nil},
 		{"other CA", refused, refused, nil},
 		{"expired", refused, refused, nil},
@@ -168,6 +180,10 @@ var houses = []house{
 		{"a host", served, served, nil},
 		{"an address", served, served, nil},
 		{"another host", refused, refused, nil},
+	}},
+	{"--cert-file=PKI/p521.cert --key-file=PKI/p521.key", []visit{
+		{"TLS 1.2", served, served, versions("none", tls.VersionTLS12, tls.VersionTLS12)},
+		{"TLS 1.3", served, served, versions("none", tls.VersionTLS13, tls.VersionTLS13)},
 	}},
 	{pair + "--tls-min-version=TLS1.3", []visit{
 		{"TLS 1.2", refused, refused, versions("none", tls.VersionTLS12, tls.VersionTLS12)},

@@ -29,7 +29,7 @@ var allStarts = []start{
 	{"--cert-file=PKI/cert --key-file=PKI/empty", refuses, refuses},
 	{"--cert-file=PKI/cert --key-file=PKI/locked.key", refuses, refuses},
 	{"--cert-file=PKI/cert --key-file=PKI/key2", refuses, refuses},
-	{"--cert-file=PKI/p521.cert --key-file=PKI/p521.key", starts, refuses},
+	{"--cert-file=PKI/p521.cert --key-file=PKI/p521.key", starts, starts},
 	{"--cert-file=PKI/rsa.cert --key-file=PKI/rsa.key", starts, starts},
 	{pair + "--trusted-ca-file=PKI/missing", refuses, refuses},
 	{pair + "--trusted-ca-file=PKI/broken.pem", refuses, refuses},
