@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use etcd_client::{AlarmAction, AlarmType};
 use kit::pki::{Pair, TestCa, expired};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
@@ -98,6 +99,26 @@ async fn a_missing_or_wrong_login_names_the_flag() {
         check(server.scratch(), &line, 1, "give --user NAME:PASSWORD");
         check(server.scratch(), &format!("{line} --user ann:wrong"), 1, "check --user and --password");
     }
+}
+
+#[tokio::test]
+async fn health_is_judged_at_a_url_that_serves_only_grpc() {
+    let pages = format!("--listen-client-http-urls=http://127.0.0.1:{}", free_port());
+    let server = Server::start(&[&pages]).await;
+    let mut client = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    let line = format!("health --endpoints {}", server.url());
+    check(server.scratch(), &line, 0, "is healthy");
+
+    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+    check(server.scratch(), &line, 1, "alarm:CORRUPT");
+    client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, None).await.unwrap();
+
+    client.user_add("root", "secret", None).await.unwrap();
+    client.user_grant_role("root", "root").await.unwrap();
+    client.user_add("nobody", "secret", None).await.unwrap();
+    client.auth_enable().await.unwrap();
+    check(server.scratch(), &line, 1, "give --user NAME:PASSWORD");
+    check(server.scratch(), &format!("{line} --user nobody:secret"), 0, "is healthy");
 }
 
 #[test]

@@ -1,9 +1,13 @@
-//! `sternpost health`: asks running servers for `/health`, where no other client is installed.
+//! `sternpost health`: asks running servers for `/health`, or for the same facts over gRPC where a URL has no pages.
 
 use clap::Args;
 use futures_util::future::join_all;
+use objects::escaped_line;
+use rpc_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse};
+use rpc_wire::status;
+use tonic::Status;
 
-use crate::client::{self, CONNECT_TIMEOUT, Connection, DialFailure, Target};
+use crate::client::{self, CONNECT_TIMEOUT, Client, Connection, DialFailure, Target};
 use crate::error::CommandError;
 
 #[derive(Args)]
@@ -14,13 +18,13 @@ pub(super) struct HealthArgs {
 
 pub(super) fn run(args: &HealthArgs) -> Result<String, CommandError> {
     let targets = args.connection.targets()?;
-    let verdicts = client::runtime()?.block_on(join_all(targets.iter().map(ask)));
+    let verdicts = client::runtime()?.block_on(join_all(targets.iter().map(|target| ask(target, &args.connection))));
     let are_healthy = verdicts.iter().all(Result::is_ok);
     let lines: Vec<String> = verdicts.into_iter().map(|(Ok(line) | Err(line))| line).collect();
     if are_healthy { Ok(lines.join("\n")) } else { Err(lines.join("; ").into()) }
 }
 
-async fn ask(target: &Target) -> Result<String, String> {
+async fn ask(target: &Target, connection: &Connection) -> Result<String, String> {
     let endpoint = &target.name;
     let answer = target.ask("/health", CONNECT_TIMEOUT).await.map_err(|failure| match failure {
         DialFailure::Starting(_) => format!("{endpoint} is unhealthy: {failure}"),
@@ -33,9 +37,30 @@ async fn ask(target: &Target) -> Result<String, String> {
     match ["health", "reason"].map(|field| page.get(field).and_then(|text| text.as_str())) {
         [Some("true"), _] => Ok(format!("{endpoint} is healthy")),
         [_, Some(reason)] => Err(format!("{endpoint} is unhealthy: {}{advice}", reason.escape_debug())),
-        _ => Err(format!(
-            "{endpoint} has no health page ({}): name a URL that serves pages; for an etcd, use `etcdctl endpoint health`",
-            answer.status
-        )),
+        _ => match ask_over_grpc(&connection.at(std::slice::from_ref(&target.typed))).await {
+            Ok(troubles) if troubles.is_empty() => Ok(format!("{endpoint} is healthy")),
+            Ok(troubles) => Err(format!("{endpoint} is unhealthy: {}", escaped_line(troubles.join(", ")))),
+            Err(failure) => Err(failure.to_string()),
+        },
     }
+}
+
+/// What is wrong with the endpoint. Unlike the page, the calls need a login if the server has users.
+async fn ask_over_grpc(connection: &Connection) -> Result<Vec<String>, CommandError> {
+    let client = Client::connect(connection).await?;
+    match client::within(CONNECT_TIMEOUT, troubles(&client)).await {
+        // The usual advice would be to wait for this command.
+        Err(refusal) if status::is_not_ready(&refusal) => Ok(vec![refusal.message().to_owned()]),
+        outcome => outcome.map_err(|refusal| client.explain(refusal)),
+    }
+}
+
+/// The status names a missing leader, a stall and the alarms.
+async fn troubles(client: &Client) -> Result<Vec<String>, Status> {
+    let errors = client.status().await?.errors;
+    if errors.is_empty() {
+        // The list of alarms needs a quorum, like a read, and no right to any key.
+        let _: AlarmResponse = client.ask("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default()).await?;
+    }
+    Ok(errors)
 }
