@@ -1,16 +1,17 @@
 //! Opens a connection to one endpoint, in the clear or with TLS.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use certificates::tls_provider;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, Uri};
 use hyper_util::rt::TokioIo;
 use rpc_net::edge::Named;
 use rpc_wire::status;
@@ -102,7 +103,7 @@ pub(crate) struct Target {
 /// The first HTTP response, and the connection on which it arrived.
 pub(crate) struct FirstAnswer {
     pub(super) channel: Channel,
-    pub(crate) status: StatusCode,
+    /// With the trailers: at a TLS port that also serves HTTP, etcd sends its refusal there.
     pub(crate) headers: HeaderMap,
     /// Empty if the body is too long or incomplete.
     pub(crate) body: Bytes,
@@ -234,12 +235,12 @@ impl Target {
 
     async fn send_once(&self, request: http::Request<Body>) -> Result<FirstAnswer, DialFailure> {
         let channel = self.channel().await.map_err(|error| DialFailure::of_transport(&error))?;
-        let (head, body) = match channel.clone().oneshot(request.map(tonic::body::Body::new)).await {
+        let (mut head, body) = match channel.clone().oneshot(request.map(tonic::body::Body::new)).await {
             Ok(answer) => answer.into_parts(),
             Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| DialFailure::of_transport(&error))),
         };
-        let body = to_bytes(Body::new(body), BODY_BYTES_MAX).await.unwrap_or_default();
-        Ok(FirstAnswer { channel, status: head.status, headers: head.headers, body })
+        let body = read_body(body, &mut head.headers).await.unwrap_or_default();
+        Ok(FirstAnswer { channel, headers: head.headers, body })
     }
 
     async fn channel(&self) -> Result<Channel, tonic::transport::Error> {
@@ -325,6 +326,19 @@ impl Target {
             None => DialFailure::NoHttp2(MAY_BE_STARTING.into()),
         })
     }
+}
+
+/// Adds the body's trailers to `headers`. `None` if the body is too long or incomplete.
+async fn read_body(mut body: tonic::body::Body, headers: &mut HeaderMap) -> Option<Bytes> {
+    let mut bytes = Vec::new();
+    while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+        match frame.ok()?.into_data() {
+            Ok(data) if bytes.len() + data.len() > BODY_BYTES_MAX => return None,
+            Ok(data) => bytes.extend_from_slice(&data),
+            Err(other) => headers.extend(other.into_trailers().ok()?),
+        }
+    }
+    Some(bytes.into())
 }
 
 /// The name that the certificate must have. etcd's sockets are files with names like `localhost:2379`.

@@ -207,15 +207,20 @@ impl ChosenEndpoint {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
     use axum::Router;
     use axum::body::Body;
+    use axum::response::Response;
     use bytes::Bytes;
-    use http::Uri;
+    use futures_util::stream;
+    use http::{HeaderMap, Uri};
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use hyper_util::server::conn::auto::Builder;
     use hyper_util::service::TowerToHyperService;
+    use prost::Message;
+    use rpc_wire::pb::etcdserverpb::AuthenticateResponse;
+    use rpc_wire::raw_reply;
     use storage::access::AccessError;
     use tokio::net::TcpListener;
     use tokio::sync::Notify;
@@ -250,16 +255,68 @@ mod tests {
     }
 
     fn serve_at(listener: TcpListener, refusal: impl Fn(&str) -> Status + Clone + Send + Sync + 'static) -> Target {
-        let address = listener.local_addr().expect("an address").to_string();
         let answer = move |uri: Uri, _: Bytes| std::future::ready(refusal(uri.path()).into_http::<Body>());
-        let router: Router = Router::new().fallback(answer);
+        serve_router(listener, Router::new().fallback(answer))
+    }
 
+    /// Like etcd at a TLS port that also serves HTTP, it sends headers first, and a refusal in the trailers. `reply`
+    /// gets the path and the token.
+    async fn serve_with_trailers(
+        reply: impl Fn(&str, &str) -> Result<Vec<u8>, Status> + Clone + Send + Sync + 'static,
+    ) -> Target {
+        let answer = move |uri: Uri, headers: HeaderMap, _: Bytes| {
+            let token = headers.get("token").and_then(|token| token.to_str().ok()).unwrap_or_default();
+            let framed = reply(uri.path(), token).map(|message| {
+                let prefix = raw_reply::prefix(message.len().try_into().expect("a short message"));
+                Bytes::from([prefix.as_slice(), &message].concat())
+            });
+            let mut response = Response::builder().header("content-type", "application/grpc");
+            *response.extensions_mut().expect("a valid head") =
+                raw_reply::reply((), stream::iter([framed])).into_parts().2;
+            std::future::ready(raw_reply::unwrap(response.body(Body::empty()).expect("a valid head")))
+        };
+        serve_router(TcpListener::bind("127.0.0.1:0").await.expect("a free port"), Router::new().fallback(answer))
+    }
+
+    fn serve_router(listener: TcpListener, router: Router) -> Target {
+        let address = listener.local_addr().expect("an address").to_string();
         tokio::spawn(async move {
             let (socket, _) = listener.accept().await.expect("a connection");
             let server = Builder::new(TokioExecutor::new());
             drop(server.serve_connection(TokioIo::new(socket), TowerToHyperService::new(router)).await);
         });
         Target::new(&address, &Trust { cacert: None, own: None }).expect("an endpoint")
+    }
+
+    #[tokio::test]
+    async fn trailers_tell_of_a_missing_leader_and_a_needless_login() {
+        let leaderless = serve_with_trailers(|_, _| Err(status::leaderless())).await;
+        let open = serve_with_trailers(|_, _| Err(status::auth_not_enabled())).await;
+
+        let targets = vec![leaderless, open.clone()];
+        let (client, chosen) = log_in(targets, &AuthenticateRequest::default()).await.expect("no login is needed");
+        assert_eq!((chosen.name, client.token), (open.name, None));
+    }
+
+    #[tokio::test]
+    async fn a_token_that_is_refused_in_the_trailers_is_renewed() {
+        let logins = Arc::new(AtomicU32::new(0));
+        let server = serve_with_trailers(move |path, token| {
+            if path.ends_with("/Authenticate") {
+                let token = logins.fetch_add(1, Ordering::Relaxed).to_string();
+                return Ok(AuthenticateResponse { header: None, token }.encode_to_vec());
+            }
+            match token {
+                "" => Err(status::refused(AccessError::UserEmpty)),
+                "0" => Err(status::refused(AccessError::LoginVoid)),
+                "1" => Err(status::refused(AccessError::OldRevision)),
+                _ => Ok(StatusResponse { leader: 7, ..StatusResponse::default() }.encode_to_vec()),
+            }
+        });
+
+        let (client, _) = log_in(vec![server.await], &AuthenticateRequest::default()).await.expect("a login");
+        let reply: Result<StatusResponse, _> = client.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await;
+        assert_eq!(reply.expect("the third token is valid").leader, 7);
     }
 
     #[tokio::test]
