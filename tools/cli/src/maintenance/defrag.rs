@@ -17,7 +17,7 @@ use crate::console::{counted, summarize};
 use crate::error::{CommandError, note};
 use crate::go_text;
 
-const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd blocks them.
+const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd up to 3.7 blocks them.
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
 
 /// A member is skipped after this many polls in a row that find it stalled. One long fsync of a large file is not
