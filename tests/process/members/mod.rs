@@ -26,6 +26,7 @@ mod old_disks;
 mod peer_hosts;
 mod rejoining;
 mod relay;
+mod release_samples;
 mod restores;
 mod rights;
 mod serving;
