@@ -417,7 +417,7 @@ async fn no_empty_store_begins_beside_the_files_of_a_migrated_etcd() {
 }
 
 /// From its next start on, a server without further flags lacks `--data-dir`, and runs in its scratch directory.
-pub(crate) fn use_default_dir(server: &mut Server, adopts: bool) {
+fn use_default_dir(server: &mut Server, adopts: bool) {
     let shell = format!("cd {}; shift 2; export ETCD_ADOPT_ETCD_DATA={adopts}", server.scratch().display());
     server.limit(Some(shell));
 }

@@ -1,4 +1,4 @@
-//! The backup of a cluster: changes of the leader, a restore on every member, and members of earlier releases.
+//! The backup of a cluster: changes of the leader, and a restore on every member.
 
 use std::fs;
 use std::process::Stdio;
@@ -13,10 +13,7 @@ async fn bootstrap(destination: &Destination) -> Fleet {
     let mut fleet = Fleet::default();
     for nth in 0..3 {
         fleet.prepare("http", &[]).await;
-        // The members of an earlier release do not know the flags.
-        if fleet.servers[nth].program == kit::support::program::program() {
-            destination.attach(&mut fleet.servers[nth]);
-        }
+        destination.attach(&mut fleet.servers[nth]);
     }
     fleet.start_initial_members().await;
     fleet
@@ -33,18 +30,11 @@ async fn await_question(bucket: &MockBucket) {
     eventually(async || bucket.take_requests().into_iter().find(is_question).ok_or("the leader has not asked")).await;
 }
 
-fn has_older_members() -> bool {
-    std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     let bucket = MockBucket::start();
     let destination = Destination::s3(bucket.port);
     let mut fleet = bootstrap(&destination).await;
-    if has_older_members() {
-        return check_beside_older_members(&destination, &fleet).await;
-    }
     for (kind, command) in [("/piece/", "backup now"), ("/full/", "backup now --full")] {
         let [leader, follower, _] = fleet.roles().await;
         upload(&fleet, follower).await;
@@ -67,9 +57,10 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     assert!(fleet.servers.iter().all(|server| !server.log().contains("other backup settings")));
     let contents = Contents::of(&fleet.servers[0]).await;
 
-    // All machines are lost.
+    // All machines are lost. The new ones run the release that restores, also in a test of the rolling upgrade.
     for server in &mut fleet.servers {
         server.kill();
+        server.program = kit::support::program::program();
         fs::remove_dir_all(server.data()).unwrap();
     }
     let urls = fleet.wiring.borrow().urls.clone();
@@ -93,25 +84,6 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     fleet.start(&[leader]).await;
     upload(&fleet, leader).await;
     assert_eq!(destination.timeline_count(), 3);
-}
-
-/// Member 1 is of an earlier release. It leads for a while, and the backup then goes on without a hole.
-async fn check_beside_older_members(destination: &Destination, fleet: &Fleet) {
-    for leader in [0, 1, 2] {
-        let id = fleet.id(leader).await;
-        eventually(async || fleet.client(fleet.leader_among(&[0, 1, 2]).await).await.move_leader(id).await).await;
-        fleet.put(1, &format!("led by {leader}"), "1").await;
-        if leader != 1 {
-            upload(fleet, 0).await;
-        }
-    }
-    fleet.check_equal(&[0, 1, 2]).await;
-    assert!(
-        destination.run("check", &[]).is_ok() && destination.timeline_count() == 1,
-        "{:?}",
-        destination.run("list", &[])
-    );
-    assert_eq!(destination.restored(&[]).await, Contents::of(&fleet.servers[1]).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

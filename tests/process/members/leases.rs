@@ -93,7 +93,7 @@ enum Follower {
     ReturnsWithCheckpoints,
     /// It restarts just after the cut, with no grace period and a short election timeout.
     RestartsAtCut,
-    /// The other follower does the same, so no successor knows of a grace period. Release 0.6.0 knows of none either.
+    /// The other follower does the same, so no successor knows of a grace period.
     RestartsWithTheOtherAtCut,
 }
 
@@ -164,9 +164,7 @@ async fn a_leader_that_is_cut_off_renews_only_as_long_as_every_successor_would_k
         renews_while_cut_off(Follower::ReturnsWithCheckpoints),
     );
 
-    // Releases up to 0.6.0 have no grace period.
-    let has_older_member = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some();
-    assert_eq!(renews, (!has_older_member, false, false));
+    assert_eq!(renews, (true, false, false));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

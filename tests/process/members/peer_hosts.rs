@@ -1,6 +1,5 @@
 //! The peer URLs compare a caller's certificate with its address, and a cluster of 0.6.0 survives the arrival of that check.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use kit::pki::TestCa;
@@ -11,7 +10,6 @@ use tokio_rustls::TlsConnector;
 
 use super::fleet::{Fleet, eventually};
 use super::rights::{file_flag, give_pair};
-use super::upgrade::is_release;
 
 const HERE: &str = "127.0.0.1";
 const ELSEWHERE: &str = "192.0.2.7";
@@ -45,28 +43,18 @@ impl Cluster {
         }
     }
 
-    /// Bootstraps the cluster on the older release, and upgrades it. Unless the script `upgrade` names a release
-    /// that lacks the check, this program plays one.
+    /// Bootstraps the cluster as a release without the check would, and restarts it with the check.
     async fn upgraded(host: &str) -> Cluster {
         let mut cluster = Cluster::prepare(host).await;
-        let lacks_check =
-            |older: &PathBuf| ["0.2", "0.3", "0.4", "0.5", "0.6"].iter().any(|minor| is_release(older, minor));
-        let older = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").map(PathBuf::from).filter(lacks_check);
         for server in &mut cluster.fleet.servers {
-            match &older {
-                Some(older) => server.program = older.into(),
-                None => server.give(&[SKIP]),
-            }
+            server.give(&[SKIP]);
         }
         cluster.fleet.start_initial_members().await;
 
         for nth in 0..3 {
             let server = &mut cluster.fleet.servers[nth];
-            server.program = program();
-            if older.is_none() {
-                server.take_back(SKIP);
-                std::fs::remove_file(server.data().join("peers-checked")).unwrap();
-            }
+            server.take_back(SKIP);
+            std::fs::remove_file(server.data().join("peers-checked")).unwrap();
             cluster.restart(nth).await;
         }
         cluster

@@ -1,20 +1,18 @@
-//! Members of an older release are replaced one by one while clients work. The script `upgrade` runs these tests.
+//! Members of the last release are replaced one by one while clients work. The script `upgrade` runs these tests.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions, WatchOptions};
 use kit::support::page::ask_with;
-use kit::support::program::{Run, program, sternpost};
+use kit::support::program::program;
 use kit::support::recording::Recording;
 use kit::support::server::Server;
 use kit::{seed, size, skip};
 
 use super::fleet::{Fleet, eventually};
 use super::top::await_table;
-use crate::member_folder::use_default_dir;
 
 /// Small buffers, so that each release flushes what the other has logged.
 const FLAGS: &[&str] = &["--recent-changes=200", "--recent-bytes=32768"];
@@ -58,17 +56,9 @@ const STEPS: [UpgradeStep; 13] = {
     ]
 };
 
-/// True if the program's version is `minor`, such as `0.2`, with any patch number.
-pub(super) fn is_release(program: &Path, minor: &str) -> bool {
-    let version = Command::new(program).arg("--version").run().printed();
-    version.lines().next().unwrap().contains(&format!(" {minor}."))
-}
-
 struct Upgrade {
     fleet: Fleet,
     older: PathBuf,
-    /// The older release is 0.2.0, which lacks compression, `--rejoin` and `top`.
-    is_from_0_2: bool,
     begun: Instant,
 }
 
@@ -86,8 +76,7 @@ impl Upgrade {
         }
         fleet.start_initial_members().await;
 
-        let is_from_0_2 = is_release(&older, "0.2");
-        Some(Upgrade { fleet, older, is_from_0_2, begun: Instant::now() })
+        Some(Upgrade { fleet, older, begun: Instant::now() })
     }
 
     async fn take(&mut self, step: UpgradeStep, login: Option<&ConnectOptions>) {
@@ -98,9 +87,6 @@ impl Upgrade {
                 self.start_as(nth, release).await;
             }
             UpgradeStep::KillAndStart(nth, release) => {
-                if self.is_from_0_2 && matches!(release, Release::Older) {
-                    self.end_compression(nth, login).await;
-                }
                 self.fleet.servers[nth].kill();
                 self.start_as(nth, release).await;
             }
@@ -113,23 +99,7 @@ impl Upgrade {
         }
     }
 
-    /// Makes the member's database file one that the older release opens.
-    async fn end_compression(&mut self, nth: usize, login: Option<&ConnectOptions>) {
-        let flag = "--compress-values=false";
-        self.fleet.stop(nth).await;
-        self.fleet.servers[nth].give(&[flag]);
-        self.fleet.start(&[nth]).await;
-        let url = self.fleet.servers[nth].url();
-        eventually(async || Client::connect([&url], login.cloned()).await?.defragment().await).await;
-        self.fleet.servers[nth].take_back(flag);
-    }
-
     async fn start_as(&mut self, nth: usize, release: Release) {
-        if matches!(release, Release::Older) {
-            let knows_the_names = is_release(&self.older, "0.6") || is_release(&self.older, "0.7");
-            let command = if knows_the_names { "downgrade --to 0.7.0" } else { "downgrade" };
-            print!("{}", sternpost(command).arg(self.fleet.servers[nth].data()).run().printed());
-        }
         self.fleet.servers[nth].program = match release {
             Release::Older => self.older.clone(),
             Release::This => program(),
@@ -176,18 +146,11 @@ async fn a_member_is_replaced_beside_an_older_one() {
         upgrade.fleet.servers[nth].give(&["--rejoin"]);
         upgrade.take(UpgradeStep::Restart(nth, Release::This), None).await;
     }
-    if !upgrade.is_from_0_2 {
-        upgrade.fleet.servers[2].give(&["--rejoin"]);
-        upgrade.take(UpgradeStep::Restart(2, Release::Older), None).await;
-    }
+    upgrade.fleet.servers[2].give(&["--rejoin"]);
+    upgrade.take(UpgradeStep::Restart(2, Release::Older), None).await;
     upgrade.take(UpgradeStep::Lead(2), None).await;
     upgrade.fleet.wipe(0);
-    if upgrade.is_from_0_2 {
-        upgrade.fleet.start_waiting(0, "its release lacks --rejoin").await;
-        upgrade.take(UpgradeStep::Lead(1), None).await;
-    } else {
-        upgrade.fleet.start(&[0]).await;
-    }
+    upgrade.fleet.start(&[0]).await;
     upgrade.fleet.await_voters(&[0, 1, 2]).await;
     // The older member counts the vote of the new one.
     upgrade.take(UpgradeStep::Lead(2), None).await;
@@ -257,47 +220,10 @@ async fn a_user_with_a_lease_loses_nothing_in_a_rolling_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn top_counts_or_names_the_members_of_an_older_release() {
+async fn top_counts_the_members_of_an_older_release() {
     let Some(mut upgrade) = Upgrade::begin().await else { return };
     upgrade.take(UpgradeStep::Restart(0, Release::This), None).await;
-    let fleet = &upgrade.fleet;
-    if !upgrade.is_from_0_2 {
-        for asked in [0, 1] {
-            await_table(fleet, asked, &[0, 1], &["/read/at-m0/", "/read/at-m1/"]).await;
-        }
-        return;
+    for asked in [0, 1] {
+        await_table(&upgrade.fleet, asked, &[0, 1], &["/read/at-m0/", "/read/at-m1/"]).await;
     }
-    await_table(fleet, 0, &[0], &["at 1 of 3 members", "member m1 runs an older release", "/read/at-m0/"]).await;
-    let complaint = tokio::task::block_in_place(|| fleet.servers[1].run("top --once")).unwrap_err();
-    assert!(complaint.contains("it is an older Sternpost"), "{complaint}");
-}
-
-#[tokio::test]
-async fn the_older_release_starts_no_empty_store_beside_a_moved_default_directory() {
-    let Some(older) = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").map(PathBuf::from) else {
-        return skip("needs an older server: run tests/process/members/upgrade");
-    };
-    let mut server = Server::prepare(&[]);
-    server.program.clone_from(&older);
-    server.start_again().await;
-    server.kill();
-    std::fs::rename(server.data(), server.scratch().join("default.etcd")).unwrap();
-
-    server.program = program();
-    use_default_dir(&mut server, true);
-    server.start_again().await;
-    server.kill();
-
-    sternpost("downgrade").arg(server.scratch().join("default.etcd")).run().printed();
-    let knows_the_move = !is_release(&older, "0.2") && !is_release(&older, "0.3");
-    server.program = older;
-    use_default_dir(&mut server, false);
-    server.spawn();
-    if knows_the_move {
-        assert_eq!(server.answers_or_ends().await, None, "{}", server.log());
-        server.await_line("path=default.etcd created=false").await;
-        return;
-    }
-    assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
-    assert!(server.log().contains("default.sternpost"), "{}", server.log());
 }

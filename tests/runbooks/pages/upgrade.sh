@@ -1,4 +1,4 @@
-# docs/operate/upgrade.md. The cluster begins with 0.4.0, and goes back first to 0.7.0 and then to 0.4.0.
+# docs/operate/upgrade.md. The cluster begins with 0.8.0, is upgraded, and goes back.
 # shellcheck shell=bash
 
 try_on_a_copy() {
@@ -22,7 +22,7 @@ upgrade_each_member() {
     check_writes
 }
 
-link_releases 0.4.0
+link_releases 0.8.0
 make_certificates
 connect https://10.0.0.1:2379
 start_cluster old
@@ -30,31 +30,9 @@ start_writer
 try_on_a_copy
 upgrade_each_member
 
-# To 0.7.0. A compacted deletion gives the member a row in the table that 0.7.0 does not know.
-link_releases 0.7.0
-for name in a b c; do
-    connect "https://${ADDRESS[$name]}:2379"
-    etcdctl put gone soon
-    etcdctl compact --physical "$(etcdctl del gone -w fields | awk '/"Revision"/ { print $3 }')"
-    stop $name
-    refused old verify $name.data
-    block merge DIR=$name.data
-    start old $name
-    healthy $name
-    runs old $name
-    writer_goes_on
-done
-check_writes
-
-# From 0.7.0
-try_on_a_copy
-upgrade_each_member
-
-# To 0.5.0 or 0.4.0
-link_releases 0.4.0
+# Back to 0.8.0
 for name in a b c; do
     stop $name
-    block rename DIR=$name.data
     start old $name
     healthy $name
     runs old $name
@@ -68,7 +46,6 @@ start new c --adopt-etcd-data
 healthy c
 stop c
 test -f c.data/member/identity
-block rename DIR=c.data
 (block move-up DIR=c.data)
 test -f c.data/identity
 start old c

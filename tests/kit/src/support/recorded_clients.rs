@@ -95,9 +95,8 @@ impl Tape {
 
     async fn one(&self, channel: &Channel, number: u32, mut request: Request) -> (Request, Outcome) {
         if let Request::Range(range) = &mut request {
-            // The keys-only reads of etcd 3.7 and of release 0.2.0 lack their leases: docs/reference/etcd-compatibility.md.
-            let has_older_server = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some();
-            range.keys_only &= super::server::reference().is_none() && !has_older_server;
+            // The keys-only reads of etcd 3.7 lack their leases: docs/reference/etcd-compatibility.md.
+            range.keys_only &= super::server::reference().is_none();
         }
         let call = self.now();
         let answer = tokio::time::timeout(Duration::from_secs(20), ask(channel, &request)).await;
