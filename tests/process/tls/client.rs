@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, NamedGroup};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -62,6 +62,12 @@ pub async fn shown(target: &Target, config: ClientConfig) -> io::Result<Vec<u8>>
     let stream = shake(target, config).await?;
     let chain = stream.get_ref().1.peer_certificates().expect("a handshake shows one");
     Ok(chain.first().expect("a handshake shows one").to_vec())
+}
+
+/// The key exchange that a new handshake agrees on.
+pub async fn key_exchange(target: &Target, config: ClientConfig) -> io::Result<NamedGroup> {
+    let stream = shake(target, config).await?;
+    Ok(stream.get_ref().1.negotiated_key_exchange_group().expect("a handshake has one").name())
 }
 
 /// The status of a page over HTTP/1.1, in the clear without `config`; `None` if there was no answer.

@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod algorithms;
 mod client;
 mod expiry;
 mod peer_cert;
