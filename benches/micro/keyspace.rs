@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use storage::fs::RealFs;
-use storage::log::frame::{FrameBuffer, FrameHeader};
-use storage::log::{LocalLog, Log, MemoryLog};
+use storage::wal::frame::{FrameBuffer, FrameHeader};
+use storage::wal::{LocalLog, Log, MemoryLog};
 use storage::{
     Content, Digest, Environment, Error, Key, KeyRange, Keyspace, LogId, MemberId, Op, Options, Position, Put,
     PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy, Txn, WatchMessage, WatchSpec, WatchStream, WriterId,

@@ -6,7 +6,7 @@ use bytes::{Buf, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::Error;
-use storage::log::frame::LARGE_FRAME_LEN_MAX;
+use storage::wal::frame::LARGE_FRAME_LEN_MAX;
 
 const HEAD_LEN: usize = 8;
 

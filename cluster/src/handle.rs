@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::log::{Colleagues, ReadIndex, Standing};
+use storage::wal::{Colleagues, ReadIndex, Standing};
 use storage::{Clock, Error, MemberId, Position};
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
-use storage::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use storage::log::{AppendError, FramePlace, LocalLog, Log, StoredFrame};
+use storage::wal::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
+use storage::wal::{AppendError, FramePlace, LocalLog, Log, StoredFrame};
 use storage::{Digest, Error, Position};
 
 use crate::encoding::{decode, encode};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use storage::log::frame::{FrameBuffer, FrameHeader};
-use storage::log::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
+use storage::wal::frame::{FrameBuffer, FrameHeader};
+use storage::wal::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
 use storage::{Digest, Error, LogId, Position};
 
 use crate::handle::ClusterHandle;

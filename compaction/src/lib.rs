@@ -4,7 +4,7 @@
 //! compaction at revision C ends reads below C. A version below C can then be deleted if it is a tombstone, or if its
 //! key has a newer version at or below C. Kept history delays that deletion.
 //!
-//! **This crate contains only rules, and deletes nothing.** `storage/src/base/write/sweep.rs` deletes the rows, and
+//! **This crate contains only rules, and deletes nothing.** `storage/src/db/write/sweep.rs` deletes the rows, and
 //! `docs/design/storage.md` shows which. The crate has no store and no clock: the caller passes sizes and the time, and
 //! executes the answer.
 //!

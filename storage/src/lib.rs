@@ -4,58 +4,40 @@
 #[macro_use]
 mod testing;
 
-// The documentation shows `access` and `log` within `server`.
-#[cfg_attr(doc, doc(hidden))]
-pub mod access;
-mod api;
-mod apply;
-mod base;
+mod db;
 // For the crates of the server; it promises no stable API.
 #[doc(hidden)]
-pub mod data_dir;
+pub mod dir;
 mod engine;
 pub mod fs;
 mod keyspace;
 mod locks;
-#[cfg_attr(doc, doc(hidden))]
-pub mod log;
-mod meters;
+mod memtable;
 #[doc(hidden)]
 pub mod migration;
+mod model;
+mod mvcc;
 mod offline;
-mod read;
-mod recent;
 pub mod server;
 #[doc(hidden)]
 pub mod shell;
-mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod tools;
-pub mod typed;
 #[doc(hidden)]
 pub mod upkeep;
-mod watch;
+#[cfg_attr(doc, doc(hidden))]
+pub mod wal;
+
+pub use keyspace::typed;
+#[doc(hidden)]
+pub use model::access;
 
 /// The type of keys and values in replies.
 #[doc(no_inline)]
 pub use bytes::Bytes;
 
-pub use api::change::{Change, ChangeKind};
-pub use api::env::{Clock, Entropy, SystemClock, SystemEntropy};
-pub use api::error::Error;
-pub use api::error_kind::ErrorKind;
-pub use api::history::{HistoryGap, HistoryPolicy};
-pub use api::options::{Environment, Options};
-pub use api::reply::{
-    DeleteRangeReply, KeyValue, LeaseGrantReply, LeaseTimeToLive, OpReply, PutReply, RangeReply, Status, TxnReply,
-};
-pub use api::request::{
-    At, Compare, CompareResult, CompareTarget, Content, DeleteRange, Filters, Key, KeyRange, LEASE_TTL_MAX_SECONDS, Op,
-    Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
-};
-pub use api::types::{LeaseId, Revision, RevisionPair, WatchId};
-pub use apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
+pub use engine::watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
 pub use engine::watchdog::DiskWait;
 pub use keyspace::Keyspace;
 pub use keyspace::kept_history::history_view::{HistoryView, PastVersion};
@@ -74,9 +56,23 @@ pub use keyspace::pending::Pending;
 #[doc(hidden)]
 pub use keyspace::pending::block_on;
 pub use keyspace::server::key_sizes::{KeySize, KeySizes};
+pub use model::change::{Change, ChangeKind};
+pub use model::env::{Clock, Entropy, SystemClock, SystemEntropy};
+pub use model::error::Error;
+pub use model::error_kind::ErrorKind;
+pub use model::history::{HistoryGap, HistoryPolicy};
+pub use model::options::{Environment, Options};
+pub use model::reply::{
+    DeleteRangeReply, KeyValue, LeaseGrantReply, LeaseTimeToLive, OpReply, PutReply, RangeReply, Status, TxnReply,
+};
+pub use model::request::{
+    At, Compare, CompareResult, CompareTarget, Content, DeleteRange, Filters, Key, KeyRange, LEASE_TTL_MAX_SECONDS, Op,
+    Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
+};
+pub use model::types::{LeaseId, Revision, RevisionPair, WatchId};
+pub use mvcc::apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 #[doc(inline)]
-pub use log::WalRefusal;
-pub use watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
+pub use wal::WalRefusal;
 
 // These have their own pages in the documentation.
 #[doc(hidden)]

@@ -3,20 +3,14 @@
 //! A program that embeds a keyspace needs none of them. Each is also exported from the crate's root.
 
 #[doc(inline)]
-pub use crate::{access, log};
+pub use crate::{access, wal};
 #[doc(inline)]
 pub use storage_types::SpaceUse;
 
-pub use crate::api::history::{HistoryLoss, LossCause};
-pub use crate::api::metrics::{Distribution, Metrics, RecentPart, Sweep, Watches, Written};
-pub use crate::api::options::Tuning;
-pub use crate::api::permit::{ReadPermit, ToTheEnd};
-pub use crate::api::reply::{Alarm, DataLimit, ScrubStep};
-pub use crate::api::request::AlarmKind;
-pub use crate::api::types::{Digest, LogId, MemberId, Position, WriterId};
-pub use crate::base::copy::transfer::StatePieces;
+pub use crate::db::copy::transfer::StatePieces;
 pub use crate::engine::fingerprints::Fingerprint;
 pub use crate::engine::slow_writes::SlowWrites;
+pub use crate::engine::watch::{LargeRevision, RevisionReader};
 pub use crate::keyspace::committed::Committed;
 pub use crate::keyspace::lifecycle::formats::OlderFormat;
 pub use crate::keyspace::server::change_hold::ChangeHold;
@@ -26,5 +20,11 @@ pub use crate::keyspace::server::member::MemberDirectory;
 pub use crate::keyspace::server::member_checks::KeySample;
 pub use crate::keyspace::server::on_behalf::OnBehalf;
 pub use crate::keyspace::server::server_handle::ServerHandle;
-pub use crate::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};
-pub use crate::watch::{LargeRevision, RevisionReader};
+pub use crate::model::history::{HistoryLoss, LossCause};
+pub use crate::model::metrics::{Distribution, Metrics, RecentPart, Sweep, Watches, Written};
+pub use crate::model::options::Tuning;
+pub use crate::model::permit::{ReadPermit, ToTheEnd};
+pub use crate::model::reply::{Alarm, DataLimit, ScrubStep};
+pub use crate::model::request::AlarmKind;
+pub use crate::model::types::{Digest, LogId, MemberId, Position, WriterId};
+pub use crate::offline::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};

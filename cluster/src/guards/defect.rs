@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use storage::data_dir::{DivergedFiles, Entry, StartBan};
+use storage::dir::{DivergedFiles, Entry, StartBan};
 use storage::fs::FileSystem;
-use storage::log::LocalLog;
+use storage::wal::LocalLog;
 use storage::{Error, LogId, MemberDirectory, Position};
 
 use super::identity::PeerGreeting;

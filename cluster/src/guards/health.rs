@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{AlarmKind, Keyspace, MemberId, Position};
 
 use super::reluctant::ReluctantMembers;

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 use storage::fs::FileSystem;
 use storage::{Error, MemberDirectory, MemberId, Position};
 use tracing::error;

@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use storage::data_dir::{DivergedFiles, Entry, inspect};
+use storage::dir::{DivergedFiles, Entry, inspect};
 use storage::fs::{FileSystem, OpenMode, SimFs};
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, LogId, MemberId, Position};
 
 use super::defect::{Defect, keep_files, store_departure};

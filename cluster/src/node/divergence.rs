@@ -7,7 +7,7 @@
 //! second fsync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 use tracing::{error, warn};
 
 use super::notes::MessageNotes;

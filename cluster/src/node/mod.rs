@@ -36,7 +36,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::StateRole;
 use raft::prelude::{Message, MessageType};
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use raft::Ready;
 use raft::prelude::{Entry, Message, MessageType};
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, MemberId};
 
 use super::syncs::is_confirmation;

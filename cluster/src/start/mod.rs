@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use storage::data_dir::{Contents, DirState, EtcdFolder, Layout};
+use storage::dir::{Contents, DirState, EtcdFolder, Layout};
 use storage::{Error, MemberDirectory};
 
 use crate::guards::defect::Defect;
@@ -191,7 +191,7 @@ pub enum StartRefusal {
     BesideFormerStore,
     /// `--force-new-cluster` is given to a member that lacks its state.
     ForceWithoutState,
-    /// The directory has a [`StartBan`](storage::data_dir::StartBan).
+    /// The directory has a [`StartBan`](storage::dir::StartBan).
     Banned,
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use raft::prelude::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
-use storage::log::{FramePlace, LocalLog, Log};
+use storage::wal::{FramePlace, LocalLog, Log};
 use storage::{Error, LogId, MemberId, Position};
 use tracing::info;
 

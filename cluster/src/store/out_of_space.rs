@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::log::Log;
+use storage::wal::Log;
 use storage::{Error, Position};
 use tracing::warn;
 

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use storage::log::Log;
+use storage::wal::Log;
 use storage::{Error, Position};
 
 use super::{FRAME_BYTES, LogIndex, RaftStore, weight};

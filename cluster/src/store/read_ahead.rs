@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::prelude::Entry;
-use storage::log::FrameReader;
+use storage::wal::FrameReader;
 use storage::{Error, Position};
 
 use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};

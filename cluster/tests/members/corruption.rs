@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use storage::PutLease;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
 use crate::callers::REQUEST_TIMEOUT;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::StoppedLog;
-use storage::data_dir::DivergedFiles;
+use storage::dir::DivergedFiles;
 use storage::{Environment, StoppedMember};
 
 use crate::launch::data_dir;

@@ -11,9 +11,9 @@ use cluster::guards::identity::PeerGreeting;
 use cluster::guards::last_copy::SnapshotReceiver;
 use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, next_step};
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
-use storage::data_dir::{Replacement, inspect};
+use storage::dir::{Replacement, inspect};
 use storage::fs::SimFs;
-use storage::log::Log;
+use storage::wal::Log;
 use storage::{Environment, Error, LogId, MemberDirectory, Options, Position};
 
 use crate::clock::TICKS_PER_SECOND;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster::guards::defect::Defect;
 use cluster::guards::identity::PeerGreeting;
-use storage::data_dir::inspect;
+use storage::dir::inspect;
 
 use crate::clock::ELECTION;
 use crate::duties::Answer;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cluster::{MemberTable, Publication};
 use storage::MemberId;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 
 use crate::etcd_member_row::EtcdMemberRow;
 use crate::marker_file::MarkerFile;

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use storage::data_dir::{Entry, write_atomic};
+use storage::dir::{Entry, write_atomic};
 use storage::fs::RealFs;
 use storage::{Error, MemberId};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use cluster::Departure;
 use cluster::guards::defect::Defect;
 use rpc_wire::advice::AFTER_CORRUPTION;
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
 #[derive(Debug, thiserror::Error)]

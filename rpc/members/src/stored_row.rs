@@ -5,7 +5,7 @@ use std::path::Path;
 use cluster::MemberRow;
 use serde::{Deserialize, Serialize};
 use storage::Error;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 
 use super::marker_file::MarkerFile;
 

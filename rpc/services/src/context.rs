@@ -9,7 +9,7 @@ use rpc_members::{MemberGate, Node};
 use rpc_net::memory::replies;
 use rpc_state::errors::RequestErrors;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, Keyspace, MemberId, Revision};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};

@@ -1,7 +1,7 @@
 //! The advice that an operator gets after corruption, in logs, statuses and on `/health`.
 
 use storage::Error;
-use storage::log::LocalLog;
+use storage::wal::LocalLog;
 
 /// The next step for an operator who learns of corruption.
 pub const AFTER_CORRUPTION: &str = "run `sternpost verify DIR` while the server is stopped; \

@@ -19,7 +19,7 @@ pub enum StartError {
 impl StartError {
     /// True if the data directory is open already, in this process or in another. A later start may succeed.
     pub fn is_locked(&self) -> bool {
-        matches!(self, Self::DataDir(why) if why.contains(storage::data_dir::HELD))
+        matches!(self, Self::DataDir(why) if why.contains(storage::dir::HELD))
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
-use storage::data_dir::{self, Entry};
+use storage::dir::{self, Entry};
 use storage::fs::RealFs;
 use tools_migrate::{AdoptionFlags, DATABASE_FILE};
 
@@ -80,7 +80,7 @@ pub(super) fn contains_data(dir: &Path) -> bool {
 }
 
 fn is_ours(dir: &Path) -> bool {
-    data_dir::is_ours(&RealFs, dir)
+    dir::is_ours(&RealFs, dir)
 }
 
 #[cfg(test)]

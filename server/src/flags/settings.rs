@@ -347,7 +347,7 @@ fn summary(matches: &ArgMatches) -> String {
 impl Settings {
     /// The folder that has the store's files now: the data directory, or its folder `member`.
     pub(crate) fn store_dir(&self) -> PathBuf {
-        storage::data_dir::locate(&storage::fs::RealFs, &self.data_dir)
+        storage::dir::locate(&storage::fs::RealFs, &self.data_dir)
     }
 
     /// Corrects `without_effect` if the flags or the directory make this a member, or a node that can grow.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rpc_members::Node;
 use rpc_state::errors::RequestErrors;
 use storage::Error;
-use storage::log::DirectoryLoss;
+use storage::wal::DirectoryLoss;
 use tracing::{error, warn};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

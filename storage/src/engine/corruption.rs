@@ -3,9 +3,9 @@
 //! Every read is still right or refused, and the process may hold the last copy. So a single node ends its writes and
 //! serves on. A member fails, because it can fetch a snapshot.
 
-use crate::api::error::Error;
-use crate::base::file::verdict::Severity;
+use crate::db::file::verdict::Severity;
 use crate::engine::shared::Shared;
+use crate::model::error::Error;
 
 /// Handles the error that has ended the committer.
 pub(crate) fn end_after(shared: &Shared, error: Error) {

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::Access;
-use crate::api::change::{Change, ChangeKind};
-use crate::api::types::{Digest, Position, Revision};
-use crate::apply::State;
-use crate::base::schema::access_rows;
-use crate::log::frame::FrameHeader;
+use crate::db::schema::access_rows;
+use crate::model::access::Access;
+use crate::model::change::{Change, ChangeKind};
+use crate::model::types::{Digest, Position, Revision};
+use crate::mvcc::apply::State;
+use crate::wal::frame::FrameHeader;
 
 /// The frames that are remembered, at 64 bytes each.
 const KEPT_MAX: usize = 16_384;

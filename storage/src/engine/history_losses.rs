@@ -1,6 +1,6 @@
 //! Keeps the early losses of kept history until a server logs them: the store itself never logs.
 
-use crate::api::history::HistoryLoss;
+use crate::model::history::HistoryLoss;
 
 /// A keyspace whose losses nobody takes keeps only so many of the newest.
 const LOSSES_MAX: usize = 256;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::types::{LeaseId, Position};
-use crate::apply::LeaseEvent;
 use crate::engine::lease_checkpoints::{CheckpointCount, Checkpoints};
 use crate::engine::pauses::Pauses;
 use crate::locks::lock;
-use crate::recent::rows::{Lease, LeaseRow};
+use crate::memtable::rows::{Lease, LeaseRow};
+use crate::model::error::Error;
+use crate::model::types::{LeaseId, Position};
+use crate::mvcc::apply::LeaseEvent;
 
 /// The most expiries per frame, so that a mass expiry does not delay clients. With 500, the p99 latency of puts is 42
 /// ms instead of 11 ms.

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::change::Change;
-use crate::api::metrics::Sweep;
-use crate::api::reply::{OpReply, TxnReply};
-use crate::api::types::Revision;
-use crate::apply::command::Command;
-use crate::apply::{Effects, LeaseEvent, Outcome, Reply};
-use crate::base::{FlushReport, SweepReport};
+use crate::db::{FlushReport, SweepReport};
 use crate::locks::lock;
-use crate::meters::Meters;
+use crate::model::change::Change;
+use crate::model::meters::Meters;
+use crate::model::metrics::Sweep;
+use crate::model::reply::{OpReply, TxnReply};
+use crate::model::types::Revision;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::{Effects, LeaseEvent, Outcome, Reply};
 
 /// A frame that takes longer to apply is counted as slow: etcd's own default.
 const SLOW_APPLY: Duration = Duration::from_millis(100);

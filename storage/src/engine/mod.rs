@@ -26,7 +26,7 @@
 //!
 //! A long gap between two of those checks means that the process was paused. That time does not count against leases
 //! (`pauses.rs`), and neither does a jump of the wall clock (`commit/frame_time.rs`). If the clock was set back,
-//! `apply/time.rs` corrects the recorded times of revisions. `wall_clock.rs` keeps a jump ahead from ageing them.
+//! `mvcc/apply/time.rs` corrects the recorded times of revisions. `wall_clock.rs` keeps a jump ahead from ageing them.
 //!
 //! # A corrupt database file
 //!
@@ -51,4 +51,5 @@ pub(crate) mod shared;
 pub(crate) mod slow_writes;
 pub(crate) mod space;
 pub(crate) mod wall_clock;
+pub(crate) mod watch;
 pub(crate) mod watchdog;

@@ -5,9 +5,9 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use crate::api::types::Revision;
 use crate::engine::shared::Published;
 use crate::locks::lock;
+use crate::model::types::Revision;
 
 /// A pin that delays a compaction ends after this time without progress.
 const PIN_IDLE_MAX: Duration = Duration::from_secs(30);

@@ -15,14 +15,14 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::api::error::Error;
-use crate::api::types::Position;
-use crate::apply::Outcome;
-use crate::apply::command::Command;
-use crate::apply::deferred_reads::Settled;
 use crate::engine::sequencer::LATE;
 use crate::locks::{CountedCondvar, lock};
-use crate::log::frame::RECORD_HEAD_LEN;
+use crate::model::error::Error;
+use crate::model::types::Position;
+use crate::mvcc::apply::Outcome;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::wal::frame::RECORD_HEAD_LEN;
 
 /// A frame may wait for more commands once this many are queued.
 const GATHER_FROM: usize = 32;

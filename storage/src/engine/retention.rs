@@ -16,12 +16,12 @@ use std::time::Duration;
 use compaction::history::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 use compaction::space::Remedy;
 
-use crate::api::history::{HistoryPolicy, KeptBytes};
-use crate::api::types::Revision;
-use crate::base::{BaseReader, KeptHistory};
+use crate::db::{BaseReader, KeptHistory};
 use crate::engine::history_losses::KeptHistoryLosses;
 use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
+use crate::model::history::{HistoryPolicy, KeptBytes};
+use crate::model::types::Revision;
 
 /// The progress of the sweep, and all limits on it.
 #[derive(Debug)]

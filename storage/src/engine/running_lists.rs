@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::types::Revision;
+use crate::model::types::Revision;
 
 /// A list has ended if its client reads no page for this time.
 const IDLE_MAX: Duration = Duration::from_secs(30);

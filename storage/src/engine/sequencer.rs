@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::api::change::Change;
-use crate::api::error::Error;
-use crate::api::types::{MemberId, Position};
-use crate::apply::State;
 use crate::engine::fingerprints::Fingerprints;
 use crate::locks::lock;
-use crate::log::frame::FrameHeader;
-use crate::log::{Colleagues, Log, Standing};
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::types::{MemberId, Position};
+use crate::mvcc::apply::State;
+use crate::wal::frame::FrameHeader;
+use crate::wal::{Colleagues, Log, Standing};
 
 /// Chosen when the keyspace opens. The committer's two sides are `commit/local_log.rs` and `commit/shared_log.rs`.
 #[derive(Debug)]

@@ -13,18 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::access::Access;
-use crate::api::env::Clock;
-use crate::api::error::Error;
-use crate::api::options::Options;
-use crate::api::reply::{Alarm, ScrubStep, Shrunk};
-use crate::api::request::{At, RangeRequest};
-use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
-use crate::apply::State;
-use crate::apply::recovery::RecoveredState;
-use crate::apply::time::{ClockCorrection, StoreTime};
-use crate::apply::txn::{check_at, resolve_at};
-use crate::base::{Base, BaseReader};
+use crate::db::{Base, BaseReader};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_turns::TestTurns;
@@ -39,11 +28,22 @@ use crate::engine::space::{DataVolume, DiskUse};
 use crate::engine::wall_clock::WallClock;
 use crate::engine::watchdog::WriteTimeouts;
 use crate::locks::{CountedCondvar, lock};
-use crate::meters::Meters;
-use crate::read::Sources;
-use crate::read::range::bounds;
-use crate::read::tally::{Answer, Question, RangeCounts, Tallies};
-use crate::recent::Part;
+use crate::memtable::Part;
+use crate::model::access::Access;
+use crate::model::env::Clock;
+use crate::model::error::Error;
+use crate::model::meters::Meters;
+use crate::model::options::Options;
+use crate::model::reply::{Alarm, ScrubStep, Shrunk};
+use crate::model::request::{At, RangeRequest};
+use crate::model::types::{Digest, MemberId, Position, Revision, RevisionPair};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::recovery::RecoveredState;
+use crate::mvcc::apply::time::{ClockCorrection, StoreTime};
+use crate::mvcc::apply::txn::{check_at, resolve_at};
+use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::bounds;
+use crate::mvcc::read::tally::{Answer, Question, RangeCounts, Tallies};
 
 /// The published state: all data that a view needs, updated atomically under one lock.
 #[derive(Debug)]

@@ -10,10 +10,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::api::env::Clock;
-use crate::apply::time::{BOOT_GRACE_MS, SKEW_MS, StoreTime, TimeCorrection};
 use crate::locks::lock;
-use crate::read::Sources;
+use crate::model::env::Clock;
+use crate::mvcc::apply::time::{BOOT_GRACE_MS, SKEW_MS, StoreTime, TimeCorrection};
+use crate::mvcc::read::Sources;
 
 /// Beyond this number, the two oldest jumps become one, at the time of the later.
 const JUMPS_MAX: usize = 64;

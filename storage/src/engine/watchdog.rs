@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::api::env::Clock;
-use crate::api::error::Error;
 use crate::engine::queue::Call;
 use crate::engine::shared::Shared;
+use crate::model::env::Clock;
+use crate::model::error::Error;
 
 /// etcd's timeout for a request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(7);

@@ -6,17 +6,17 @@
 
 use std::fmt;
 
-use crate::api::error::Error;
-use crate::api::permit::ReadPermit;
-use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, Put, Txn};
-use crate::api::types::Revision;
-use crate::apply::Reply;
-use crate::apply::command::Command;
-use crate::apply::deferred_reads::{DeferredReads, Settled};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
+use crate::model::error::Error;
+use crate::model::permit::ReadPermit;
+use crate::model::reply::{DeleteRangeReply, PutReply, TxnReply};
+use crate::model::request::{DeleteRange, Put, Txn};
+use crate::model::types::Revision;
+use crate::mvcc::apply::Reply;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deferred_reads::{DeferredReads, Settled};
 
 /// A request that is durable and applied. Its reply may lack ranges and previous versions, which `read` adds.
 ///

@@ -3,7 +3,7 @@
 //! A compaction has two phases:
 //! 1. `compact` logs a command like any write. Applying it only raises the compacted revision. From then on, reads and
 //!    watches below that revision fail with `Compacted`.
-//! 2. The maintenance thread later sweeps the database file (`base/write/sweep.rs`). It deletes the versions that no
+//! 2. The maintenance thread later sweeps the database file (`db/write/sweep.rs`). It deletes the versions that no
 //!    read at or above the compacted revision can see, unless they stay as kept history.
 //!
 //! The crate `compaction` decides when to compact automatically. It deletes nothing.
@@ -12,12 +12,12 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
-use crate::apply::Reply;
-use crate::apply::command::Command;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::types::Revision;
+use crate::mvcc::apply::Reply;
+use crate::mvcc::apply::command::Command;
 
 impl Keyspace {
     /// Makes the revisions below `revision` unreadable, and replies with the store's revision. Errors: `Compacted`,

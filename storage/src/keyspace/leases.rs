@@ -5,18 +5,18 @@
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::reply::{LeaseGrantReply, LeaseTimeToLive};
-use crate::api::types::{LeaseId, Position, Revision};
-use crate::apply::Reply;
-use crate::apply::command::Command;
-use crate::apply::lease::CHECKPOINT;
 use crate::engine::lease_checkpoints;
 use crate::engine::lease_clock::KeepAlive;
 use crate::engine::queue::Call;
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::{LeaseGrantReply, LeaseTimeToLive};
+use crate::model::types::{LeaseId, Position, Revision};
+use crate::mvcc::apply::Reply;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::lease::CHECKPOINT;
 
 impl Keyspace {
     /// Grants a lease of at least one second. The keyspace chooses the id if `id` is `None` or 0, since 0 means "no

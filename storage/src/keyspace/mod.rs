@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `writes.rs` | `put`, `delete_range`, `txn`; how a command reaches the committer's queue |
 //! | `reads.rs` | `range`, listings, read-only transactions |
-//! | `watches.rs` | `watch_stream`; `crate::watch` delivers its events |
+//! | `watches.rs` | `watch_stream`; `crate::engine::watch` delivers its events |
 //! | `compaction.rs` | `compact`, `wait_swept` |
 //! | `leases.rs` | grant, keep-alive, revoke |
 //! | `pending.rs` | `Pending`, the future that every write returns |
@@ -29,19 +29,19 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
-use crate::api::env::{Clock, Entropy};
-use crate::api::error::Error;
-use crate::api::reply::OpenReport;
-use crate::api::types::Revision;
-use crate::data_dir::{Directory, Identity};
+use crate::dir::{Directory, Identity};
 use crate::engine::shared::Shared;
+use crate::engine::watch::hub::Hub;
 use crate::keyspace::kept_history::compaction_plan::CompactionRule;
 use crate::keyspace::kept_history::plaintext::PlaintextSearch;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::Threads;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::maintenance::auto_compaction::AutoCompactionStats;
-use crate::watch::hub::Hub;
+use crate::model::env::{Clock, Entropy};
+use crate::model::error::Error;
+use crate::model::reply::OpenReport;
+use crate::model::types::Revision;
 
 pub(crate) mod committed;
 mod compaction;
@@ -53,6 +53,7 @@ pub(crate) mod maintenance;
 pub(crate) mod pending;
 mod reads;
 pub(crate) mod server;
+pub mod typed;
 mod watches;
 mod writes;
 

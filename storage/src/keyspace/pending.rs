@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 
-use crate::api::error::Error;
+use crate::model::error::Error;
 
 /// The outcome of a command: await it, or call `wait`.
 ///

@@ -9,18 +9,18 @@
 
 use std::sync::Arc;
 
-use crate::api::change::Change;
-use crate::api::error::Error;
-use crate::api::permit::{ReadPermit, ToTheEnd};
-use crate::api::reply::{OpReply, RangeReply, TxnReply};
-use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::txn::{read_only, resolve_at};
 use crate::engine::shared::{Shared, View};
 use crate::keyspace::Keyspace;
 use crate::keyspace::server::listing::Listing;
-use crate::read::range::{RangeReader, Selected};
-use crate::read::tally::Question;
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::permit::{ReadPermit, ToTheEnd};
+use crate::model::reply::{OpReply, RangeReply, TxnReply};
+use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::txn::{read_only, resolve_at};
+use crate::mvcc::read::range::{RangeReader, Selected};
+use crate::mvcc::read::tally::Question;
 
 impl Keyspace {
     /// Reads a range at the requested revision. Blocks on the disk. Errors: `Compacted`, `Future`.
@@ -58,7 +58,7 @@ impl Keyspace {
 
     /// Takes a view, and selects the keys of a range in it.
     ///
-    /// A page of a list must report the number of keys in the whole range. `question` asks the cache in `read/tally.rs`
+    /// A page of a list must report the number of keys in the whole range. `question` asks the cache in `mvcc/read/tally.rs`
     /// for that number. If the cache lacks it, the read counts the keys, and `settle` stores the result.
     fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         let (view, question) = self.inner.shared.view_for(request)?;
@@ -186,7 +186,7 @@ impl Keyspace {
     }
 }
 
-/// The cached key counts for the ranges of a read-only transaction; see `read/tally.rs`. Each entry has a request, the
+/// The cached key counts for the ranges of a read-only transaction; see `mvcc/read/tally.rs`. Each entry has a request, the
 /// cache's answer, and the count that the read has found.
 struct TxnCounts<'a>(Vec<(&'a RangeRequest, Question, Option<i64>)>);
 

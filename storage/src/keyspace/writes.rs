@@ -10,18 +10,18 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, Put, Txn};
-use crate::apply::command::{Command, LARGE_COMMAND_BYTES_MAX};
-use crate::apply::deferred_reads::Settled;
-use crate::apply::{Reply, overlap};
 use crate::engine::queue::{Call, QueueSlot, Queued};
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::reply::{DeleteRangeReply, PutReply, TxnReply};
+use crate::model::request::{DeleteRange, Put, Txn};
+use crate::mvcc::apply::command::{Command, LARGE_COMMAND_BYTES_MAX};
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::mvcc::apply::{Reply, overlap};
 
 impl Keyspace {
     /// Writes a new version of a key. Errors: `KeyNotFound`, `LeaseNotFound`, `NoSpace`.

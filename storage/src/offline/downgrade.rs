@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::api::error::Error;
-use crate::base;
-use crate::data_dir::Directory;
+use crate::db;
+use crate::dir::Directory;
 use crate::fs::FileSystem;
 use crate::keyspace::lifecycle::open::check_log;
+use crate::model::error::Error;
 use crate::offline::verify::open_read_only;
 
 /// Prepares a directory for 0.7.0 or 0.6.0: moves the rows of the table `kept_index` back to `index`. Returns their
@@ -17,7 +17,7 @@ use crate::offline::verify::open_read_only;
 #[doc(hidden)]
 pub fn merge_kept_index(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<u64, Error> {
     let directory = Directory::lock_complete(fs, dir)?;
-    base::merge_kept_index(fs, &directory.base())
+    db::merge_kept_index(fs, &directory.base())
 }
 
 /// Prepares a directory for 0.5.0 or earlier: does what [`merge_kept_index`] does, and gives the files their former
@@ -30,16 +30,16 @@ pub fn merge_kept_index(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<u64, Err
 pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     let mut directory = Directory::lock_complete(fs, dir)?;
     if directory.end_file().is_none() {
-        return base::merge_kept_index(fs, &directory.base()).map(|_| false);
+        return db::merge_kept_index(fs, &directory.base()).map(|_| false);
     }
 
-    let flushed = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
+    let flushed = if directory.identity.replicated { None } else { Some(db::reached(fs, &directory.base())?) };
     let mut log = open_read_only(fs, &directory, flushed)?;
     if let Some(flushed) = flushed {
         check_log(&mut log, flushed.position, flushed.digest)?;
     }
     drop(log);
 
-    base::merge_kept_index(fs, &directory.base())?;
+    db::merge_kept_index(fs, &directory.base())?;
     directory.take_former_names().map(|()| true)
 }

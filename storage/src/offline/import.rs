@@ -8,18 +8,18 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::part_writer::PartWriter;
-use crate::access::Access;
-use crate::api::change::{Change, ChangeKind};
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::api::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
-use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
-use crate::apply::command::LARGE_COMMAND_BYTES_MAX;
-use crate::base::{Base, Tombstones, Version};
-use crate::data_dir::Directory;
-use crate::log::LocalLog;
-use crate::recent::PartData;
-use crate::recent::rows::{AlarmRow, Applied, LeaseRow};
+use crate::db::{Base, Tombstones, Version};
+use crate::dir::Directory;
+use crate::memtable::PartData;
+use crate::memtable::rows::{AlarmRow, Applied, LeaseRow};
+use crate::model::access::Access;
+use crate::model::change::{Change, ChangeKind};
+use crate::model::error::Error;
+use crate::model::options::{Environment, Options};
+use crate::model::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
+use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
+use crate::mvcc::apply::command::LARGE_COMMAND_BYTES_MAX;
+use crate::wal::LocalLog;
 
 /// The import counts as the first frame. The log starts after it with the digest of the imported data, so base matches
 /// only this log.
@@ -232,7 +232,7 @@ impl Import {
         self.directory.complete()?;
         self.finished = true;
         self.report.used_bytes = base.in_use_bytes();
-        self.report.size_bytes = base.size_bytes() + crate::log::Log::size_bytes(&log);
+        self.report.size_bytes = base.size_bytes() + crate::wal::Log::size_bytes(&log);
         Ok(self.report)
     }
 

@@ -5,4 +5,5 @@ pub(crate) mod import;
 mod part_compressor;
 mod part_writer;
 pub(crate) mod salvage;
+pub(crate) mod snapshot;
 pub(crate) mod verify;

@@ -3,9 +3,9 @@
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
-use crate::api::change::Change;
-use crate::api::error::Error;
-use crate::base::CompressedValues;
+use crate::db::CompressedValues;
+use crate::model::change::Change;
+use crate::model::error::Error;
 
 /// Changes go to the thread in batches of this weight, so that it wakes seldom.
 const BATCH_BYTES: usize = 256 << 10;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use super::part_compressor::PartCompressor;
-use crate::api::change::Change;
-use crate::api::error::Error;
-use crate::base::{Base, Garbage};
-use crate::recent::PartData;
+use crate::db::{Base, Garbage};
+use crate::memtable::PartData;
+use crate::model::change::Change;
+use crate::model::error::Error;
 
 /// A base with at most one flush under way.
 #[derive(Debug)]

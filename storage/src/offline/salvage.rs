@@ -6,12 +6,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
-use crate::apply::{State, raise};
-use crate::base::{self, Base, CorruptBase, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
-use crate::data_dir::Directory;
+use crate::db::{self, Base, CorruptBase, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
+use crate::dir::Directory;
 use crate::engine::commit;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
@@ -20,11 +16,15 @@ use crate::fs::{Ballast, ReadOnlyFs};
 use crate::keyspace::lifecycle::open::on_a_large_stack;
 use crate::keyspace::lifecycle::{log_end, replay};
 use crate::keyspace::server::member;
-use crate::log::{Held, LocalLog, Log, frames};
-use crate::meters::Meters;
-use crate::read::Sources;
-use crate::recent::rows::Applied;
-use crate::recent::{Bounds, PartData};
+use crate::memtable::rows::Applied;
+use crate::memtable::{Bounds, PartData};
+use crate::model::error::Error;
+use crate::model::meters::Meters;
+use crate::model::options::{Environment, Options};
+use crate::model::types::{Digest, MemberId, Position, Revision, RevisionPair};
+use crate::mvcc::apply::{State, raise};
+use crate::mvcc::read::Sources;
+use crate::wal::{Held, LocalLog, Log, frames};
 
 /// The result of a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -152,8 +152,8 @@ impl SalvageWork<'_> {
         let id = directory.identity.log;
         LocalLog::create_at(fs.clone(), &directory.log(), id, self.options.segment_bytes, position.next(), digest)?;
         let mut keys = 0;
-        snapshot.scan(b"", None, RevisionPair::MAX, base::Tombstones::Uncompacted, &mut |_, _, version| {
-            keys += u64::from(version != base::Version::Tombstone);
+        snapshot.scan(b"", None, RevisionPair::MAX, db::Tombstones::Uncompacted, &mut |_, _, version| {
+            keys += u64::from(version != db::Version::Tombstone);
             true
         })?;
         // Every commit is self-contained, so skip the commit that redb makes on drop.
@@ -184,7 +184,7 @@ impl SalvageWork<'_> {
             sort_bytes: self.options.recent_bytes / 2,
             now_ms: self.environment.clock.wall_ms(),
         };
-        let error = match base::salvage(&CorruptBase::new(fs, self.source.base(), cache_bytes), &target) {
+        let error = match db::salvage(&CorruptBase::new(fs, self.source.base(), cache_bytes), &target) {
             Err(error @ Error::Corrupt { .. }) => error,
             done => return done,
         };

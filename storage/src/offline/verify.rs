@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::api::error::Error;
-use crate::api::types::{Position, Revision};
-use crate::base::file::panics::catch_redb_panic;
-use crate::base::{self, BaseReader, CorruptBase};
-use crate::data_dir::Directory;
+use crate::db::file::panics::catch_redb_panic;
+use crate::db::{self, BaseReader, CorruptBase};
+use crate::dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
 use crate::keyspace::lifecycle::log_end;
 use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
-use crate::log::{Held, LocalLog, Log, frames};
-use crate::recent::rows::Applied;
+use crate::memtable::rows::Applied;
+use crate::model::error::Error;
+use crate::model::types::{Position, Revision};
+use crate::wal::{Held, LocalLog, Log, frames};
 
 /// The contents of a data directory, and its corruption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,8 +111,7 @@ fn verify_base(
     report.versions = versions;
     report.rows = rows;
     let rows = catch_redb_panic(move || BaseReader::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
-    let pages =
-        || catch_redb_panic(move || base::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
+    let pages = || catch_redb_panic(move || db::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
     // Row errors locate the corruption, so pages are checked only if all rows are intact.
     report.damage.extend(rows.and_then(|done| done).and_then(|()| pages()).err());
     Some(applied)

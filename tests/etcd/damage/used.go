@@ -79,7 +79,7 @@ func usedByBolt(file []byte) []span {
 }
 
 // usedByRedb is the header with its last commit, and each page that it leads to, up to its last key or value.
-// storage/src/base/file/page.rs describes the format. The file has one region.
+// storage/src/db/file/page.rs describes the format. The file has one region.
 func usedByRedb(file []byte) []span {
 	const branch, variable, headerBytes, commitBytes = 2, -1, 64, 128
 	commit := headerBytes + commitBytes*int(file[9]&1)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kit::Rng;
 use storage::failpoints::Scope;
 use storage::fs::sim::SimFs;
-use storage::log::MemoryLog;
+use storage::wal::MemoryLog;
 use storage::{Error, Keyspace, LogId, Options, Position, Revision};
 
 use super::{Checked, DIR, environment, open, put, tiny};

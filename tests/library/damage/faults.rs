@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use kit::Rng;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
 use super::store::data_dir;

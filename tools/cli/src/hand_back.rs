@@ -12,7 +12,7 @@ use clap::Args;
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
 use rpc_members::{MarkerFile, StoredRow};
 use rpc_services::is_peer_url;
-use storage::data_dir::{Entry, HandBack, free_name};
+use storage::dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
 use storage::shell::quoted_path;
 use storage::{Environment, Error, Options, SnapshotFile, SnapshotInfo, SnapshotStream, StoppedMember};

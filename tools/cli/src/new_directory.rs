@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::data_dir::Layout;
+use storage::dir::Layout;
 use storage::fs::RealFs;
 
 /// `dir/member` in the image that stands in for etcd's, as with `etcdutl`: runbooks move that folder afterwards.

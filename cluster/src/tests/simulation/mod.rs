@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use storage::fs::SimFs;
 use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, Prng};
-use storage::log::LocalLog;
+use storage::wal::LocalLog;
 use storage::{LogId, MemberId, Position};
 use tokio::sync::oneshot;
 

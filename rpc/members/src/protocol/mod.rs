@@ -38,7 +38,7 @@ pub(super) const PATH: &str = "/sternpost/member/1";
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
 /// The limits of a packet: from a stranger, and from a member.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
-pub(super) const LARGE_BYTES: usize = storage::log::frame::LARGE_FRAME_LEN_MAX;
+pub(super) const LARGE_BYTES: usize = storage::wal::frame::LARGE_FRAME_LEN_MAX;
 /// A request that brings no greeting is ended after this time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use rpc_net::meters::RareLine;
-use storage::data_dir::{Entry, StartBan};
+use storage::dir::{Entry, StartBan};
 use storage::fs::RealFs;
 use storage::{Keyspace, MemberId, Revision};
 use tracing::{error, warn};

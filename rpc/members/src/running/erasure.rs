@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rpc_net::threads::on_own_thread;
-use storage::data_dir::{DivergedFiles, Replacement};
+use storage::dir::{DivergedFiles, Replacement};
 use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
 use tokio::sync::Semaphore;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
 use rpc_net::threads::until_aligned_tick;
 use rpc_wire::status;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Alarm, AlarmKind, Keyspace};
 use tokio::time::{sleep, timeout};
 use tonic::Status;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rpc_net::edge::ClientAddress;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{info, warn};

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use rpc_net::threads::until_aligned_tick;
 use storage::LeaseId;
-use storage::log::Colleagues;
+use storage::wal::Colleagues;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::membership::Membership;

@@ -15,7 +15,7 @@ use cluster::{
 use parking_lot::Mutex;
 use rpc_wire::status;
 use storage::fs::RealFs;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Keyspace, MemberId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

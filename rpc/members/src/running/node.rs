@@ -7,7 +7,7 @@ use cluster::{Departure, MemberChange, MemberTable};
 use rpc_net::edge::Admission;
 use rpc_wire::status;
 use storage::access::Caller;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
 

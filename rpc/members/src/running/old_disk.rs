@@ -6,7 +6,7 @@ use cluster::Departure;
 use cluster::guards::identity::PeerGreeting;
 use futures_util::future::join_all;
 use rpc_net::meters::RareLine;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use tokio::time::sleep;
 use tracing::{error, warn};
 

@@ -11,7 +11,7 @@ use axum::body::Body;
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::{MemberTable, packet};
 use rpc_net::edge;
-use storage::data_dir::{Entry, directory_id};
+use storage::dir::{Entry, directory_id};
 use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
 use tokio::runtime::Handle;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cluster::{MemberChange, MemberRow, MemberTable};
 use parking_lot::Mutex;
 use rpc_wire::status;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, Keyspace, MemberId};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;

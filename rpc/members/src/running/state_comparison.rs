@@ -19,7 +19,7 @@ use cluster::guards::verdict::Verdict;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rpc_net::threads::on_own_thread;
-use storage::log::Colleagues;
+use storage::wal::Colleagues;
 use storage::{Alarm, AlarmKind, Key, KeyRange, MemberId, Position};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};

@@ -7,7 +7,7 @@ use cluster::guards::defect::Defect;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use parking_lot::Mutex;
 use rpc_net::edge;
-use storage::data_dir::{Contents, DirState, Entry, StartBan};
+use storage::dir::{Contents, DirState, Entry, StartBan};
 use storage::fs::RealFs;
 use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;

@@ -3,7 +3,7 @@
 //! The crate `server` runs a start, and answers health probes meanwhile from its [`progress`]. [`steps`] repeats three
 //! calls until the server serves:
 //!
-//! 1. `storage::data_dir::inspect_for` reads the state of the directory.
+//! 1. `storage::dir::inspect_for` reads the state of the directory.
 //! 2. `cluster::start::next_step` chooses a step or a refusal, without I/O. `cluster/src/start/tests.rs` lists the
 //!    steps for each state and flag.
 //! 3. The step runs: it migrates, restores, bootstraps, joins, converts, forces or fetches.

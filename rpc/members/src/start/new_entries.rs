@@ -5,9 +5,9 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use storage::data_dir::{Contents, Entry, inspect, locate};
+use storage::dir::{Contents, Entry, inspect, locate};
 use storage::fs::FileSystem;
-use storage::log::LocalLog;
+use storage::wal::LocalLog;
 use tracing::{info, warn};
 
 /// What a preparation makes. The guards go before the identity: alone, they would stop the next start.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::MemberRow;
-use storage::data_dir::{Contents, Entry, Layout};
+use storage::dir::{Contents, Entry, Layout};
 use storage::fs::RealFs;
 use storage::{Environment, Keyspace, Options};
 use tracing::warn;

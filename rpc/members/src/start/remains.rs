@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rpc_net::meters::RareLine;
-use storage::data_dir::{DivergedFiles, Entry, ReplacedFiles, Replacement};
+use storage::dir::{DivergedFiles, Entry, ReplacedFiles, Replacement};
 use storage::fs::FileSystem;
 use storage::{AlarmKind, Error};
 use tokio::task::spawn_blocking;

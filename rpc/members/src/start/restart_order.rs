@@ -7,7 +7,7 @@ use cluster::Departure;
 use cluster::guards::defect::Defect;
 use serde::{Deserialize, Serialize};
 use storage::Error;
-use storage::data_dir::{Entry, inspect};
+use storage::dir::{Entry, inspect};
 use storage::fs::RealFs;
 
 use crate::marker_file::MarkerFile;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster::MemberRow;
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
-use storage::data_dir::{
+use storage::dir::{
     Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, StartBan, former_member_folder,
     has_former_names, inspect, inspect_for, locate, remains_of_store,
 };

@@ -22,7 +22,7 @@ pub fn connections_max() -> Result<usize, String> {
     let descriptors = system::raise_descriptor_limit();
 
     let value_files = value_files_within(descriptors);
-    storage::log::keep_value_files_open(value_files);
+    storage::wal::keep_value_files_open(value_files);
     connections_within(descriptors.map(|descriptors| descriptors - value_files as u64))
 }
 

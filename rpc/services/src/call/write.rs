@@ -11,8 +11,8 @@ use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::Judged;
-use storage::log::DirectoryLoss;
 use storage::upkeep::{CompactionCause, CompactionPlan};
+use storage::wal::DirectoryLoss;
 use storage::{
     Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
     ToTheEnd, Txn, TxnReply,

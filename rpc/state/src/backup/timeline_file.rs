@@ -14,7 +14,7 @@ use std::time::UNIX_EPOCH;
 
 use archive::{TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 
 /// How a data directory relates to a timeline.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -5,7 +5,7 @@
 //!
 //! | fill | effect |
 //! |---|---|
-//! | 25 % | the flush is urgent, and writes its pages back in larger steps (`base/file/pacer.rs`) |
+//! | 25 % | the flush is urgent, and writes its pages back in larger steps (`db/file/pacer.rs`) |
 //! | 75 % | each frame is delayed, by 5 ms at most; a member's own frame twice |
 //! | 100 % | frames wait for the flush |
 
@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use compaction::space::Remedy;
 
-use crate::api::error::Error;
-use crate::base::file::pacer::Pacer;
-use crate::base::worst_part_bytes;
+use crate::db::file::pacer::Pacer;
+use crate::db::worst_part_bytes;
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::Memory;
 use crate::engine::shared::{Published, Shared};
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
 
 /// The fill from which frames are delayed.
 const DELAY_FROM: f64 = 0.75;

@@ -5,15 +5,15 @@
 //! does not fit alone is refused, and so is one that the disk could not flush. A lease that does not fit alone expires
 //! in stages.
 
-use crate::api::error::Error;
-use crate::api::types::{LeaseId, RevisionPair};
-use crate::apply::deletion_cost::leased_key_cost;
-use crate::base::COMMIT_BYTES;
+use crate::db::COMMIT_BYTES;
 use crate::engine::commit::planner::{FrameOrigin, Stage};
 use crate::engine::shared::Published;
 use crate::engine::space::DiskUse;
-use crate::read::Sources;
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::types::{LeaseId, RevisionPair};
+use crate::mvcc::apply::deletion_cost::leased_key_cost;
+use crate::mvcc::read::Sources;
 
 /// The limit unless the caller sets one: about 3.4 million short keys.
 pub(crate) const DELETION_BYTES_DEFAULT: usize = 1 << 30;

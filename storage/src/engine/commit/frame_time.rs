@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::apply::time::TimeCorrection;
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::mvcc::apply::time::TimeCorrection;
 
 /// Shorter pauses of the process are not worth a new row for each lease.
 const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -21,20 +21,20 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
-use crate::apply::command::Command;
-use crate::apply::deferred_reads::Settled;
-use crate::apply::{Effects, Incoming};
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::commit::value_spans::FrameValues;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space;
-use crate::log::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
-use crate::log::{FramePlace, StoredFrame};
-use crate::read::tally::Turnover;
+use crate::model::error::Error;
+use crate::model::types::Revision;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::mvcc::apply::{Effects, Incoming};
+use crate::mvcc::read::tally::Turnover;
+use crate::wal::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
+use crate::wal::{FramePlace, StoredFrame};
 
 /// The placeholder for a command that a single node has moved out of its frame for `apply`. It is never logged or
 /// applied.

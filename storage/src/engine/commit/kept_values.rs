@@ -1,10 +1,10 @@
 //! Counts the values that a frame loads for puts that keep their value, and which are therefore small in the log.
 
-use crate::api::error::Error;
-use crate::api::request::{Op, Put, PutValue};
-use crate::api::types::RevisionPair;
-use crate::apply::command::Command;
-use crate::read::Sources;
+use crate::model::error::Error;
+use crate::model::request::{Op, Put, PutValue};
+use crate::model::types::RevisionPair;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::read::Sources;
 
 /// The most bytes that the puts of one transaction may keep, in all its branches.
 const TXN_BYTES_MAX: usize = 64 << 20;

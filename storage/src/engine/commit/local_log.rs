@@ -7,16 +7,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::Position;
-use crate::apply::Incoming;
-use crate::apply::command::Command;
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::commit::value_spans::FrameValues;
-use crate::log::frame::{FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use crate::log::{AppendError, Log, READ_BYTES};
+use crate::model::error::Error;
+use crate::model::types::Position;
+use crate::mvcc::apply::Incoming;
+use crate::mvcc::apply::command::Command;
+use crate::wal::frame::{FrameBuffer, FrameHeader, MAX_FRAME_LEN};
+use crate::wal::{AppendError, Log, READ_BYTES};
 
 /// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
 const APPEND_ATTEMPTS_MAX: usize = 20;
@@ -157,7 +157,7 @@ impl Committer {
         let files = Arc::clone(self.shared.base().value_files().open_files());
         let needs_repair = !files.are_in_place() || files.is_cut();
         if needs_repair {
-            std::thread::sleep(crate::log::SETTLE_INTERVAL);
+            std::thread::sleep(crate::wal::SETTLE_INTERVAL);
             files.suspect();
         }
 

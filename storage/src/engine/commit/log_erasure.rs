@@ -1,7 +1,7 @@
 //! The committer's part in an erasure: only this thread may touch the log.
 
-use crate::api::types::Position;
 use crate::engine::commit::Committer;
+use crate::model::types::Position;
 
 impl Committer {
     /// Answers the requests to erase the log. If the log has failed, the next trim ends the keyspace.

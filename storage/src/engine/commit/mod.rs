@@ -49,9 +49,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::{Position, Revision};
-use crate::apply::State;
 use crate::engine::commit::planner::{Action, Awaited, FrameOrigin, Planner, Wait};
 use crate::engine::commit::store_view::StoreView;
 use crate::engine::commit::value_spans::ValueLimits;
@@ -59,8 +56,11 @@ use crate::engine::corruption;
 use crate::engine::queue::{Events, QueueEnd, WakeFor};
 use crate::engine::shared::Shared;
 use crate::engine::space::SpaceChecks;
-use crate::log::{Log, StoredFrame};
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::types::{Position, Revision};
+use crate::mvcc::apply::State;
+use crate::wal::{Log, StoredFrame};
 
 pub(crate) use frames::decode;
 

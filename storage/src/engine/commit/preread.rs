@@ -8,20 +8,20 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::{CompareTarget, KeyRange, Op, Put, PutValue, RangeEnd, Txn};
-use crate::api::types::{LeaseId, RevisionPair};
-use crate::apply::branches::Taken;
-use crate::apply::command::Command;
-use crate::apply::{State, permissions};
-use crate::base::BaseReader;
+use crate::db::BaseReader;
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
 use crate::engine::commit::planner::OwnFrame;
 use crate::engine::queue::Queued;
-use crate::read::range::RangeReader;
-use crate::read::{FoundVersion, PrereadVersions, Sources};
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::{CompareTarget, KeyRange, Op, Put, PutValue, RangeEnd, Txn};
+use crate::model::types::{LeaseId, RevisionPair};
+use crate::mvcc::apply::branches::Taken;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::{State, permissions};
+use crate::mvcc::read::range::RangeReader;
+use crate::mvcc::read::{FoundVersion, PrereadVersions, Sources};
 
 /// The most versions that are kept for `apply`. It looks further ones up again.
 const KNOWN_MAX: usize = 16_384;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::Proposal;
 use crate::engine::queue::Queued;
 use crate::engine::sequencer::Agreement;
 use crate::locks::lock;
-use crate::log::READ_BYTES;
+use crate::model::error::Error;
+use crate::wal::READ_BYTES;
 
 /// The generations that one process may use up by fences. The next process begins above them.
 const GENERATIONS_PER_START: u64 = 1 << 20;

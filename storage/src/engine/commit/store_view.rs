@@ -5,15 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::Txn;
-use crate::api::types::{LeaseId, RevisionPair};
-use crate::apply::State;
-use crate::apply::branches::Branches;
-use crate::apply::command::Command;
-use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
-use crate::apply::txn::{Effort, choose};
 use crate::engine::commit::kept_values::kept_bytes;
 use crate::engine::commit::planner::{
     DeletionBudget, FrameOrigin, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
@@ -23,10 +14,19 @@ use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space::{self, Admission, DiskCondition, Shortage};
-use crate::log::StoredFrame;
-use crate::read::Sources;
-use crate::read::range::RangeReader;
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::Txn;
+use crate::model::types::{LeaseId, RevisionPair};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deletion_cost::{DeletionCost, DeletionCounter};
+use crate::mvcc::apply::txn::{Effort, choose};
+use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::RangeReader;
+use crate::wal::StoredFrame;
 
 /// The store during one decision of the planner.
 pub(super) struct StoreView<'a> {

@@ -1,15 +1,15 @@
 //! Records where large values lie in the log, so that a flush can leave them there, in a value file.
 
-use crate::api::change::ChangeKind;
-use crate::api::types::Revision;
-use crate::apply::Outcome;
-use crate::apply::command::{ByteCounter, Command, Output};
-use crate::apply::value_span::ValueSpan;
 use crate::engine::commit::Committer;
-use crate::log::FramePlace;
-use crate::log::frame::{CRC_LEN, FrameBuffer, HEADER_LEN, RECORD_HEAD_LEN};
-use crate::recent::PartData;
-use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
+use crate::memtable::PartData;
+use crate::memtable::cost::{CUT_MIN_BYTES, PAGE_BYTES};
+use crate::model::change::ChangeKind;
+use crate::model::types::Revision;
+use crate::mvcc::apply::Outcome;
+use crate::mvcc::apply::command::{ByteCounter, Command, Output};
+use crate::mvcc::apply::value_span::ValueSpan;
+use crate::wal::FramePlace;
+use crate::wal::frame::{CRC_LEN, FrameBuffer, HEADER_LEN, RECORD_HEAD_LEN};
 
 /// A value is large from this share of a segment on, 4 KiB. Smaller ones share pages, and are read faster from those.
 const VALUE_SHARE: usize = 1024;
@@ -37,7 +37,7 @@ pub(super) struct StoredValue {
 impl ValueLimits {
     pub(crate) fn new(segment_bytes: u64) -> ValueLimits {
         let segment = usize::try_from(segment_bytes).unwrap_or(usize::MAX).min(PAGE_BYTES * VALUE_SHARE);
-        let value_min = small!((segment / VALUE_SHARE).max(CUT_MIN_BYTES), crate::recent::cost::INLINE_MAX_BYTES + 1);
+        let value_min = small!((segment / VALUE_SHARE).max(CUT_MIN_BYTES), crate::memtable::cost::INLINE_MAX_BYTES + 1);
         ValueLimits { value_min, write_min: segment / WRITE_SHARE }
     }
 
@@ -117,10 +117,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::api::types::{Digest, LogId};
     use crate::fs::{FileSystem, SimFs};
-    use crate::log::frame::FrameHeader;
-    use crate::log::{LocalLog, Log, ValueFiles};
+    use crate::model::types::{Digest, LogId};
+    use crate::wal::frame::FrameHeader;
+    use crate::wal::{LocalLog, Log, ValueFiles};
 
     #[test]
     fn a_small_frame_keeps_its_values_if_it_is_part_of_a_large_write() {

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::base::COMMIT_BYTES;
+use crate::db::COMMIT_BYTES;
 use crate::engine::shared::Shared;
+use crate::model::error::Error;
 
 /// Most readers are gone after a few pauses.
 const READER_PAUSE: Duration = Duration::from_millis(5);

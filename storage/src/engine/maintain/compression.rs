@@ -1,7 +1,7 @@
 //! Stores the setting for compression, and brings older values in line with it before a requested defragmentation.
 
-use crate::api::error::Error;
 use crate::engine::shared::{Published, Shared};
+use crate::model::error::Error;
 
 /// Stores the setting that was asked for. Errors: `NoSpace`, with nothing written; `Io`, `Corrupt`.
 pub(super) fn store_setting(shared: &Shared) -> Result<(), Error> {

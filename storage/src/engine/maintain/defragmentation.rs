@@ -1,4 +1,4 @@
-//! Starts, advances and ends a defragmentation of base. `base/copy/defragmentation.rs` does the copying.
+//! Starts, advances and ends a defragmentation of base. `db/copy/defragmentation.rs` does the copying.
 //!
 //! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
 //! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under
@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use compaction::space::CopySpace;
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
-use crate::base::{Base, Defragmentation, DefragmentationStep, Garbage};
+use crate::db::{Base, Defragmentation, DefragmentationStep, Garbage};
 use crate::engine::shared::{Published, Shared};
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 /// The rows to copy per flushed change. More than one, so that the copy catches up.
 const ROWS_PER_CHANGE: u64 = 2;

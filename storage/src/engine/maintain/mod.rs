@@ -18,7 +18,7 @@
 //! # A compaction
 //!
 //! `apply` only raises the compacted revision. This thread then *sweeps*: it deletes the versions that can no longer be
-//! read, in small commits. `base/write/sweep.rs` deletes the rows, and `engine/retention.rs` decides how far the sweep
+//! read, in small commits. `db/write/sweep.rs` deletes the rows, and `engine/retention.rs` decides how far the sweep
 //! may go. With kept history, `oldest_retained.rs` first stores a higher oldest retained revision, and the sweep
 //! follows it.
 //!
@@ -47,10 +47,8 @@ use std::time::Duration;
 
 use compaction::space::Remedy;
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
-use crate::base::file::pacer::Pacer;
-use crate::base::{Garbage, LargeValues};
+use crate::db::file::pacer::Pacer;
+use crate::db::{Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
 use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
@@ -60,7 +58,9 @@ use crate::engine::maintain::value_files::Relocator;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::engine::{corruption, space};
-use crate::recent::Part;
+use crate::memtable::Part;
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@
 //! the flushes precedes it. The sweep, which deletes compacted versions, runs when nobody waits for another task.
 //! `choose` lists the whole order.
 
-use crate::api::types::{Position, Revision};
+use crate::model::types::{Position, Revision};
 
 /// The next task of the maintenance thread. A flush normally has priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

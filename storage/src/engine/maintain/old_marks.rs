@@ -3,10 +3,10 @@
 //! A flush removes more marks than it adds, which is enough under a steady load. But one compaction can outdate the
 //! marks of months, a file of release 0.7.0 may contain millions, and an idle store does not flush.
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
 use crate::engine::maintain::commit_space;
 use crate::engine::shared::{Published, Shared};
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 /// The most pages of marks that a step removes.
 const STEP_PAGES: usize = 256;

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use compaction::history::Demand;
 
-use crate::api::error::Error;
-use crate::api::history::{HistoryLoss, OldVersions};
-use crate::api::request::KeyRange;
-use crate::api::types::Revision;
-use crate::base::{Base, KeptHistory};
+use crate::db::{Base, KeptHistory};
 use crate::engine::maintain::{commit_space, rest_after_step};
 use crate::engine::retention::{KeptHistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
 use crate::engine::space::DiskEvent;
+use crate::model::error::Error;
+use crate::model::history::{HistoryLoss, OldVersions};
+use crate::model::request::KeyRange;
+use crate::model::types::Revision;
 
 /// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;

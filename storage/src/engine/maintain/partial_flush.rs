@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::api::error::Error;
-use crate::base::Garbage;
+use crate::db::Garbage;
 use crate::engine::maintain::commit_space::{budget, usable_bytes};
 use crate::engine::shared::Shared;
-use crate::recent::cuts::Cut;
-use crate::recent::{Part, PartData};
+use crate::memtable::cuts::Cut;
+use crate::memtable::{Part, PartData};
+use crate::model::error::Error;
 
 /// True if the part may be too large for one commit. Errors: `Io`.
 pub(super) fn is_needed(shared: &Shared, part: &Part) -> Result<bool, Error> {

@@ -5,8 +5,8 @@ use std::sync::Mutex;
 
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
 use crate::locks::lock;
+use crate::model::error::Error;
 
 /// A request for `T`, and where its answer goes.
 #[derive(Debug)]

@@ -12,11 +12,11 @@
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::reply::ScrubStep;
-use crate::api::types::Position;
 use crate::engine::shared::Shared;
-use crate::log::{LogCorruption, LogScrub};
+use crate::model::error::Error;
+use crate::model::reply::ScrubStep;
+use crate::model::types::Position;
+use crate::wal::{LogCorruption, LogScrub};
 
 /// The pause between two checks that the database file is in its place.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -6,8 +6,8 @@
 //! |---|---|
 //! | it has 4 KiB or more, and its write to the WAL had 64 KiB or more | `commit/value_spans.rs` |
 //! | no defragmentation is running or pending, and the volume has ample space | `mod.rs`; `may_leave_values` here |
-//! | such values fill 25 % of their part of the segment | `base/schema/value_files.rs` |
-//! | compression is off, or does not shrink the value | `base/write/value_form.rs` |
+//! | such values fill 25 % of their part of the segment | `db/schema/value_files.rs` |
+//! | compression is off, or does not shrink the value | `db/write/value_form.rs` |
 //!
 //! | the values of | are relocated when |
 //! |---|---|
@@ -21,9 +21,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::Position;
 use crate::engine::shared::{Published, Shared};
+use crate::model::error::Error;
+use crate::model::types::Position;
 
 /// The pause before a segment is tried again.
 const RETRY: Duration = Duration::from_secs(60);

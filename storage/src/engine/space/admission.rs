@@ -3,9 +3,9 @@
 use compaction::history::Demand;
 use compaction::space::{Deficit, Remedy};
 
-use crate::api::reply::DataLimit;
 use crate::engine::shared::Published;
 use crate::engine::space::{DiskCondition, LogKind};
+use crate::model::reply::DataLimit;
 
 /// A flush comes before any version is dropped if it raises the limit by this share of the slack.
 const GAIN_SHARE_OF_SLACK: u64 = 4;

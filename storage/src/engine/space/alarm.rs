@@ -14,14 +14,14 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::api::error::Error;
-use crate::api::request::AlarmKind;
-use crate::apply::command::Command;
-use crate::apply::deferred_reads::Settled;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space::{Admission, DiskCondition, DiskEvent, Shortage};
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::request::AlarmKind;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deferred_reads::Settled;
 
 /// The outcome of the NOSPACE alarm that was queued last.
 #[derive(Debug, Default)]

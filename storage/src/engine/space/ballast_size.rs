@@ -3,12 +3,12 @@
 //! Flushes take whole frames, in order. If other programs filled the volume and one frame did not fit, no later deletion
 //! would ever be flushed.
 
-use crate::api::options::SEGMENT_BYTES;
-use crate::base::{COMMIT_BYTES, worst_part_bytes};
+use crate::db::{COMMIT_BYTES, worst_part_bytes};
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::fs::Volume;
-use crate::log::LONG;
+use crate::model::options::SEGMENT_BYTES;
+use crate::wal::LONG;
 
 /// Call this after a frame is applied, and before its replies.
 pub(crate) fn cover_large_frame(shared: &Shared) {

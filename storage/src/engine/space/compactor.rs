@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::error::Error;
-use crate::api::request::{AlarmKind, Op, Put, PutValue};
-use crate::api::types::{MemberId, Revision};
-use crate::apply::State;
-use crate::apply::command::Command;
 use crate::engine::queue::Queued;
-use crate::recent::rows::AlarmRow;
+use crate::memtable::rows::AlarmRow;
+use crate::model::error::Error;
+use crate::model::request::{AlarmKind, Op, Put, PutValue};
+use crate::model::types::{MemberId, Revision};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::command::Command;
 
 /// The key by which apiservers agree who compacts.
 pub(crate) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";

@@ -9,7 +9,7 @@
 //! | `BallastShort` | `BallastSpent` | `BallastRefilled` | `status` warns that a full volume could block deletions. |
 //!
 //! The log owns its own two faults, because a member writes it before the keyspace opens: a refused write and a lost
-//! directory. See `log/local/open_files.rs`.
+//! directory. See `wal/local/open_files.rs`.
 
 /// A row of the table above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,14 +4,14 @@
 
 use compaction::space::CopySpace;
 
-use crate::api::reply::DataLimit;
-use crate::api::types::{MemberId, Revision};
-use crate::apply::State;
-use crate::base::{Base, copy_bytes};
+use crate::db::{Base, copy_bytes};
 use crate::engine::commit::planner::SpaceRequest;
 use crate::engine::space::disk_state::{DiskCondition, DiskEvent, DiskState};
 use crate::engine::space::limits::{Limits, LogKind};
 use crate::fs::Volume;
+use crate::model::reply::DataLimit;
+use crate::model::types::{MemberId, Revision};
+use crate::mvcc::apply::State;
 
 /// Deletions fill the quota from this share on.
 const STUCK_SHARE: u64 = 4;

@@ -1,8 +1,8 @@
 //! The free space that a store needs before it exists.
 
 use super::limits::{Limits, LogKind};
-use crate::api::options::Options;
-use crate::recent::cost::DELETION_BYTES;
+use crate::memtable::cost::DELETION_BYTES;
+use crate::model::options::Options;
 
 /// The length of a typical key in `index`. `used_bytes` has a margin for longer ones.
 const KEY_BYTES: u64 = 64;

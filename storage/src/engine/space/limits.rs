@@ -7,9 +7,9 @@
 //! The reserves for log and flush are shares of the available space, up to their configured sizes. The committer keeps
 //! its parts small enough for them, by `Bounds::within`.
 
-use crate::api::options::Options;
-use crate::base::{COMMIT_BYTES, worst_part_bytes};
-use crate::log::LONG;
+use crate::db::{COMMIT_BYTES, worst_part_bytes};
+use crate::model::options::Options;
+use crate::wal::LONG;
 
 /// Log segments in addition to the space for frames: the current one, the oldest, and one being created.
 const SEGMENTS_BESIDE: u64 = 3;
@@ -110,8 +110,8 @@ impl Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::copy_bytes;
-    use crate::recent::Bounds;
+    use crate::db::copy_bytes;
+    use crate::memtable::Bounds;
 
     const MIB: u64 = 1 << 20;
 

@@ -4,7 +4,7 @@
 //! expiries, compaction, and the copy that a defragmentation makes. The *ballast*, a file that only reserves blocks,
 //! protects this space from other programs on the volume.
 //!
-//! Every commit of the database file keeps its use counted (`base/schema/row_count.rs`). Only the changes in memory are
+//! Every commit of the database file keeps its use counted (`db/schema/row_count.rs`). Only the changes in memory are
 //! estimated.
 //!
 //! | file | does |
@@ -33,11 +33,11 @@ use std::sync::Arc;
 
 use compaction::space::Remedy;
 
-use crate::api::error::Error;
-use crate::api::types::MemberId;
 use crate::engine::shared::Shared;
 use crate::engine::space::alarm::QueuedAlarm;
 use crate::fs::{Ballast, FileSystem, Volume};
+use crate::model::error::Error;
+use crate::model::types::MemberId;
 
 pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;

@@ -10,20 +10,20 @@
 
 use bytes::Bytes;
 
-use crate::access::{Caller, Judged};
-use crate::api::clusters::SYSTEM_NAMESPACE;
-use crate::api::error::Error;
-use crate::api::history::{HistoryLoss, LossCause};
-use crate::api::permit::ReadPermit;
-use crate::api::request::{Key, KeyRange, RangeEnd};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::command::Command;
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::HistoryView;
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::model::access::{Caller, Judged};
+use crate::model::clusters::SYSTEM_NAMESPACE;
+use crate::model::error::Error;
+use crate::model::history::{HistoryLoss, LossCause};
+use crate::model::permit::ReadPermit;
+use crate::model::request::{Key, KeyRange, RangeEnd};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::command::Command;
 
 /// Other apiservers may announce this many compactions before the request of the first one arrives.
 const ANNOUNCEMENTS_MAX: usize = 16;

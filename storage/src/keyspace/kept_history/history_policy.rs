@@ -1,13 +1,13 @@
 //! Keeps versions after their compaction, and forgets them for single keys.
 
-use crate::api::error::Error;
-use crate::api::history::HistoryPolicy;
-use crate::api::request::KeyRange;
-use crate::api::types::Revision;
-use crate::apply::command::Command;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::server::on_behalf::revision;
+use crate::model::error::Error;
+use crate::model::history::HistoryPolicy;
+use crate::model::request::KeyRange;
+use crate::model::types::Revision;
+use crate::mvcc::apply::command::Command;
 
 impl Keyspace {
     /// Keeps versions for [`Keyspace::history`] after they are compacted; `None` drops them again. All other reads and

@@ -6,17 +6,17 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::history::{HistoryGap, OldestRetained};
-use crate::api::permit::ReadPermit;
-use crate::api::reply::KeyValue;
-use crate::api::request::{At, Key, KeyRange, RangeEnd};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::time::StoreTime;
-use crate::apply::txn::check_at;
-use crate::base::Tombstones;
+use crate::db::Tombstones;
 use crate::keyspace::Keyspace;
-use crate::read::{FoundVersion, Sources};
+use crate::model::error::Error;
+use crate::model::history::{HistoryGap, OldestRetained};
+use crate::model::permit::ReadPermit;
+use crate::model::reply::KeyValue;
+use crate::model::request::{At, Key, KeyRange, RangeEnd};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::time::StoreTime;
+use crate::mvcc::apply::txn::check_at;
+use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The keys that are read under one lock of a part.
 const STEP_KEYS: usize = 1024;

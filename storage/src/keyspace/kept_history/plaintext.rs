@@ -9,12 +9,12 @@ use std::ops::Bound::{Excluded, Included};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::permit::ReadPermit;
-use crate::api::request::{Key, KeyRange};
-use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::{HistoryView, PastVersion};
+use crate::model::error::Error;
+use crate::model::permit::ReadPermit;
+use crate::model::request::{Key, KeyRange};
+use crate::model::types::{Revision, RevisionPair};
 
 /// An apiserver writes this before each value that it has encrypted.
 const ENCRYPTED: &[u8] = b"k8s:enc:";

@@ -1,8 +1,8 @@
 //! Finds the revision that was current at a time of day.
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 impl Keyspace {
     /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the

@@ -15,11 +15,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::request::Key;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::request::Key;
 
 /// The head of a queue has between one and two such periods to take its turn.
 const GRACE: Duration = Duration::from_millis(25);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 
-use crate::api::error::Error;
-use crate::api::reply::LeaseGrantReply;
-use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::LeaseGrantReply;
+use crate::model::types::{LeaseId, Revision};
 
 const RENEWALS_PER_TTL: u32 = 3;
 /// The pause after a renewal that a full queue or disk has refused. The retries end with the lease.

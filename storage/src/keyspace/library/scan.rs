@@ -10,15 +10,15 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 
-use crate::api::error::Error;
-use crate::api::reply::KeyValue;
-use crate::api::request::{At, KeyRange, RangeEnd};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::txn::{check_at, resolve_at};
 use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::library::scan_pages::{ScanSide, UnreadKeys};
-use crate::read::Sources;
+use crate::model::error::Error;
+use crate::model::reply::KeyValue;
+use crate::model::request::{At, KeyRange, RangeEnd};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::txn::{check_at, resolve_at};
+use crate::mvcc::read::Sources;
 
 /// The keys of a range at one revision, in key order; see [`Keyspace::scan`].
 ///

@@ -4,11 +4,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::reply::KeyValue;
-use crate::api::types::RevisionPair;
-use crate::read::{FoundVersion, Sources, fetch_values};
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::reply::KeyValue;
+use crate::model::types::RevisionPair;
+use crate::mvcc::read::{FoundVersion, Sources, fetch_values};
 
 /// The keys of each source that a page visits. Pages start small, because many scans want only their first key.
 const PAGE_KEYS_MIN: usize = 8;

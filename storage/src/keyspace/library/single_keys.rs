@@ -1,11 +1,11 @@
 //! Reads and deletes one key.
 
-use crate::api::error::Error;
-use crate::api::reply::{DeleteRangeReply, KeyValue};
-use crate::api::request::{DeleteRange, RangeRequest};
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::{DeleteRangeReply, KeyValue};
+use crate::model::request::{DeleteRange, RangeRequest};
+use crate::model::types::Revision;
 
 impl Keyspace {
     /// A key with its value and revisions; `None` if there is no such key. Blocks on the disk. Errors: `KeyNotProvided`

@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use futures_core::{FusedStream, Stream};
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
+use crate::engine::watch::{
+    Event, LargeRevision, Received, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream,
+};
 use crate::keyspace::Keyspace;
 use crate::keyspace::lifecycle::timers::{Sleep, Timers};
 use crate::keyspace::pending::block_on;
-use crate::watch::{Event, LargeRevision, Received, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream};
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 /// The changes of some keys: each once and in order. Dropping the watch cancels it.
 ///

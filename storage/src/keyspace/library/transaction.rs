@@ -10,16 +10,16 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::reply::KeyValue;
-use crate::api::request::{Compare, DeleteRange, Key, KeyRange, Op, Put, PutLease, PutValue, Txn};
-use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::library::retrying::Retrying;
 use crate::keyspace::library::transaction_scan::{RangeReads, TransactionScan};
 use crate::keyspace::library::update::UpdateError;
 use crate::keyspace::pending::block_on;
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::reply::KeyValue;
+use crate::model::request::{Compare, DeleteRange, Key, KeyRange, Op, Put, PutLease, PutValue, Txn};
+use crate::model::types::{LeaseId, Revision};
 
 /// Any error, as `?` and `"text".into()` make it.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

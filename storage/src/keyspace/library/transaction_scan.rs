@@ -14,12 +14,12 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::reply::KeyValue;
-use crate::api::request::{Compare, CompareResult, CompareTarget, Key, KeyRange, RangeEnd};
-use crate::api::types::Revision;
 use crate::keyspace::library::scan::Scan;
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::reply::KeyValue;
+use crate::model::request::{Compare, CompareResult, CompareTarget, Key, KeyRange, RangeEnd};
+use crate::model::types::Revision;
 
 /// The least bytes that the comparison of a key adds to a write, besides the key.
 const COMPARE_BYTES_MIN: usize = 4;

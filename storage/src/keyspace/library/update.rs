@@ -7,14 +7,14 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::error_kind::ErrorKind;
-use crate::api::reply::KeyValue;
-use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, RangeRequest, Txn};
-use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::library::retrying::Retrying;
 use crate::keyspace::pending::block_on;
+use crate::model::error::Error;
+use crate::model::error_kind::ErrorKind;
+use crate::model::reply::KeyValue;
+use crate::model::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, RangeRequest, Txn};
+use crate::model::types::{LeaseId, Revision};
 
 type Outcome<E> = Result<UpdateReply, UpdateError<E>>;
 

@@ -6,9 +6,9 @@ use std::pin::Pin;
 
 use futures_core::Stream;
 
-use crate::api::error::Error;
 use crate::keyspace::library::single_watch::{Watch, WatchBatch};
 use crate::keyspace::pending::block_on;
+use crate::model::error::Error;
 
 /// The batches of a [`Watch`]; each step blocks the thread. The last item is the error that ends the watch.
 ///

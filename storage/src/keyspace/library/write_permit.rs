@@ -2,14 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
-use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, Put, Txn};
-use crate::apply::command::Command;
 use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
+use crate::model::error::Error;
+use crate::model::reply::{DeleteRangeReply, PutReply, TxnReply};
+use crate::model::request::{DeleteRange, Put, Txn};
+use crate::mvcc::apply::command::Command;
 
 /// A slot in the queue for one write; see [`Keyspace::reserve`]. Dropping it frees the slot.
 #[derive(Debug)]

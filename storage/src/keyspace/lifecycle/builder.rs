@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::env::{Clock, SystemClock, SystemEntropy};
-use crate::api::error::Error;
-use crate::api::history::HistoryPolicy;
-use crate::api::options::{Environment, Options};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::fs::{FileSystem, RealFs, SimFs};
 use crate::keyspace::Keyspace;
 use crate::keyspace::lifecycle::open_error::OpenError;
 use crate::keyspace::lifecycle::{open, simulated};
+use crate::model::env::{Clock, SystemClock, SystemEntropy};
+use crate::model::error::Error;
+use crate::model::history::HistoryPolicy;
+use crate::model::options::{Environment, Options};
 
 /// The settings of a keyspace that is about to be opened; see [`Keyspace::builder`].
 #[derive(Clone, Debug)]

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
 use crate::engine::queue::QueueEnd;
 use crate::engine::shared::Shared;
 use crate::keyspace::lifecycle::open;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner};
 use crate::locks::lock;
+use crate::model::error::Error;
 
 impl Keyspace {
     /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the

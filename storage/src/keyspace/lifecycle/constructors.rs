@@ -4,18 +4,18 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::api::env::{Clock, SystemClock};
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::apply::command::COMMAND_BYTES_MAX;
-use crate::data_dir::Contents;
+use crate::dir::Contents;
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::{self, Opened};
 use crate::keyspace::lifecycle::stalls;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner, Resources};
-use crate::log::Log;
+use crate::model::env::{Clock, SystemClock};
+use crate::model::error::Error;
+use crate::model::options::{Environment, Options};
+use crate::mvcc::apply::command::COMMAND_BYTES_MAX;
+use crate::wal::Log;
 
 impl Keyspace {
     /// Opens the keyspace in `dir`. Creates it if `dir` is missing, or contains no store's data. [`Keyspace::builder`]

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use crate::api::history::HistoryPolicy;
-use crate::api::options::Environment;
-use crate::base::{self, Feature, Features};
-use crate::data_dir::{Directory, Identity};
+use crate::db::{self, Feature, Features};
+use crate::dir::{Directory, Identity};
 use crate::keyspace::Keyspace;
-use crate::log::{LocalLog, Naming};
+use crate::model::history::HistoryPolicy;
+use crate::model::options::Environment;
+use crate::wal::{LocalLog, Naming};
 
 /// A part of a data directory that an earlier release wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Keyspace {
             .with(Feature::KeptHistory, keeps_history)
             .with(Feature::CompressedValues, compresses)
             .format();
-        let base = base::stored_format(fs, &directory.base()).ok();
+        let base = db::stored_format(fs, &directory.base()).ok();
         let base = base.map(|found| OlderFormat { part: "database file", found, raised });
         let found = directory.identity.format();
         let raised = Identity { naming: Naming::Current, ..directory.identity }.format();

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
-use crate::apply::State;
-use crate::base::BaseReader;
-use crate::base::file::panics::catch_redb_panic;
-use crate::data_dir::Directory;
+use crate::db::BaseReader;
+use crate::db::file::panics::catch_redb_panic;
+use crate::dir::Directory;
 use crate::fs::FileSystem;
 use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
 use crate::keyspace::lifecycle::replay;
-use crate::log::{LocalLog, Log, LogEnd, MIXED_COPIES};
-use crate::read::Sources;
+use crate::model::error::Error;
+use crate::model::types::Revision;
+use crate::mvcc::apply::State;
+use crate::mvcc::read::Sources;
+use crate::wal::{LocalLog, Log, LogEnd, MIXED_COPIES};
 
 /// The page cache for finding the last revision of a refused directory, in bytes.
 const CACHE_BYTES: usize = 8 << 20;

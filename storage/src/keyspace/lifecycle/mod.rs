@@ -7,7 +7,7 @@
 //! `docs/design/durability.md` describes every case.
 //!
 //! While the keyspace is open, the monitor thread (`monitor.rs`) records the WAL's end, and checks for deleted files.
-//! The WAL repairs itself (`log/local/repair.rs`). Without its directory the keyspace fails, but stays readable.
+//! The WAL repairs itself (`wal/local/repair.rs`). Without its directory the keyspace fails, but stays readable.
 
 pub(crate) mod builder;
 mod close;

@@ -16,17 +16,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::{LogId, Position, Revision};
-use crate::apply::command::Command;
-use crate::apply::time::TimeCorrection;
-use crate::data_dir::{Directory, Entry, write_atomic};
+use crate::dir::{Directory, Entry, write_atomic};
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldHere, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
-use crate::log::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
+use crate::model::error::Error;
+use crate::model::types::{LogId, Position, Revision};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::time::TimeCorrection;
+use crate::wal::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.

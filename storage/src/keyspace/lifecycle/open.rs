@@ -10,13 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::api::reply::OpenReport;
-use crate::api::types::{Digest, Position, WriterId};
-use crate::apply::State;
-use crate::base::{self, Base, BaseReader};
-use crate::data_dir::{Directory, Identity, Refusal};
+use crate::db::{self, Base, BaseReader};
+use crate::dir::{Directory, Identity, Refusal};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::commit::planner::{Planner, Writer};
 use crate::engine::commit::value_spans::ValueLimits;
@@ -26,16 +21,21 @@ use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, DataVolume, DiskUse, Limits, LogKind};
+use crate::engine::watch::hub::Hub;
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
 use crate::keyspace::lifecycle::monitor::Monitor;
 use crate::keyspace::lifecycle::{log_end, replay};
 use crate::keyspace::pending::block_on;
-use crate::log::frame::MAX_FRAME_LEN;
-use crate::log::{LocalLog, Log, LogScrub, frames};
-use crate::meters::Meters;
-use crate::read::Sources;
-use crate::recent::Bounds;
-use crate::watch::hub::Hub;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::meters::Meters;
+use crate::model::options::{Environment, Options};
+use crate::model::reply::OpenReport;
+use crate::model::types::{Digest, Position, WriterId};
+use crate::mvcc::apply::State;
+use crate::mvcc::read::Sources;
+use crate::wal::frame::MAX_FRAME_LEN;
+use crate::wal::{LocalLog, Log, LogScrub, frames};
 
 /// Everything that an open keyspace consists of.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ fn log_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) ->
 /// The same for `open_base`.
 fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
     match error {
-        Error::Io { .. } if base::has_newer_format(fs, &directory.base()) => Refusal::NewerFormat(error),
+        Error::Io { .. } if db::has_newer_format(fs, &directory.base()) => Refusal::NewerFormat(error),
         _ => Refusal::Failure(error),
     }
 }
@@ -147,7 +147,7 @@ fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
-    let flushed = || base::reached(fs, &directory.base());
+    let flushed = || db::reached(fs, &directory.base());
     let (opened, repairs) = Repairs::record(fs, |fs| LocalLog::open(fs, &dir, id, segment_bytes));
     let damage = match opened {
         Ok(log) => match log.recovery().cut {

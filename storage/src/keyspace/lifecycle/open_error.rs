@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use crate::api::error::Error;
-use crate::api::error_kind::ErrorKind;
-use crate::data_dir::Refusal;
+use crate::dir::Refusal;
+use crate::model::error::Error;
+use crate::model::error_kind::ErrorKind;
 
 /// Why [`KeyspaceBuilder::open`](crate::KeyspaceBuilder::open) failed. Each case contains the error, whose text names
 /// the directory or file. The first three cases leave the directory unchanged.

@@ -21,22 +21,22 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::{Op, Txn};
-use crate::api::types::{Position, RevisionPair};
-use crate::apply::command::Command;
-use crate::apply::deletion_cost::DeletionCounter;
-use crate::apply::{Incoming, State};
-use crate::base::{BaseReader, Garbage, LargeValues};
+use crate::db::{BaseReader, Garbage, LargeValues};
 use crate::engine::commit::decode;
 use crate::engine::maintain;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::keyspace::lifecycle::open::COMMITTER_STACK;
-use crate::log::frame::Frame;
-use crate::log::{Log, READ_BYTES, StoredFrame};
-use crate::read::{PrereadVersions, Sources};
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::request::{Op, Txn};
+use crate::model::types::{Position, RevisionPair};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deletion_cost::DeletionCounter;
+use crate::mvcc::apply::{Incoming, State};
+use crate::mvcc::read::{PrereadVersions, Sources};
+use crate::wal::frame::Frame;
+use crate::wal::{Log, READ_BYTES, StoredFrame};
 
 /// A step below this size is applied without a read-ahead thread, because the replay is too short to gain from one.
 const AHEAD_BYTES_MIN: usize = 1 << 20;

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::api::env::{Clock, Entropy};
-use crate::api::options::Environment;
 use crate::fs::SimFs;
 use crate::fs::sim::Prng;
 use crate::locks::lock;
+use crate::model::env::{Clock, Entropy};
+use crate::model::options::Environment;
 
 /// 1 January 2026, 00:00 UTC.
 const WALL_MS: u64 = 1_767_225_600_000;

@@ -7,7 +7,7 @@ use crate::engine::shared::Shared;
 use crate::engine::watchdog::DiskWait;
 use crate::keyspace::Keyspace;
 use crate::keyspace::lifecycle::timers::Timers;
-use crate::log::WalRefusal;
+use crate::wal::WalRefusal;
 
 impl Keyspace {
     /// The read, write or fsync that has been hanging for [5 seconds](DiskWait::STALL) or more, if there is one. Never

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use crate::api::env::Clock;
-use crate::api::error::Error;
 use crate::locks::{CountedCondvar, lock};
+use crate::model::env::Clock;
+use crate::model::error::Error;
 
 /// The timers of one keyspace, on its clock.
 pub(crate) struct Timers {

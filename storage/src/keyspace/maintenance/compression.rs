@@ -1,9 +1,9 @@
 //! Turns the compression of stored values on and off, and tells what it saves.
 
-use crate::api::error::Error;
-use crate::api::types::Position;
-use crate::base::copy::transfer::StatePieces;
+use crate::db::copy::transfer::StatePieces;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::types::Position;
 
 impl Keyspace {
     /// Compresses values from now on, or stops that. With it, kept history stores an old version as a delta

@@ -1,9 +1,9 @@
 //! Tells what is known about corruption of the database file.
 
-use crate::api::error::Error;
-use crate::api::reply::Alarm;
-use crate::api::request::AlarmKind;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::reply::Alarm;
+use crate::model::request::AlarmKind;
 
 impl Keyspace {
     /// The worst corruption that a read or a scrub has found in the database file. Meanwhile [`Keyspace::status`] lists

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 impl Keyspace {
     /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log

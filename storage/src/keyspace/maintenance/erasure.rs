@@ -6,9 +6,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 /// How long the log and the value files may stay in use, each.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,11 +1,11 @@
 //! The status of a keyspace, and its alarms.
 
-use crate::api::reply::{Alarm, Status};
-use crate::api::types::Revision;
-use crate::apply::Reply;
-use crate::apply::command::Command;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::reply::{Alarm, Status};
+use crate::model::types::Revision;
+use crate::mvcc::apply::Reply;
+use crate::mvcc::apply::command::Command;
 
 impl Keyspace {
     /// The current state.

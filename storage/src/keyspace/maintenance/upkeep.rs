@@ -3,14 +3,14 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::metrics::{Metrics, RecentPart};
-use crate::api::reply::{DataLimit, ScrubStep};
 use crate::engine::slow_writes::SlowWrites;
 use crate::engine::space::DiskCondition;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
-use crate::recent::Part;
+use crate::memtable::Part;
+use crate::model::error::Error;
+use crate::model::metrics::{Metrics, RecentPart};
+use crate::model::reply::{DataLimit, ScrubStep};
 
 impl Keyspace {
     /// Checks the whole database file: each row against its checksum, each table against its totals, the table `index`

@@ -1,14 +1,14 @@
 //! Estimates the size of a transaction's reply in advance, because an executed transaction cannot be refused.
 
-use crate::api::error::Error;
-use crate::api::permit::ReadPermit;
-use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
-use crate::api::types::RevisionPair;
-use crate::apply::txn::resolve_at;
 use crate::engine::shared::View;
 use crate::keyspace::Keyspace;
-use crate::read::KEY_VALUE_BYTES;
-use crate::read::range::{RangeReader, limit_comes_first};
+use crate::model::error::Error;
+use crate::model::permit::ReadPermit;
+use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
+use crate::model::types::RevisionPair;
+use crate::mvcc::apply::txn::resolve_at;
+use crate::mvcc::read::KEY_VALUE_BYTES;
+use crate::mvcc::read::range::{RangeReader, limit_comes_first};
 
 impl Keyspace {
     /// Estimates an upper bound for the bytes of a transaction's reply, over all branches, at the current revision.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::api::change::Change;
-use crate::api::error::Error;
-use crate::api::types::{LeaseId, Revision};
 use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::types::{LeaseId, Revision};
 
 /// The estimated bytes that a stored change takes beside its key and value.
 const CHANGE_OVERHEAD_BYTES: u64 = 64;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::{KeyRange, RangeEnd};
-use crate::api::types::RevisionPair;
-use crate::base::BaseReader;
+use crate::db::BaseReader;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::request::{KeyRange, RangeEnd};
+use crate::model::types::RevisionPair;
 
 /// A step ends with the key at which it has passed this many versions of the database file.
 const STEP_VERSIONS: usize = 8192;

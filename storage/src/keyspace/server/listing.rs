@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::At;
-use crate::api::types::Revision;
-use crate::base::BaseReader;
+use crate::db::BaseReader;
 use crate::keyspace::Keyspace;
-use crate::read::FoundVersion;
-use crate::read::range::Selected;
+use crate::model::error::Error;
+use crate::model::request::At;
+use crate::model::types::Revision;
+use crate::mvcc::read::FoundVersion;
+use crate::mvcc::read::range::Selected;
 
 /// The keys of a range. `take` reads their values.
 ///

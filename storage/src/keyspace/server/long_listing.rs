@@ -6,14 +6,14 @@
 
 use std::fmt;
 
-use crate::api::error::Error;
-use crate::api::permit::{ReadPermit, ToTheEnd};
-use crate::api::request::{At, Content, KeyRange, RangeRequest};
-use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
 use crate::keyspace::server::listing::{Entry, Listing};
-use crate::read::range::{RangeReader, Selected, lists_whole_range};
-use crate::read::{FoundVersion, Sources};
+use crate::model::error::Error;
+use crate::model::permit::{ReadPermit, ToTheEnd};
+use crate::model::request::{At, Content, KeyRange, RangeRequest};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::read::range::{RangeReader, Selected, lists_whole_range};
+use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The most memory for the keys of each window after the first, in bytes. Only a larger first window saves work.
 const LATER_BYTES_MAX: usize = 4 << 20;

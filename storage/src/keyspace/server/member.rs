@@ -4,16 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::api::reply::Alarm;
-use crate::api::types::{Digest, MemberId, Position, WriterId};
-use crate::apply::command::Command;
-use crate::apply::recovery::RecoveredState;
-use crate::apply::{State, raise};
-use crate::base::copy::transfer::{self, StatePieces};
-use crate::base::{self, Base, Garbage};
-use crate::data_dir::{Contents, Directory};
+use crate::db::copy::transfer::{self, StatePieces};
+use crate::db::{self, Base, Garbage};
+use crate::dir::{Contents, Directory};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::fingerprints::access_checksum;
 use crate::engine::maintain::scrub::ScrubRun;
@@ -23,10 +16,17 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::leases::done;
 use crate::keyspace::lifecycle::{log_end, open};
 use crate::keyspace::pending::{Pending, block_on};
-use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
-use crate::meters::Meters;
-use crate::recent::PartData;
-use crate::recent::rows::WriterRow;
+use crate::memtable::PartData;
+use crate::memtable::rows::WriterRow;
+use crate::model::error::Error;
+use crate::model::meters::Meters;
+use crate::model::options::{Environment, Options};
+use crate::model::reply::Alarm;
+use crate::model::types::{Digest, MemberId, Position, WriterId};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::recovery::RecoveredState;
+use crate::mvcc::apply::{State, raise};
+use crate::wal::{LocalLog, Log, TERM_WRITER, ValueFiles};
 
 impl Keyspace {
     /// As `barrier`, without blocking. On a shared log it waits as long as there is no quorum.
@@ -236,7 +236,7 @@ impl MemberDirectory {
         let fs = &self.environment.fs;
         let file = self.directory.base();
         let found = fs.metadata(&file).map_err(|error| Error::io(format!("look at {}", file.display()), &error))?;
-        found.map(|_| Ok(base::reached(fs, &file)?.position)).transpose()
+        found.map(|_| Ok(db::reached(fs, &file)?.position)).transpose()
     }
 
     /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random. A torn frame is cut
@@ -255,7 +255,7 @@ impl MemberDirectory {
         };
         // The log may be trimmed before the keyspace opens.
         if self.is_member() && self.flushed()?.is_some() {
-            base::pin_value_files(fs, &self.directory.base(), &self.value_files)?;
+            db::pin_value_files(fs, &self.directory.base(), &self.value_files)?;
         }
         // A member keeps a tail of this size for others that lag.
         let log = log.reusing_for(self.options.recent_bytes.saturating_mul(2)).keeping(&self.value_files);
@@ -295,7 +295,7 @@ impl MemberDirectory {
         let fs = &self.environment.fs;
         let file = self.directory.base();
         self.directory.remove_leftovers()?;
-        let new = base::unfinished(&file);
+        let new = db::unfinished(&file);
         let received = transfer::receive(fs, &new, self.options.cache_bytes, chunks).and_then(arrived);
         // Half a copy would fill the volume until the next try. The error of the copy says more than a second one.
         received.inspect_err(|_| drop(self.directory.remove_leftovers()))?;

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::{At, Key, KeyRange};
-use crate::api::types::{Position, Revision, RevisionPair};
-use crate::apply::txn::check_at;
 use crate::engine::fingerprints::Fingerprint;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
-use crate::read::range::RangeReader;
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::{At, Key, KeyRange};
+use crate::model::types::{Position, Revision, RevisionPair};
+use crate::mvcc::apply::txn::check_at;
+use crate::mvcc::read::range::RangeReader;
 
 /// The limits of a sample. Members of different releases compare samples, so the limits never change.
 const SAMPLE_KEYS_MAX: usize = 256;

@@ -6,22 +6,22 @@
 
 use std::sync::Arc;
 
-use crate::access::{Access, AccessChange, Caller, Judged};
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, Put, Txn};
-use crate::api::types::{LeaseId, Revision};
-use crate::apply::command::{BUMP_UNIT, Command};
-use crate::apply::deferred_reads::Settled;
-use crate::apply::recovery::RecoveredState;
-use crate::apply::{Reply, permissions};
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
 use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
+use crate::model::access::{Access, AccessChange, Caller, Judged};
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
+use crate::model::request::{DeleteRange, Put, Txn};
+use crate::model::types::{LeaseId, Revision};
+use crate::mvcc::apply::command::{BUMP_UNIT, Command};
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::mvcc::apply::recovery::RecoveredState;
+use crate::mvcc::apply::{Reply, permissions};
 
 /// One write for a caller. Each method does the same as its namesake of [`Keyspace`]. The inner result, `Judged`, is an
 /// error if the caller lacks the permission.

@@ -3,21 +3,21 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::permit::{ReadPermit, ToTheEnd};
-use crate::api::types::Revision;
-use crate::apply::command::Command;
-use crate::apply::recovery::RecoveredState;
-use crate::apply::time::ClockCorrection;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DiskCondition, offer_space};
+use crate::engine::watch::WatchStream;
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
-use crate::log::DirectoryLoss;
-use crate::watch::WatchStream;
+use crate::model::error::Error;
+use crate::model::permit::{ReadPermit, ToTheEnd};
+use crate::model::types::Revision;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::recovery::RecoveredState;
+use crate::mvcc::apply::time::ClockCorrection;
+use crate::wal::DirectoryLoss;
 
 /// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
 /// methods of [`Keyspace`].

@@ -2,11 +2,11 @@
 
 use storage_types::SpaceUse;
 
-use crate::api::error::Error;
-use crate::api::history::HistoryLoss;
-use crate::api::types::{Revision, RevisionPair};
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::history::HistoryLoss;
+use crate::model::types::{Revision, RevisionPair};
 
 /// The space that refused puts lack, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

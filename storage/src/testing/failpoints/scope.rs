@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::Point;
-use crate::api::error::Error;
+use crate::model::error::Error;
 
 /// The effect of an armed failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

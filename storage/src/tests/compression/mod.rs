@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit::Rng;
 
 use super::*;
-use crate::base::BaseReader;
+use crate::db::BaseReader;
 
 mod damage;
 mod sizes;
@@ -83,5 +83,5 @@ impl Store {
 }
 
 fn format_of(machine: &Machine) -> u32 {
-    base::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+    db::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
 }

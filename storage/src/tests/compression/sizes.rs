@@ -1,7 +1,7 @@
 //! Compression saves bytes for all who count them, and can be undone: for an earlier release, and for a member of one.
 
 use super::*;
-use crate::base::copy::transfer;
+use crate::db::copy::transfer;
 
 #[test]
 fn a_value_takes_its_own_bytes_and_an_old_version_its_delta() {
@@ -120,7 +120,7 @@ fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded()
     let fs = store.machine.environment().fs;
     for (chunks, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
         transfer::receive(&fs, file.as_ref(), 1 << 20, chunks).unwrap();
-        assert_eq!(base::stored_format(&fs, file.as_ref()), Ok(format));
+        assert_eq!(db::stored_format(&fs, file.as_ref()), Ok(format));
         let received = BaseReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
         received.verify().unwrap();
         assert_eq!(received.compression().bytes.saved(), saved);

@@ -151,7 +151,7 @@ fn a_compaction_drops_an_old_version_whichever_of_its_bytes_is_altered() {
         }
         Ok(())
     };
-    keyspace.inner.shared.view().sources.base.each_row(crate::base::TableId::History, &mut note_last).unwrap();
+    keyspace.inner.shared.view().sources.base.each_row(crate::db::TableId::History, &mut note_last).unwrap();
     assert!(!row.is_empty());
     keyspace.close().unwrap();
 

@@ -3,9 +3,9 @@
 use super::*;
 use crate::fs::hooked::HookedFs;
 use crate::fs::sim::{CrashStyle, Prng};
-use crate::log::frame::{FrameBuffer, FrameHeader};
-use crate::log::{LocalLog, Log, LogScrub};
 use crate::tests::gate::{Gate, Meets};
+use crate::wal::frame::{FrameBuffer, FrameHeader};
+use crate::wal::{LocalLog, Log, LogScrub};
 
 /// Small segments that base holds in part: `flushed` puts in base, `more` in the log alone.
 fn after_a_crash(seed: u64, flushed: i64, more: i64) -> (Machine, Vec<KeyValue>) {

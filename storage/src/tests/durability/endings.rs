@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
-use crate::log::MemoryLog;
 use crate::tests::gate::{Gate, Meets, within};
+use crate::wal::MemoryLog;
 
 /// Reads come from the disk.
 fn uncached() -> Options {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::data_dir::StartBan;
+use crate::dir::StartBan;
 use crate::fs::sim::{Fault, FaultKind, Op};
 use crate::fs::{FileSystem, OpenMode};
 

@@ -110,10 +110,10 @@ fn a_member_refuses_records_that_end_too_early() {
     let mut directory = lock();
     directory.open_records().unwrap();
     directory.become_member(1, MemberId(1)).unwrap();
-    let id = directory.open_records().map(|log| crate::log::Log::id(&log)).unwrap();
+    let id = directory.open_records().map(|log| crate::wal::Log::id(&log)).unwrap();
     drop(directory);
 
-    let recorded = crate::log::LogEnd { end: Position(4), segment: Position(1), revision: Revision(9) };
+    let recorded = crate::wal::LogEnd { end: Position(4), segment: Position(1), revision: Revision(9) };
     machine.disk.damage("/data/raft.end", 0, &recorded.file_bytes(id)).unwrap();
     let refusal = lock().open_records().unwrap_err();
     assert!(refusal.to_string().contains("without the frames 1 to 3"), "{refusal}");

@@ -172,7 +172,7 @@ fn deleted_value_files_are_read_meanwhile_and_written_again() {
     keyspace.close().unwrap();
 
     // Another test of this process may hold all spare descriptors.
-    crate::log::keep_value_files_open(usize::MAX);
+    crate::wal::keep_value_files_open(usize::MAX);
     let keyspace = open(&machine);
     let before = files(&machine.disk, "val");
     assert!(before.len() > 1);
@@ -207,7 +207,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         |keyspace| drop(keyspace.scrub_step(1 << 20).wait()),
         |keyspace| drop(keyspace.defragment().wait()),
     ];
-    crate::log::keep_value_files_open(usize::MAX);
+    crate::wal::keep_value_files_open(usize::MAX);
     for first_step in first_steps {
         let machine = Machine::new(1);
         let keyspace = open(&machine);

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::*;
-use crate::data_dir::Directory;
+use crate::dir::Directory;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
-use crate::log::frame::{FrameBuffer, FrameHeader};
-use crate::log::{LocalLog, Log};
+use crate::wal::frame::{FrameBuffer, FrameHeader};
+use crate::wal::{LocalLog, Log};
 
 const SEGMENT: &str = "/data/segments/0000000000000001.seg";
 const BASE: &str = "/data/base.redb";

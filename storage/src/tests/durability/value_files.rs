@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
-use crate::log::{LocalLog, Log};
+use crate::wal::{LocalLog, Log};
 
 const KEYS: u64 = 200;
 const VALUE_BYTES: u64 = 6000;
@@ -75,7 +75,7 @@ fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
 }
 
 fn format(machine: &Machine) -> u32 {
-    base::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+    db::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
 }
 
 #[test]
@@ -265,15 +265,15 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let member = machine.after_power_cut(CrashStyle::KeepAll);
     MemberDirectory::lock(&dir(), small(), &member.environment()).unwrap().become_member(1, MemberId(1)).unwrap();
     let fs = member.environment().fs;
-    base::BaseReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
+    db::BaseReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
-    base::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
+    db::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
         .unwrap();
-    base::BaseReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
+    db::BaseReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
-    let id = crate::data_dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
+    let id = crate::dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
     let log: Box<dyn Log> =
         Box::new(LocalLog::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
     let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();

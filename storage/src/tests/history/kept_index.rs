@@ -5,7 +5,7 @@ use std::ops::Bound::Unbounded;
 use std::path::Path;
 
 use super::*;
-use crate::base::copy::transfer::{self, StatePieces};
+use crate::db::copy::transfer::{self, StatePieces};
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::tests::damage::salvaging::{everything, out, salvaged};
@@ -124,7 +124,7 @@ fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
     let merge = || assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(moved.1));
     with_power_cuts(&machine, merge, is_whole_and_converts);
     assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(0));
-    assert_eq!(base::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(5));
+    assert_eq!(db::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(5));
 
     let keyspace = open(&machine);
     assert_eq!(rows(&keyspace), (moved.0 + moved.1, 0));
@@ -146,7 +146,7 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
 
     let received = Path::new("/received");
     transfer::receive(&disk_of(&machine), received, 1 << 20, sent.iter().map(Ok)).unwrap();
-    let base = base::Base::open(&disk_of(&machine), received, 1 << 20).unwrap();
+    let base = db::Base::open(&disk_of(&machine), received, 1 << 20).unwrap();
     while !base.sweep(base.reader().unwrap().applied().compacted, 100).unwrap().done {}
     assert_eq!(base.reader().unwrap().partition_rows(), moved);
 }
@@ -191,7 +191,7 @@ fn the_feature_goes_with_the_last_row() {
     compact(&keyspace);
     assert_eq!(rows(&keyspace), (LIVING + 1, 0));
     keyspace.close().unwrap();
-    assert_eq!(base::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(3));
+    assert_eq!(db::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(3));
 }
 
 #[test]

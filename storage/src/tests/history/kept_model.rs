@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::*;
-use crate::apply::time::BOOT_GRACE_MS;
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::mvcc::apply::time::BOOT_GRACE_MS;
 use crate::tests::compression::object;
 
 const KEYS: [&str; 7] = ["a", "a/1", "a/2", "b", "skip/1", "skip/2", "z"];

@@ -1,9 +1,9 @@
 //! The choice of the oldest retained revision, against a count over the whole index.
 
 use super::*;
-use crate::api::history::OldVersions::Deleted;
-use crate::base::BaseReader;
+use crate::db::BaseReader;
 use crate::fs::sim::Prng;
+use crate::model::history::OldVersions::Deleted;
 
 /// The overhead that base counts per version.
 const VERSION_BYTES: u64 = 40;

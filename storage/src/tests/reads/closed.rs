@@ -3,7 +3,7 @@
 use std::ops::Bound::Unbounded;
 
 use super::*;
-use crate::api::permit::ToTheEnd;
+use crate::model::permit::ToTheEnd;
 
 const READS: usize = 16;
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Prng};
-use crate::log::frame::{FrameBuffer, FrameHeader};
-use crate::log::{AppendError, Colleagues, Log, ReadIndex, Standing, StoredFrame};
+use crate::wal::frame::{FrameBuffer, FrameHeader};
+use crate::wal::{AppendError, Colleagues, Log, ReadIndex, Standing, StoredFrame};
 
 #[derive(Default)]
 struct Agreement {
@@ -464,8 +464,8 @@ fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
     let begun = first.status().applied;
     let [gone, _] = [5, 6].map(|ttl| first.lease_grant(None, ttl).wait().unwrap().id);
     first.lease_revoke(gone).wait().unwrap();
-    let role = crate::access::AccessChange::AddRole("reader".into());
-    first.on_behalf_of(crate::access::Caller::Nobody).change_access(role).wait().unwrap().unwrap();
+    let role = crate::model::access::AccessChange::AddRole("reader".into());
+    first.on_behalf_of(crate::model::access::Caller::Nobody).change_access(role).wait().unwrap().unwrap();
     assert_eq!(first.changes_sum(begun, first.status().applied), Some(0));
     first.put(put("a", "")).wait().unwrap();
     assert!(first.changes_sum(begun, first.status().applied).unwrap() > 0);

@@ -1,7 +1,7 @@
 //! A log far away on a bad day: lost answers, copies, delays, a full disk, another history.
 
 use super::*;
-use crate::log::{MemoryLog, Trick};
+use crate::wal::{MemoryLog, Trick};
 
 fn open(machine: &Machine, log: &MemoryLog) -> Result<Keyspace, Error> {
     Keyspace::open_with_log(&dir(), small(), machine.environment(), Box::new(log.clone()))

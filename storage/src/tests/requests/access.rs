@@ -1,8 +1,8 @@
 //! Users and roles: checked at the write's position in the WAL, durable, and closed after corruption.
 
 use super::*;
-use crate::access::{Access, AccessChange, AccessError, Caller, Judged, PasswordHash, Permission, Role, User};
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::model::access::{Access, AccessChange, AccessError, Caller, Judged, PasswordHash, Permission, Role, User};
 
 fn named(name: &str) -> Caller {
     Caller::Named(name.into())

@@ -1,8 +1,8 @@
 //! Callers that do what they should not: they are told, and harm nobody.
 
 use super::*;
-use crate::log::MemoryLog;
-use crate::read::tally::RangeCounts;
+use crate::mvcc::read::tally::RangeCounts;
+use crate::wal::MemoryLog;
 
 #[test]
 fn a_log_that_is_not_the_directorys_own_is_refused() {

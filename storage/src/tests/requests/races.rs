@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
-use crate::log::frame::FrameBuffer;
-use crate::log::{AppendError, Log, MemoryLog, StoredFrame, Trick};
 use crate::tests::gate::within;
 use crate::tests::space::full_disk::await_that;
+use crate::wal::frame::FrameBuffer;
+use crate::wal::{AppendError, Log, MemoryLog, StoredFrame, Trick};
 
 /// A log whose appends can be held up, and are counted.
 #[derive(Debug)]

@@ -204,7 +204,7 @@ fn closing_ends_every_stream() {
 }
 
 /// The events of the messages, each list with its watch.
-fn lists(messages: &[WatchMessage]) -> Vec<(i64, Arc<[Arc<crate::watch::Event>]>)> {
+fn lists(messages: &[WatchMessage]) -> Vec<(i64, Arc<[Arc<crate::engine::watch::Event>]>)> {
     let lists = messages.iter().filter_map(|message| match message {
         WatchMessage::Events { id, events, .. } => Some((id.0, events.clone())),
         _ => None,

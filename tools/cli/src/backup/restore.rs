@@ -9,7 +9,7 @@ use archive::{
 };
 use clap::{Args, value_parser};
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
-use storage::data_dir::{Contents, blocks_restore, inspect};
+use storage::dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
 use storage::{Environment, RecoveredState};
 use tools_history_client::when::{self, When};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use storage::data_dir::{Entry, HandBack};
+use storage::dir::{Entry, HandBack};
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, LogKind, estimate_import};
 use storage::{AlarmKind, Error, MemberId, Options};
@@ -45,7 +45,7 @@ impl MigrationCheck<'_> {
     /// even if some flags of a member are invalid.
     pub fn beside_etcd(&self, member: &MemberSettings, findings: &mut Vec<Finding>) -> Result<(), StartError> {
         let folder = Entry::EtcdMember.path(self.dir);
-        if storage::data_dir::is_ours(&RealFs, self.dir) {
+        if storage::dir::is_ours(&RealFs, self.dir) {
             return Err(StartError::refused("it is a data directory of Sternpost already"));
         }
         if let Ok(false) = folder.join(DATABASE_FILE).try_exists() {

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::start::LogStep;
 use cluster::{MemberTable, RaftStore};
-use storage::data_dir::{Entry, Migration};
+use storage::dir::{Entry, Migration};
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, estimate_import};
 use storage::{Environment, Error, MemberDirectory, Options, Position, SnapshotFile};

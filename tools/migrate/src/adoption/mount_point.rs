@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rpc_net::system;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 
 use crate::etcd_files::WAL_FOLDER;
 

@@ -7,7 +7,7 @@ use cluster::guards::last_copy::{SnapshotReceiver, TermEnds};
 use cluster::{LogPoint, MemberTable};
 use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::Error;
-use storage::data_dir::DivergedFiles;
+use storage::dir::DivergedFiles;
 use storage::fs::RealFs;
 use tracing::{info, warn};
 

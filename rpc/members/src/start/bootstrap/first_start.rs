@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Departure, MemberTable};
-use storage::data_dir::{Contents, Entry, remains_of_store};
+use storage::dir::{Contents, Entry, remains_of_store};
 use storage::fs::RealFs;
 use storage::{MemberId, Position};
 use tokio::runtime::Handle;

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use cluster::{MemberTable, RaftStore};
 use storage::MemberDirectory;
-use storage::data_dir::{Contents, Entry, StartBan};
+use storage::dir::{Contents, Entry, StartBan};
 use storage::fs::RealFs;
 use tracing::warn;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster::MemberTable;
 use storage::MemberId;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cluster::guards::defect::Defect;
 use futures_util::future::join_all;
 use rpc_wire::advice::AFTER_CORRUPTION;
-use storage::data_dir::{Contents, DirState, Entry, StartBan, remains_of_store};
+use storage::dir::{Contents, DirState, Entry, StartBan, remains_of_store};
 use storage::{Error, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;

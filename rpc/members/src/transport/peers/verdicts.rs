@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::identity::Reception;
 use storage::MemberId;
-use storage::data_dir::Entry;
-use storage::log::Colleagues;
+use storage::dir::Entry;
+use storage::wal::Colleagues;
 use tracing::{error, warn};
 
 use super::Peers;

@@ -14,13 +14,13 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::{Compare, KeyRange, Op, RangeEnd, Txn};
-use crate::apply::branches::{Branches, Taken};
-use crate::apply::command::Command;
-use crate::apply::txn::Effort;
 use crate::engine::commit::planner::Store;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::model::request::{Compare, KeyRange, Op, RangeEnd, Txn};
+use crate::mvcc::apply::branches::{Branches, Taken};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::txn::Effort;
 
 /// The most branches that are logged for one command. This many fit into a frame even beside the largest command.
 const BRANCHES_MAX: usize = 512;

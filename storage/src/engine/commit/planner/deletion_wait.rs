@@ -4,7 +4,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use crate::engine::commit::planner::{Action, Awaited, FrameOrigin, Store, StoreState, Wait};
-use crate::recent::Part;
+use crate::memtable::Part;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::api::request::{At, KeyRange, Op, Put, PutLease, RangeEnd, Txn};
-use crate::api::types::LeaseId;
-use crate::apply::command::Command;
+use crate::model::request::{At, KeyRange, Op, Put, PutLease, RangeEnd, Txn};
+use crate::model::types::LeaseId;
+use crate::mvcc::apply::command::Command;
 
 /// Ranges are compared one by one. More ranges than this count as all keys.
 const RANGES_MAX: usize = 256;
@@ -141,7 +141,7 @@ impl Footprint {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::api::request::{DeleteRange, Key, PutValue, RangeRequest};
+    use crate::model::request::{DeleteRange, Key, PutValue, RangeRequest};
 
     fn range(start: &'static str, end: &'static str) -> KeyRange {
         KeyRange::from_wire(Key::new(start).unwrap(), end.into())

@@ -7,9 +7,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::apply::command::Command;
-use crate::apply::deletion_cost::DeletionCost;
 use crate::engine::commit::planner::conditions::WrittenKeys;
 use crate::engine::commit::planner::staged_expiry::StagedExpiries;
 use crate::engine::commit::planner::{DeletionBudget, Store};
@@ -17,7 +14,10 @@ use crate::engine::commit::preread::Preread;
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
 use crate::engine::slow_writes::FrameTimes;
-use crate::log::frame::RECORD_HEAD_LEN;
+use crate::model::error::Error;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deletion_cost::DeletionCost;
+use crate::wal::frame::RECORD_HEAD_LEN;
 
 /// A command of more bytes than this may nearly fill the largest frame, so it shares its frame with no expiry.
 const LARGE_BYTES: usize = 1 << 20;

@@ -60,9 +60,6 @@ mod window;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::api::types::{LogId, Position};
-use crate::apply::command::Command;
 use crate::engine::commit::planner::deletion_wait::DeletionWait;
 use crate::engine::commit::planner::frame_draft::FrameDraft;
 use crate::engine::commit::planner::parking::Parking;
@@ -71,7 +68,10 @@ use crate::engine::commit::planner::window::Window;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, QueueLimits, Queued};
 use crate::engine::sequencer::LATE;
-use crate::log::frame::FrameHeader;
+use crate::model::error::Error;
+use crate::model::types::{LogId, Position};
+use crate::mvcc::apply::command::Command;
+use crate::wal::frame::FrameHeader;
 
 pub(crate) use frame_draft::OwnFrame;
 pub(crate) use store::{

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::apply::command::Command;
 use crate::engine::commit::planner::footprint::Footprint;
 use crate::engine::commit::planner::{SpaceRequest, Store, StoreState};
 use crate::engine::queue::{QueueLimits, Queued};
 use crate::engine::sequencer::LATE;
 use crate::engine::space::{self, Admission, CompactorPasses};
-use crate::recent::cost;
+use crate::memtable::cost;
+use crate::model::error::Error;
+use crate::mvcc::apply::command::Command;
 
 /// Smaller puts pass a parked put for this long. Then they wait behind it, so that they cannot use up its space for
 /// ever.

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
-use crate::api::types::{LeaseId, Position};
-use crate::apply::State;
-use crate::apply::command::Command;
 use crate::engine::commit::planner::{Store, StoreState};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::model::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
+use crate::model::types::{LeaseId, Position};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::command::Command;
 
 /// The leases that expire in stages.
 #[derive(Debug, Default)]

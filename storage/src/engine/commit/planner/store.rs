@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::Txn;
-use crate::api::types::{LeaseId, Position};
-use crate::apply::State;
-use crate::apply::branches::Branches;
-use crate::apply::command::Command;
-use crate::apply::deletion_cost::DeletionCost;
-use crate::apply::txn::Effort;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::{QueueEnd, Queued};
 use crate::engine::space::{Admission, Shortage};
-use crate::log::Standing;
-use crate::recent::Part;
+use crate::memtable::Part;
+use crate::model::error::Error;
+use crate::model::request::Txn;
+use crate::model::types::{LeaseId, Position};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deletion_cost::DeletionCost;
+use crate::mvcc::apply::txn::Effort;
+use crate::wal::Standing;
 
 /// The store as the planner sees it. No method waits for another thread, and none writes to the log or to base.
 pub(crate) trait Store {

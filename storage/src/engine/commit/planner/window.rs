@@ -14,15 +14,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::api::types::{LogId, MemberId, Position, WriterId};
-use crate::apply::State;
-use crate::apply::command::Command;
 use crate::engine::commit::planner::{OwnFrame, WayToLeader};
 use crate::engine::queue::Queued;
 use crate::engine::sequencer::LATE;
 use crate::engine::space::is_compactor_put;
-use crate::log::frame::{FrameBuffer, FrameHeader};
-use crate::recent::rows::Applied;
+use crate::memtable::rows::Applied;
+use crate::model::types::{LogId, MemberId, Position, WriterId};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::command::Command;
+use crate::wal::frame::{FrameBuffer, FrameHeader};
 
 /// A frame that has not come back is proposed again after this time, and as long again per `SLOW_LINK_BYTES`.
 const PROPOSE_AGAIN: Duration = Duration::from_secs(1);

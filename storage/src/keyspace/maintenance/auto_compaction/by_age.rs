@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use compaction::{Policy, Progress, Retention};
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 /// The longest time that watches get to resume after a start. gRPC clients reconnect within two minutes.
 const GRACE_MAX: Duration = Duration::from_secs(300);

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use compaction::{Proposal, Shrinking, Sizes};
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 pub(super) struct Defragmenter {
     settings: UpkeepSettings,

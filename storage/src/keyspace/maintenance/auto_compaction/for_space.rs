@@ -5,12 +5,12 @@ use std::time::Duration;
 use compaction::SparedRevisions;
 use compaction::space::{Deficit, EarlyTarget, Remedy};
 
-use crate::api::error::Error;
-use crate::api::history::OldVersions;
-use crate::api::request::KeyRange;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
+use crate::model::error::Error;
+use crate::model::history::OldVersions;
+use crate::model::request::KeyRange;
+use crate::model::types::Revision;
 
 /// While puts stay refused, the pause after a count that found too little is so many times its duration.
 const REST_TIMES: u32 = 4;

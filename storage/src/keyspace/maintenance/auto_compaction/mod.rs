@@ -13,9 +13,6 @@ use std::time::Duration;
 
 use compaction::{Fullness, Policy};
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::compaction_plan::CompactionCause;
 use crate::keyspace::lifecycle::open;
@@ -25,6 +22,9 @@ use crate::keyspace::maintenance::auto_compaction::for_space::SpaceCompactor;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
 use crate::keyspace::pending::{Pending, block_on};
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::types::Revision;
 
 mod by_age;
 mod defragmenter;

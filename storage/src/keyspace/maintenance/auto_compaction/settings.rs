@@ -5,10 +5,10 @@ use std::time::Duration;
 use compaction::{Policy, Progress, Proposal};
 use storage_types::SpaceUse;
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
+use crate::model::types::Revision;
 
 /// The work of the upkeep thread.
 #[derive(Clone, Copy, Debug)]

@@ -13,26 +13,26 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::{Op, Put, PutValue, Txn};
-use crate::api::types::{LeaseId, MemberId, RevisionPair, WriterId};
-use crate::apply::branches::Branches;
-use crate::apply::deferred_reads::Settled;
-use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
-use crate::apply::txn::{Effort, choose};
-use crate::apply::{Incoming, Reply, State};
-use crate::base::{Base, BaseReader, SmallTables};
+use crate::db::{Base, BaseReader, SmallTables};
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{decode, deletions, kept_values};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Call;
 use crate::engine::space::{Admission, Shortage};
 use crate::fs::{FileSystem, SimFs};
-use crate::log::StoredFrame;
-use crate::log::frame::FrameBuffer;
-use crate::read::Sources;
-use crate::read::range::RangeReader;
-use crate::recent::Part;
+use crate::memtable::Part;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::{Op, Put, PutValue, Txn};
+use crate::model::types::{LeaseId, MemberId, RevisionPair, WriterId};
+use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::mvcc::apply::deletion_cost::{DeletionCost, DeletionCounter};
+use crate::mvcc::apply::txn::{Effort, choose};
+use crate::mvcc::apply::{Incoming, Reply, State};
+use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::RangeReader;
+use crate::wal::StoredFrame;
+use crate::wal::frame::FrameBuffer;
 use crate::{Key, PutLease, Revision};
 
 const LOG: LogId = LogId(1);
@@ -141,7 +141,7 @@ struct Bench {
     /// The keys and revisions of the puts that have taken effect, in order.
     written: Vec<(Bytes, Revision)>,
     /// The names and outcomes of the range deletions and transactions, in order.
-    outcomes: Vec<(String, crate::apply::Outcome)>,
+    outcomes: Vec<(String, crate::mvcc::apply::Outcome)>,
     awaited: Awaited,
     timeout: Option<Duration>,
     frozen: Option<Arc<Part>>,

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use oneshot::error::TryRecvError;
 
 use super::*;
-use crate::api::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 use crate::engine::commit::planner::window::FRAMES_MAX;
 use crate::fs::sim::Prng;
-use crate::log::frame::Frame;
+use crate::model::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
+use crate::wal::frame::Frame;
 
 /// The number of lives in a small run.
 const LIVES_SMALL: u64 = 300;

@@ -1,8 +1,8 @@
 //! Each rule of the planner as rows of commands and actions. `[a b]` is a frame.
 
 use super::*;
-use crate::api::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
+use crate::model::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 
 /// The memory of a deleted key of two bytes, and of one with a lease.
 const KEY_BYTES: usize = 290;

@@ -1,0 +1,305 @@
+//! A defragmentation: copies base to a new file without its unused pages, in steps, while flushes continue.
+//!
+//! During a defragmentation neither the sweep nor flushes drop versions. Versions are only added, so those up to a
+//! revision R never change. Each step can therefore take a new reader, and no reader keeps pages in use for long. There
+//! are three passes:
+//!
+//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the defragmentation
+//!    began. Values that lie in the WAL enter the copy here; flushes leave no further ones there meanwhile.
+//! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
+//!    because cutting the values again would give different chunks.
+//! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
+//!
+//! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.
+//!
+//! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that base
+//! has maintained since its creation must equal those computed while writing the copy. Replaying the WAL would add
+//! nothing: it would compare one digest, while the sums cover every row.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::builder::Builder;
+use super::inlining::Inlining;
+use crate::db::schema::layout;
+use crate::db::schema::layout::Row;
+use crate::db::schema::meta::Meta;
+use crate::db::schema::tables::TableId;
+use crate::db::usage::{SMALL, copy_bytes};
+use crate::db::write::commit_size::commit_bytes;
+use crate::db::{Base, BaseReader, Feature, open};
+use crate::fs::FileSystem;
+use crate::memtable::PartData;
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::types::{Revision, RevisionPair};
+
+/// A step of pass 2 copies this many times the bytes of a step of pass 1. Its changes are scattered over the keys like
+/// those of a memtable, so large batches pay off.
+const CHANGES_SHARE: usize = 4;
+
+/// The cache of the copy while it is written. Base has its own cache meanwhile, and nobody reads the copy.
+const COPY_CACHE_BYTES: usize = 32 << 20;
+
+/// The path of the copy, next to base. A leftover file with this name is safe to remove.
+pub(crate) fn unfinished(base: &Path) -> PathBuf {
+    base.with_extension("new")
+}
+
+/// A defragmentation in progress. Its errors affect only the copy; base stays unchanged.
+#[derive(Debug)]
+pub(crate) struct Defragmentation {
+    base: Arc<Base>,
+    builder: Builder,
+    inlining: Inlining,
+    pass: Pass,
+    /// Base's revision when the copy began.
+    upto: Revision,
+}
+
+#[derive(Debug)]
+enum Pass {
+    /// The rows of this table after this key.
+    Rows(TableId, Vec<u8>),
+    /// Changes from this revision on.
+    Changes(Revision),
+}
+
+/// The result of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DefragmentationStep {
+    /// The step visited this many rows; a version with several chunks counts once.
+    Went(u64),
+    /// Nothing is left to copy. `finish` may follow, unless a flush runs first.
+    CaughtUp,
+}
+
+impl Defragmentation {
+    /// Starts a defragmentation. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    pub(crate) fn begin(base: &Arc<Base>) -> Result<Defragmentation, Error> {
+        failpoint!(DefragBegin, |error| Err(concerns_the_copy(error)));
+        let free = base.free_bytes().map_err(concerns_the_copy)?;
+        let needed = base.space_to_defragment();
+        if free < needed {
+            return Err(Error::NoRoomToShrink { needed, free });
+        }
+        let file = unfinished(&base.file);
+        remove(&base.fs, &file).map_err(concerns_the_copy)?;
+        let builder =
+            Builder::create(&base.fs, &file, base.cache_bytes.min(COPY_CACHE_BYTES)).map_err(concerns_the_copy);
+        let mut builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
+        builder.move_rows_upto(base.meta().moved_upto);
+        let pass = Pass::Rows(TableId::Index, Vec::new());
+        let upto = base.meta().applied.revision;
+        Ok(Defragmentation { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
+    }
+
+    /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
+    pub(crate) fn step(&mut self) -> Result<DefragmentationStep, Error> {
+        let went = match &self.pass {
+            Pass::Rows(table, behind) => self.copy_rows(*table, &behind.clone()),
+            Pass::Changes(from) => self.copy_changes(*from),
+        };
+        went.map_err(|error| self.explain(error))
+    }
+
+    fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<DefragmentationStep, Error> {
+        failpoint!(DefragRows, Err);
+        let reader = self.base.reader()?;
+        let upto = self.upto;
+        let Defragmentation { builder, inlining, .. } = self;
+        let mut value_reader = reader.files.reader();
+        let step_bytes = commit_bytes(self.base.cache_bytes);
+        let mut visited = 0;
+        let mut bytes = 0;
+        let last = reader.rows_behind(table, behind, |key, row| {
+            if table == TableId::Index {
+                copy_versions(builder, key, row, RevisionPair::last_of(upto))?;
+                bytes += key.len() + row.len();
+            } else if layout::read_revision_key(key)?.0 <= RevisionPair::last_of(upto) {
+                bytes += inlining.pass(key, row, &mut value_reader, |key, row| builder.append(table, key, row))?;
+            } else {
+                return Ok(false);
+            }
+            visited += u64::from(!table.is_chunk(key));
+            Ok(bytes < step_bytes)
+        })?;
+        self.pass = match (last, table) {
+            (Some(last), _) if bytes >= step_bytes => Pass::Rows(table, last),
+            (_, TableId::Index) => Pass::Rows(TableId::History, Vec::new()),
+            _ => Pass::Changes(upto.next()),
+        };
+        Ok(DefragmentationStep::Went(visited))
+    }
+
+    fn copy_changes(&mut self, from: Revision) -> Result<DefragmentationStep, Error> {
+        failpoint!(DefragChanges, Err);
+        let reader = self.base.reader()?;
+        let max_bytes = CHANGES_SHARE * commit_bytes(self.base.cache_bytes);
+        let changes = reader.changes(from, reader.applied().revision, max_bytes)?;
+        let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(DefragmentationStep::CaughtUp) };
+        let visited = changes.len() as u64;
+        let mut part = PartData::default();
+        changes.iter().for_each(|change| part.push(Change::clone(change)));
+        // The position is written at the end, with `meta`.
+        part.applied.revision = last;
+        self.builder.flush(&part, &rows_of(&reader, from, last)?)?;
+        self.pass = Pass::Changes(last.next());
+        Ok(DefragmentationStep::Went(visited))
+    }
+
+    /// Completes the copy under its temporary name. The last step must have returned `CaughtUp`. Errors:
+    /// `NoRoomToShrink`, `ShrinkFailed`; the file is then removed.
+    pub(crate) fn finish(mut self) -> Result<Base, Error> {
+        let reader = self.base.reader();
+        let copied = reader.and_then(|reader| {
+            failpoint!(DefragFinish, Err);
+            // The small tables have no revisions, so copy their current state.
+            for table in SMALL {
+                reader.each_row(table, |key, row| self.builder.append(table, key, row))?;
+            }
+            self.builder.kept.clone_from(&reader.kept);
+            self.builder.features = reader.meta.features;
+            self.builder.compression = reader.meta.compression;
+            Ok(reader)
+        });
+        let reader = match copied {
+            Ok(reader) => reader,
+            Err(error) => {
+                let error = self.explain(error);
+                self.abandon();
+                return Err(error);
+            }
+        };
+        let Defragmentation { base, builder, inlining, .. } = self;
+        let fs = Arc::clone(&base.fs);
+        let file = unfinished(&base.file);
+        let expected = inlining.meta_of_copy(reader.meta);
+        // redb fixes the size of its cache when it opens the file.
+        let closed = builder.finish(expected.applied, expected.cursor).and_then(open::close);
+        let made =
+            closed.and_then(|()| Base::open(&fs, &file, base.cache_bytes)).and_then(|copy| compare(copy, &expected));
+        let made = made.and_then(|copy| copy.take_over_tally(&base).inspect_err(|_| copy.halt()).map(|()| copy));
+        made.map_err(|error| {
+            drop(remove(&fs, &file));
+            base.defragmentation_error(error)
+        })
+    }
+
+    /// Abandons the copy and removes its file. If removal fails, the next defragmentation or start removes it.
+    pub(crate) fn abandon(self) {
+        let Defragmentation { base, builder, .. } = self;
+        builder.halt();
+        drop(builder);
+        drop(remove(&base.fs, &unfinished(&base.file)));
+    }
+
+    /// The bytes of disk that the copy takes.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.builder.size_bytes()
+    }
+
+    fn explain(&self, error: Error) -> Error {
+        self.base.defragmentation_error(error)
+    }
+}
+
+/// Copies a row of `index` as it was at a revision: flushes have added versions since.
+fn copy_versions(builder: &mut Builder, key: &[u8], row: &[u8], upto: RevisionPair) -> Result<(), Error> {
+    let (_, oldest) = layout::split_index_key(key)?;
+    let mut versions = layout::versions_of(key, row)?;
+    if versions.last().is_some_and(|(newest, _)| *newest <= upto) {
+        return builder.append(TableId::Index, key, row);
+    }
+    if oldest > upto {
+        return Ok(());
+    }
+    versions.retain(|(at, _)| *at <= upto);
+    builder.append(TableId::Index, key, &layout::index_row(key, &versions))
+}
+
+impl Base {
+    /// Renames a finished copy over `old`. A crash leaves either file under that name; both have the same position.
+    /// Errors: `Io`, fatal.
+    pub(crate) fn take_name_of(&mut self, old: &Base) -> Result<(), Error> {
+        let doing = || format!("renaming {} to {}", self.file.display(), old.file.display());
+        failpoint!(Rename, Err);
+        self.fs.rename(&self.file, &old.file).map_err(|error| Error::io(doing(), &error))?;
+        self.file.clone_from(&old.file);
+        failpoint!(Renamed, Err);
+        self.take_over_scrub(old);
+        self.take_over_verdict(old);
+        self.files = Arc::clone(&old.files);
+        open::sync_directory(&self.fs, &self.file)
+    }
+
+    /// The error of a defragmentation that met `error`.
+    pub(crate) fn defragmentation_error(&self, error: Error) -> Error {
+        match error {
+            Error::ShrinkFailed { .. } => error,
+            Error::NoSpace => Error::NoRoomToShrink {
+                needed: self.space_to_defragment(),
+                free: self.free_bytes().unwrap_or_default(),
+            },
+            other => concerns_the_copy(other),
+        }
+    }
+
+    /// True if no reader is left, so the file can be closed.
+    pub(crate) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.database) == 1
+    }
+
+    /// The estimated size of this base after a defragmentation.
+    pub(crate) fn bytes_if_defragmented(&self) -> u64 {
+        let of_log = self.used_files().bytes_of_log();
+        // Blocks are allocated ahead.
+        (self.in_use_bytes() / 16 * 17 + of_log).min(self.size_bytes())
+    }
+
+    /// The free space that a defragmentation needs.
+    pub(crate) fn space_to_defragment(&self) -> u64 {
+        copy_bytes(self.in_use_bytes())
+    }
+
+    /// The bytes that are free where the file is. Errors: `Io`.
+    pub(crate) fn free_bytes(&self) -> Result<u64, Error> {
+        let doing = || format!("looking for room for {}", self.file.display());
+        self.fs.volume(&self.file).map(|volume| volume.free).map_err(|error| Error::io(doing(), &error))
+    }
+}
+
+/// The rows that `history` has of these revisions.
+fn rows_of(reader: &BaseReader, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    let behind = layout::chunk_key(RevisionPair::last_of(Revision(from.0 - 1)), u32::MAX);
+    reader.rows_behind(TableId::History, &behind, |key, row| {
+        let wanted = layout::read_revision_key(key)?.0.main <= upto;
+        rows.extend(wanted.then(|| (key.to_vec(), row.to_vec())));
+        Ok(wanted)
+    })?;
+    Ok(rows)
+}
+
+/// Checks that the copy neither lost nor gained a row: its fresh sums must equal the running sums of the original.
+fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
+    let found = *copy.meta();
+    // The copy's count of encoded bytes is the exact one.
+    let compression = original.compression.with_bytes(found.compression.bytes);
+    // The copy has moved every ended row to `kept_index`, which the original may not have.
+    let features = original.features.with(Feature::KeptIndex, found.features.has(Feature::KeptIndex));
+    if found == (Meta { compression, features, ..*original }) {
+        return Ok(copy);
+    }
+    copy.halt();
+    Err(Error::corrupt("base", format!("its copy has {}", found.diff_from(original))))
+}
+
+fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {
+    let fail = |error| Error::io(format!("removing {}", file.display()), &error);
+    if fs.metadata(file).map_err(fail)?.is_some() { fs.remove(file).map_err(fail) } else { Ok(()) }
+}
+
+fn concerns_the_copy(error: Error) -> Error {
+    Error::ShrinkFailed { reason: error.to_string() }
+}

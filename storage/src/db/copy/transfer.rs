@@ -1,0 +1,200 @@
+//! Base as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same rows, but
+//! with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
+//! The rows of `kept_index` travel as rows of `index`, so every release can take them. The receiver's sweep moves them.
+//!
+//! ```text
+//! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
+//! chunk        table u8 · per row: key length u64 · key · row length u64 · row
+//! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
+//! ```
+//!
+//! The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::builder::Builder;
+use super::inlining::Inlining;
+use crate::db::schema::compression::Compression;
+use crate::db::schema::features::{NAMED_FORMAT, StoredFormat};
+use crate::db::schema::layout;
+use crate::db::schema::meta::{Meta, push_applied, read_applied};
+use crate::db::schema::tables::{Sum, TableId};
+use crate::db::{BaseReader, Feature, KeptHistory};
+use crate::fs::FileSystem;
+use crate::model::error::Error;
+use crate::model::fields::Fields;
+use crate::model::types::{Position, Revision, RevisionPair};
+
+const CHUNK_BYTES: usize = 1 << 20;
+/// The receiver only appends, so a larger cache would cost time and save no read.
+const RECEIVER_CACHE_BYTES: usize = 64 << 20;
+const FEATURES: u8 = 254;
+const LAST: u8 = 255;
+/// The least format in a last chunk. Earlier releases expect it whatever the state contains.
+const FORMAT_MIN: u32 = 5;
+
+/// The chunks of a database file at one position. Until it is dropped, it pins the pages of that state.
+#[derive(Debug)]
+pub struct StatePieces {
+    reader: Arc<BaseReader>,
+    /// The `meta` of the rows before `inlining`.
+    meta: Meta,
+    inlining: Inlining,
+    is_decoded: bool,
+    /// The chunk with the features, if the format has one and it is not sent yet.
+    first: Option<Vec<u8>>,
+    /// The number of the table, and the key at which the last chunk stopped; `None` after the end.
+    next: Option<(usize, Vec<u8>)>,
+}
+
+impl StatePieces {
+    pub(crate) fn new(reader: Arc<BaseReader>) -> StatePieces {
+        let inlining = Inlining::new();
+        let features = reader.meta.features.with(Feature::KeptIndex, false);
+        let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
+        let next = Some((0, Vec::new()));
+        StatePieces { reader, meta, inlining, is_decoded: false, first: first_chunk(&meta), next }
+    }
+
+    /// The same state without the feature `compressed-values`. No chunk may have been taken.
+    pub(crate) fn decoded(self) -> StatePieces {
+        if !self.meta.compression.is_used() {
+            return self;
+        }
+        let mut meta = Meta { compression: Compression::UNUSED, ..self.meta };
+        meta.sums.set(TableId::History, Sum::default());
+        StatePieces { meta, is_decoded: true, first: first_chunk(&meta), ..self }
+    }
+
+    /// Fills a chunk with decoded rows of `history`, from the revision with the key `from` on. Returns the key of the
+    /// next revision, if there is one.
+    fn push_decoded(&mut self, from: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+        let from = if from.is_empty() { Revision(0) } else { layout::read_history_key(from)?.main };
+        let decoded = self.reader.recoded(from, Revision(i64::MAX), false, CHUNK_BYTES)?;
+        let mut sum = self.meta.sums.of(TableId::History);
+        let mut reader = self.reader.files.reader();
+        for (key, row) in &decoded.rows {
+            sum.add(TableId::History, key, row);
+            self.inlining.pass(key, row, &mut reader, |key, row| {
+                push_row(chunk, key, row);
+                Ok(())
+            })?;
+        }
+        self.meta.sums.set(TableId::History, sum);
+        Ok(decoded.next.map(|main| layout::history_key(RevisionPair { main, sub: 0 }).to_vec()))
+    }
+
+    /// Fills a chunk with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
+    fn push_stored(&mut self, table: TableId, behind: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+        let mut reader = self.reader.files.reader();
+        self.reader.rows_behind(table, behind, |key, row| {
+            if table == TableId::History {
+                self.inlining.pass(key, row, &mut reader, |key, row| {
+                    push_row(chunk, key, row);
+                    Ok(())
+                })?;
+            } else {
+                push_row(chunk, key, row);
+            }
+            Ok(chunk.len() < CHUNK_BYTES)
+        })
+    }
+
+    /// The last frame that the state includes.
+    pub fn position(&self) -> Position {
+        self.reader.applied().position
+    }
+}
+
+impl Iterator for StatePieces {
+    type Item = Result<Vec<u8>, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(chunk) = self.first.take() {
+            return Some(Ok(chunk));
+        }
+        let (number, behind) = self.next.take()?;
+        let Some(table) = self.reader.meta.sums.tables().nth(number) else {
+            return Some(Ok(last_chunk(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
+        };
+        let mut chunk = vec![table as u8];
+        let stopped = if self.is_decoded && table == TableId::History {
+            self.push_decoded(&behind, &mut chunk)
+        } else {
+            self.push_stored(table, &behind, &mut chunk)
+        };
+        Some(stopped.map(|stopped| {
+            self.next = Some(stopped.map_or((number + 1, Vec::new()), |key| (number, key)));
+            chunk
+        }))
+    }
+}
+
+fn push_row(chunk: &mut Vec<u8>, key: &[u8], row: &[u8]) {
+    for bytes in [key, row] {
+        chunk.extend((bytes.len() as u64).to_be_bytes());
+        chunk.extend_from_slice(bytes);
+    }
+}
+
+fn first_chunk(meta: &Meta) -> Option<Vec<u8>> {
+    let features = meta.all_features();
+    (features.format() >= NAMED_FORMAT).then(|| {
+        let mut chunk = vec![FEATURES];
+        chunk.extend(features.format().to_be_bytes());
+        features.push_names(&mut chunk);
+        chunk
+    })
+}
+
+fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
+    let mut chunk = vec![LAST];
+    chunk.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
+    push_applied(&mut chunk, &meta.applied);
+    chunk.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
+    chunk.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
+    kept.iter().for_each(|kept| kept.encode(&mut chunk));
+    chunk
+}
+
+/// Makes a durable base of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
+/// for an unknown feature.
+pub(crate) fn receive(
+    fs: &Arc<dyn FileSystem>,
+    file: &Path,
+    cache_bytes: usize,
+    chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+) -> Result<Position, Error> {
+    const LOCATION: &str = "the state of another member";
+    let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
+    for chunk in chunks {
+        let chunk = chunk?;
+        let mut fields = Fields::new(LOCATION, chunk.as_ref());
+        let kind = fields.u8()?;
+        if kind == FEATURES {
+            let format = StoredFormat::with_names(fields.u32()?, &mut fields)?;
+            builder.take_features(format.features(&format!("receiving {LOCATION}"))?);
+            continue;
+        }
+        let Some(table) = TableId::ALL.get(usize::from(kind)) else {
+            let _format = fields.u32()?;
+            let applied = read_applied(&mut fields)?;
+            let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
+            let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
+            builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
+            let base = builder.finish(applied, cursor)?;
+            let reader = base.reader()?;
+            let is_whole = last_chunk(&reader.meta, reader.kept()) == chunk.as_ref();
+            base.halt();
+            return is_whole
+                .then_some(applied.position)
+                .ok_or_else(|| Error::corrupt(LOCATION, "its format or its sums differ"));
+        };
+        while !fields.is_empty() {
+            let mut take = || fields.u64().and_then(|len| fields.take(len));
+            builder.append(*table, take()?, take()?)?;
+        }
+    }
+    Err(Error::corrupt(LOCATION, "it ends early"))
+}

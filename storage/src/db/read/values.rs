@@ -1,0 +1,97 @@
+//! Reads the values that `index` does not contain, from `history`, by the revision pair of their put.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use redb::{Cursor, ReadableTable};
+
+use super::changes::disagree;
+use super::value_chunks::PinnedValue;
+use crate::db::BaseReader;
+use crate::db::file::errors::InTable;
+use crate::db::schema::layout::{self, HistoryValue};
+use crate::model::change::ChangeKind;
+use crate::model::error::Error;
+use crate::model::types::{Revision, RevisionPair};
+
+/// A cursor in `history`.
+type HistoryCursor<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
+
+impl BaseReader {
+    /// The value of the put at `at`, wherever it is stored. Errors: `Io`; `Corrupt`, also if there is no such put.
+    pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
+        self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)
+    }
+
+    /// The values of the puts at these revision pairs. Reads them in disk order, and returns them in the given order.
+    /// Errors: as `value`.
+    pub(crate) fn values(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
+        let mut last = None;
+        let mut reader = self.files.caching_reader();
+        in_disk_order(revision_pairs, |at| {
+            self.value_of(&self.fetched(self.read_version(&mut last, at)?, &mut reader)?)
+        })
+    }
+
+    /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
+    /// `value`.
+    pub(crate) fn on_pages(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
+        let mut last = None;
+        let mut reader = self.files.caching_reader();
+        in_disk_order(revision_pairs, |at| {
+            let version = self.fetched(self.read_version(&mut last, at)?, &mut reader)?;
+            if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
+        })
+    }
+
+    fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {
+        match version.row()?.value {
+            HistoryValue::Here(_)
+            | HistoryValue::Cut { .. }
+            | HistoryValue::InValueFile(_)
+            | HistoryValue::Encoded { .. } => Ok(version.value()),
+            HistoryValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
+            HistoryValue::InIndex => match self.change(version)?.kind {
+                ChangeKind::Put { value, .. } => Ok(value),
+                ChangeKind::Tombstone => Err(disagree(version.at)),
+            },
+        }
+    }
+
+    /// Reads the version at `at` from `history`. `last` has the revision and the cursor of the previous read, which
+    /// saves a seek if the two versions are adjacent. Errors: `Io`; `Corrupt`, also if the version is missing.
+    fn read_version<'s>(
+        &'s self,
+        last: &mut Option<(Revision, HistoryCursor<'s>)>,
+        at: RevisionPair,
+    ) -> Result<PinnedValue<'s>, Error> {
+        let neighbour = last.take().filter(|(last, _)| at.main == *last || at.main == last.next());
+        if let Some((_, mut rows)) = neighbour
+            && let Some(version) = PinnedValue::next(&mut rows, |found| found == at)?
+        {
+            *last = Some((at.main, rows));
+            return Ok(version);
+        }
+        let row_key = layout::history_key(at);
+        let mut rows = self.history.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
+        let version =
+            PinnedValue::next(&mut rows, |found| found == at)?.ok_or_else(|| layout::missing("history", &row_key))?;
+        *last = Some((at.main, rows));
+        Ok(version)
+    }
+}
+
+/// Calls `fetch` for each revision pair in ascending order. Returns the results in the given order.
+fn in_disk_order<T>(
+    revision_pairs: &[RevisionPair],
+    mut fetch: impl FnMut(RevisionPair) -> Result<T, Error>,
+) -> Result<Vec<T>, Error> {
+    let mut order: Vec<(usize, RevisionPair)> = revision_pairs.iter().copied().enumerate().collect();
+    order.sort_unstable_by_key(|(_, at)| *at);
+    let mut found = Vec::with_capacity(revision_pairs.len());
+    for (asked, at) in order {
+        found.push((asked, fetch(at)?));
+    }
+    found.sort_unstable_by_key(|(asked, _)| *asked);
+    Ok(found.into_iter().map(|(_, fetched)| fetched).collect())
+}

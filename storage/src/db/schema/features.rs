@@ -1,0 +1,228 @@
+//! The features that a database file uses, and the format that announces them.
+//!
+//! A release must refuse a file with a feature that it does not know. The first three features each have a format
+//! number, which earlier releases understand. A file with any later feature has format 7, and lists all by name.
+//!
+//! | format | the file has |
+//! |---|---|
+//! | 1 | the first layout |
+//! | 2 | alarms that the store raised itself |
+//! | 3 | several versions of a key in a row of `index`, and values in several rows of `history` |
+//! | 4 | users or roles |
+//! | 5 | kept history; perhaps users |
+//! | 6 | value files; perhaps users; kept history if the row `keeps` says so |
+//! | 7 | the features in the row `features` |
+//!
+//! ```text
+//! format     number u32
+//! keeps      1 or 0, u8                               (read only in format 6)
+//! features   per feature: length u32 · name
+//! ```
+//!
+//! A new feature needs a variant of [`Feature`], a name, and an entry in `Feature::ALL`. The first commit that uses it
+//! adds it to `Meta::features`. A defragmentation, a salvage and a transfer then pass it on.
+
+use std::fmt;
+
+use redb::{ReadableTable, Table};
+
+use super::meta_rows::{read_row, remove_row, write_row};
+use crate::db::schema::layout::Quoted;
+use crate::model::error::Error;
+use crate::model::fields::Fields;
+
+const PLAIN_FORMAT: u32 = 3;
+const ACCESS_FORMAT: u32 = 4;
+const KEPT_HISTORY_FORMAT: u32 = 5;
+const VALUE_FILES_FORMAT: u32 = 6;
+/// The format that lists its features by name, and the newest that this release reads.
+pub(crate) const NAMED_FORMAT: u32 = 7;
+
+/// Something in a database file that a release must know before it may open the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feature {
+    /// Users or roles. A release without them would serve the keys to everybody.
+    Access,
+    /// Versions below the compacted revision. A release without them would sweep the kept history away.
+    KeptHistory,
+    /// Rows that point to values in the WAL. A release without them would reuse those segments.
+    ValueFiles,
+    /// Values that are compressed, or are deltas. A release without them would take their rows for corruption.
+    CompressedValues,
+    /// Rows that point to values in a member's Raft log. A release without them would reuse those segments.
+    MemberValueFiles,
+    /// Rows of the index in the table `kept_index`. A release without it would miss those versions.
+    KeptIndex,
+    /// The mark of a recovery. A release without it would give out the revisions of lost writes again.
+    PendingRaise,
+    /// Stands for any feature without a format number.
+    #[cfg(test)]
+    Trial,
+}
+
+impl Feature {
+    const ALL: &[Feature] = &[
+        Feature::Access,
+        Feature::KeptHistory,
+        Feature::ValueFiles,
+        Feature::CompressedValues,
+        Feature::MemberValueFiles,
+        Feature::KeptIndex,
+        Feature::PendingRaise,
+        #[cfg(test)]
+        Feature::Trial,
+    ];
+
+    /// The stored name. It never changes.
+    fn name(self) -> &'static str {
+        match self {
+            Feature::Access => "access",
+            Feature::KeptHistory => "kept-history",
+            Feature::ValueFiles => "value-files",
+            Feature::CompressedValues => "compressed-values",
+            Feature::MemberValueFiles => "member-value-files",
+            Feature::KeptIndex => "kept-index",
+            Feature::PendingRaise => "pending-raise",
+            #[cfg(test)]
+            Feature::Trial => "trial",
+        }
+    }
+
+    /// The format of a file whose newest feature this is.
+    fn format(self) -> u32 {
+        match self {
+            Feature::Access => ACCESS_FORMAT,
+            Feature::KeptHistory => KEPT_HISTORY_FORMAT,
+            Feature::ValueFiles => VALUE_FILES_FORMAT,
+            Feature::CompressedValues | Feature::MemberValueFiles | Feature::KeptIndex | Feature::PendingRaise => {
+                NAMED_FORMAT
+            }
+            #[cfg(test)]
+            Feature::Trial => NAMED_FORMAT,
+        }
+    }
+
+    const fn bit(self) -> u64 {
+        1 << self as u32
+    }
+}
+
+/// A set of features.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Features(u64);
+
+impl Features {
+    pub(crate) const NONE: Features = Features(0);
+
+    pub(crate) fn has(self, feature: Feature) -> bool {
+        self.0 & feature.bit() != 0
+    }
+
+    /// This set with the feature added or removed.
+    pub(crate) fn with(self, feature: Feature, is_used: bool) -> Features {
+        Features(if is_used { self.0 | feature.bit() } else { self.0 & !feature.bit() })
+    }
+
+    /// True if rows point into a log of either kind.
+    pub(crate) fn has_value_files(self) -> bool {
+        self != self.without_value_files()
+    }
+
+    pub(crate) fn without_value_files(self) -> Features {
+        self.with(Feature::ValueFiles, false).with(Feature::MemberValueFiles, false)
+    }
+
+    fn iter(self) -> impl Iterator<Item = Feature> {
+        Feature::ALL.iter().copied().filter(move |feature| self.has(*feature))
+    }
+
+    /// The lowest format that announces these features.
+    pub(crate) fn format(self) -> u32 {
+        self.iter().map(Feature::format).max().unwrap_or(PLAIN_FORMAT)
+    }
+
+    /// Writes the rows of `meta` that announce these features.
+    pub(crate) fn write(self, table: &mut Table<'_, &'static [u8], &'static [u8]>) -> Result<(), Error> {
+        let format = self.format();
+        write_row(table, "format", |out| out.extend(format.to_be_bytes()))?;
+        if format == VALUE_FILES_FORMAT {
+            write_row(table, "keeps", |out| out.push(self.has(Feature::KeptHistory).into()))?;
+        }
+        if format == NAMED_FORMAT {
+            write_row(table, "features", |out| self.push_names(out))
+        } else {
+            remove_row(table, "features")
+        }
+    }
+
+    pub(crate) fn push_names(self, out: &mut Vec<u8>) {
+        for name in self.iter().map(Feature::name) {
+            out.extend(u32::try_from(name.len()).expect("a name is a word or two").to_be_bytes());
+            out.extend(name.as_bytes());
+        }
+    }
+}
+
+impl fmt::Display for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.iter().map(Feature::name).collect();
+        if names.is_empty() { f.write_str("none") } else { f.write_str(&names.join(", ")) }
+    }
+}
+
+/// A format as it is stored, perhaps by a newer release. Reading it fails only on corruption.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredFormat {
+    pub(crate) number: u32,
+    /// The known features. Formats 5 and 6 do not tell whether there are users.
+    known: Features,
+    unknown_names: Vec<Vec<u8>>,
+}
+
+impl StoredFormat {
+    /// Reads the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
+    pub(crate) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<StoredFormat, Error> {
+        let number = read_row(table, "format", |fields| fields.u32())?;
+        let only = |feature| Features::NONE.with(feature, true);
+        let known = match number {
+            0 => return Err(Error::corrupt("meta", "format 0 never existed")),
+            ACCESS_FORMAT => only(Feature::Access),
+            KEPT_HISTORY_FORMAT => only(Feature::KeptHistory),
+            VALUE_FILES_FORMAT => {
+                let keeps_history = read_row(table, "keeps", |fields| fields.u8())? != 0;
+                only(Feature::ValueFiles).with(Feature::KeptHistory, keeps_history)
+            }
+            NAMED_FORMAT => return read_row(table, "features", |names| StoredFormat::with_names(number, names)),
+            _ => Features::NONE,
+        };
+        Ok(StoredFormat { number, known, unknown_names: Vec::new() })
+    }
+
+    /// Takes all that is left in `names`. Errors: `Corrupt`.
+    pub(crate) fn with_names(number: u32, names: &mut Fields<'_>) -> Result<StoredFormat, Error> {
+        let mut format = StoredFormat { number, known: Features::NONE, unknown_names: Vec::new() };
+        while number == NAMED_FORMAT && !names.is_empty() {
+            let len = names.u32()?;
+            let name = names.take(len.into())?;
+            match Feature::ALL.iter().find(|feature| feature.name().as_bytes() == name) {
+                Some(feature) => format.known = format.known.with(*feature, true),
+                None => format.unknown_names.push(name.to_vec()),
+            }
+        }
+        Ok(format)
+    }
+
+    /// The features, if this release knows the format and all of them. Errors: `Io`, which begins with `doing`.
+    pub(crate) fn features(&self, doing: &str) -> Result<Features, Error> {
+        let names: Vec<String> = self.unknown_names.iter().map(|name| Quoted(name).to_string()).collect();
+        let obstacle = match names.as_slice() {
+            _ if self.number > NAMED_FORMAT => {
+                format!("it has format {}, this release reads formats up to {NAMED_FORMAT}", self.number)
+            }
+            [] => return Ok(self.known),
+            [name] => format!("it uses the feature {name}, which this release does not know"),
+            names => format!("it uses the features {}, which this release does not know", names.join(", ")),
+        };
+        Err(Error::newer_format(doing, &obstacle))
+    }
+}

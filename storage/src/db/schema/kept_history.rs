@@ -1,0 +1,314 @@
+//! Kept history: its oldest retained revision, its gaps and its policy. They are the row `kept` of `meta`.
+//!
+//! ```text
+//! kept  oldest retained i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
+//!       number u64 · skipped prefixes · gaps
+//! gap   begins i64 · start · end as on etcd's wire                       (a key is its length u64 and its bytes)
+//! ```
+//!
+//! The gaps of busy keys come first, and end with a gap that begins at the lowest number. Earlier releases drop that
+//! mark, and treat the gaps before it as forgotten keys. The busy gaps that keep their deletions come before the other
+//! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show
+//! those deletions.
+//!
+//! The Kubernetes clusters come last. Each has the form of a gap that begins at the third lowest number, with its prefix
+//! as the start and the revision of its deletion as the end. Earlier releases drop these too.
+//!
+//! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
+//! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use redb::{ReadableTable, WriteTransaction};
+
+use super::features::Feature;
+use super::meta::Meta;
+use super::meta_rows::{read_row, remove_row, write_row};
+use super::tables::META;
+use crate::db::Base;
+use crate::db::file::errors::InTable;
+use crate::memtable::PartData;
+use crate::model::clusters::{ClusterSkips, KnownClusters};
+use crate::model::error::Error;
+use crate::model::fields::Fields;
+use crate::model::history::{HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
+use crate::model::request::{Key, KeyRange, RangeEnd};
+use crate::model::types::Revision;
+
+const NAME: &str = "kept";
+/// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
+const GAPS_MAX: usize = 256;
+const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
+const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
+const CLUSTER: Revision = Revision(i64::MIN + 2);
+
+/// The versions that base keeps below the compacted revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeptHistory {
+    pub(crate) policy: HistoryPolicy,
+    /// Never decreases, and never exceeds a compacted revision that is in the WAL.
+    pub(crate) oldest_retained: Revision,
+    /// The second cursor of the sweep. It runs ahead of the oldest retained revision, and visits only skipped and
+    /// forgotten keys.
+    pub(crate) gaps_swept: Revision,
+    /// Busy ranges; then forgotten ranges and prefixes that are skipped no longer, oldest first.
+    gaps: Vec<HistoryGap>,
+    pub(crate) clusters: KnownClusters,
+}
+
+impl KeptHistory {
+    /// The row after a change of the policy. No version comes back: each key keeps its oldest retained revision.
+    pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
+        let OldestRetained { of_all_keys: oldest_retained, mut gaps, clusters: were_skipped } =
+            old.map_or(OldestRetained::even(compacted), |old| old.oldest_retained_by_key(compacted));
+        let clusters = old.map(|old| old.clusters.clone()).unwrap_or_default();
+        let are_skipped = ClusterSkips::new(&clusters, &policy.skip, compacted);
+        let resumed = were_skipped.folders().filter(|folder| are_skipped.folder_of(folder.bytes()).is_none());
+        gaps.extend(resumed.map(|folder| HistoryGap::new(KeyRange::prefix(folder), compacted)));
+
+        let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
+        gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
+        KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps, clusters }
+    }
+
+    pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
+        self.oldest_retained = self.oldest_retained.max(to);
+        self.gaps.retain(|gap| gap.begins > self.oldest_retained);
+        self.clusters.drop_deleted(self.oldest_retained);
+    }
+
+    /// Adds gaps, and sends the second cursor back to sweep them.
+    pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
+        gaps.iter().for_each(|gap| self.add_forgotten(gap));
+
+        // A gap that was merely dropped would pass for keys that never existed.
+        while self.gaps.len() > GAPS_MAX
+            && let Some(joined) = self.narrowest_join()
+        {
+            self.add_forgotten(&joined);
+        }
+    }
+
+    /// Adds a gap, in place of the forgotten ones that it covers.
+    fn add_forgotten(&mut self, new: &HistoryGap) {
+        if new.range == KeyRange::all() {
+            return self.raise_oldest_retained(new.begins);
+        }
+
+        let swept = self.forgotten_below(&new.range);
+        let begins = new.begins.max(swept);
+        let is_prefix = new.range == KeyRange::prefix(new.range.start.clone());
+        self.gaps.retain(|gap| {
+            let is_within = is_prefix && stem(&gap.range).starts_with(new.range.start.bytes());
+            gap.is_busy || gap.begins > begins || !(is_within || gap.range == new.range)
+        });
+        if begins > self.oldest_retained {
+            self.gaps_swept = self.gaps_swept.min(swept);
+            self.gaps.push(HistoryGap::new(new.range.clone(), begins));
+        }
+    }
+
+    /// One gap for the two forgotten ranges with the longest common prefix.
+    fn narrowest_join(&self) -> Option<HistoryGap> {
+        let forgotten = self.gaps.iter().filter(|gap| !gap.is_busy);
+        let mut stems: Vec<(Bytes, Revision)> = forgotten.map(|gap| (stem(&gap.range), gap.begins)).collect();
+        stems.sort_unstable();
+
+        let joins = stems.iter().zip(stems.iter().skip(1));
+        let joins = joins.map(|(one, next)| (common_prefix(&one.0, &next.0), one.1.max(next.1)));
+        let (prefix, begins) = joins.max_by_key(|(prefix, _)| prefix.len())?;
+        Some(HistoryGap::new(Key::new(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix), begins))
+    }
+
+    /// The revision below which exactly this range is forgotten already, or else the oldest retained revision.
+    pub(crate) fn forgotten_below(&self, range: &KeyRange) -> Revision {
+        let own = self.gaps.iter().filter(|gap| !gap.is_busy && gap.range == *range);
+        own.map(|gap| gap.begins).fold(self.oldest_retained, Revision::max)
+    }
+
+    /// Adds the gap of a busy key or prefix whose versions are gone already. It replaces the busy gaps that it covers.
+    pub(crate) fn add_busy_gap(&mut self, new: HistoryGap) {
+        let is_covered = |gap: &HistoryGap| {
+            gap.is_busy && covers(&new.range, &gap.range) && gap.begins <= new.begins && gap.lacks() <= new.lacks()
+        };
+        self.gaps.retain(|gap| !is_covered(gap));
+        let index = self.gaps.partition_point(|gap| gap.lacks() < new.lacks());
+        self.gaps.insert(index, new);
+    }
+
+    /// A compaction has reached this revision, or the row could not name it.
+    pub(crate) fn known_compacted(&self) -> Revision {
+        let busy = self.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins);
+        busy.fold(self.oldest_retained.max(self.gaps_swept), Revision::max)
+    }
+
+    pub(crate) fn gaps(&self) -> &[HistoryGap] {
+        &self.gaps
+    }
+
+    pub(crate) fn busy_gaps(&self) -> usize {
+        self.gaps.iter().filter(|gap| gap.is_busy).count()
+    }
+
+    /// The revision below which a busy key or prefix has none of these versions.
+    pub(crate) fn begins_of(&self, range: &KeyRange, versions: OldVersions) -> Revision {
+        let covering =
+            self.gaps.iter().filter(|gap| gap.is_busy && gap.lacks() >= versions && covers(&gap.range, range));
+        covering.map(|gap| gap.begins).fold(self.oldest_retained.max(Revision::FIRST), Revision::max)
+    }
+
+    /// The oldest retained revision of each key at a compacted revision.
+    pub(crate) fn oldest_retained_by_key(&self, compacted: Revision) -> OldestRetained {
+        let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
+        let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
+        let clusters = ClusterSkips::new(&self.clusters, &self.policy.skip, compacted);
+        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect(), clusters }
+    }
+
+    pub(crate) fn read(
+        table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+        meta: &Meta,
+    ) -> Result<Option<KeptHistory>, Error> {
+        meta.features.has(Feature::KeptHistory).then(|| read_row(table, NAME, KeptHistory::decode)).transpose()
+    }
+
+    pub(crate) fn read_in(txn: &WriteTransaction, meta: &Meta) -> Result<Option<KeptHistory>, Error> {
+        KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
+    }
+
+    /// Reads the row, if base keeps history, and stores the forgotten ranges and the clusters of a memtable in it.
+    pub(crate) fn store_part(
+        txn: &WriteTransaction,
+        meta: &Meta,
+        part: &PartData,
+    ) -> Result<Option<KeptHistory>, Error> {
+        let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
+        let known = kept.clusters.0.len();
+        let mut has_changed = !part.forgotten.is_empty();
+        for change in &part.changes {
+            has_changed |= kept.clusters.learn(change);
+        }
+        if kept.clusters.0.len() > known {
+            // The second cursor may have passed leases and events of the new cluster.
+            kept.gaps_swept = kept.gaps_swept.min(kept.oldest_retained);
+        }
+
+        if has_changed {
+            kept.forget(&part.forgotten);
+            kept.write(txn)?;
+        }
+        Ok(Some(kept))
+    }
+
+    pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
+        write_row(&mut txn.open_table(META).in_table("meta")?, NAME, |out| self.encode(out))
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let HistoryPolicy { retention, bytes_max, skip } = &self.policy;
+        out.extend([self.oldest_retained.0, self.gaps_swept.0].into_iter().flat_map(i64::to_be_bytes));
+        out.extend(retention.as_secs().to_be_bytes());
+        out.extend(retention.subsec_nanos().to_be_bytes());
+        out.push(bytes_max.is_some().into());
+        out.extend([bytes_max.unwrap_or(0), skip.len() as u64].into_iter().flat_map(u64::to_be_bytes));
+        skip.iter().for_each(|prefix| push_bytes(out, prefix.bytes()));
+        let (busy, others) = self.gaps.split_at(self.busy_gaps());
+        let (with_deletions, without) = busy.split_at(busy.partition_point(|gap| gap.keeps_deletions));
+        let mark = |gaps: &[HistoryGap], end| (!gaps.is_empty()).then(|| HistoryGap::new(KeyRange::all(), end));
+        let first_mark = mark(with_deletions, END_OF_GAPS_WITH_DELETIONS);
+        let second_mark = mark(busy, END_OF_BUSY_GAPS);
+        let gaps = with_deletions.iter().chain(&first_mark).chain(without).chain(&second_mark).chain(others);
+        for HistoryGap { range, begins, .. } in gaps {
+            out.extend(begins.0.to_be_bytes());
+            push_bytes(out, range.start.bytes());
+            match &range.end {
+                RangeEnd::SingleKey => push_bytes(out, &[]),
+                RangeEnd::Open => push_bytes(out, &[0]),
+                RangeEnd::Before(end) => push_bytes(out, end),
+            }
+        }
+        for (prefix, deleted) in self.clusters.0.iter() {
+            out.extend(CLUSTER.0.to_be_bytes());
+            push_bytes(out, prefix);
+            push_bytes(out, &deleted.0.to_be_bytes());
+        }
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
+        let oldest_retained = Revision(fields.i64()?);
+        let gaps_swept = Revision(fields.i64()?);
+        let retention = Duration::from_secs(fields.u64()?).saturating_add(Duration::from_nanos(fields.u32()?.into()));
+        let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
+        let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;
+        let mut gaps: Vec<HistoryGap> = Vec::new();
+        let mut clusters = BTreeMap::new();
+        while !fields.is_empty() {
+            let begins = Revision(fields.i64()?);
+            if begins == CLUSTER {
+                let prefix = read_bytes(fields)?;
+                let _length_of_end = fields.u64()?;
+                clusters.insert(prefix, Revision(fields.i64()?));
+                continue;
+            }
+
+            let range = KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?);
+            match begins {
+                END_OF_GAPS_WITH_DELETIONS => gaps.iter_mut().for_each(|gap| gap.keeps_deletions = true),
+                END_OF_BUSY_GAPS => gaps.iter_mut().for_each(|gap| gap.is_busy = true),
+                _ => gaps.push(HistoryGap::new(range, begins)),
+            }
+        }
+        let policy = HistoryPolicy { retention, bytes_max, skip };
+        Ok(KeptHistory { policy, oldest_retained, gaps_swept, gaps, clusters: KnownClusters(clusters.into()) })
+    }
+}
+
+/// True if one key or prefix includes all of another.
+fn covers(outer: &KeyRange, inner: &KeyRange) -> bool {
+    let is_below = outer.end != RangeEnd::SingleKey && inner.start.bytes().starts_with(outer.start.bytes());
+    outer == inner || *outer == KeyRange::all() || (is_below && *inner != KeyRange::all())
+}
+
+/// A prefix of all keys in the range.
+fn stem(range: &KeyRange) -> Bytes {
+    let start = range.start.bytes();
+    match &range.end {
+        RangeEnd::SingleKey => start.clone(),
+        _ if *range == KeyRange::prefix(range.start.clone()) => start.clone(),
+        RangeEnd::Before(end) => common_prefix(start, end),
+        RangeEnd::Open => Bytes::new(),
+    }
+}
+
+fn common_prefix(one: &Bytes, other: &[u8]) -> Bytes {
+    one.slice(..one.iter().zip(other).take_while(|(one, other)| one == other).count())
+}
+
+fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.extend((bytes.len() as u64).to_be_bytes());
+    out.extend_from_slice(bytes);
+}
+
+fn read_bytes(fields: &mut Fields<'_>) -> Result<Bytes, Error> {
+    fields.u64().and_then(|len| fields.take(len)).map(Bytes::copy_from_slice)
+}
+
+fn read_key(fields: &mut Fields<'_>) -> Result<Key, Error> {
+    Key::new(read_bytes(fields)?).map_err(|_| Error::corrupt("meta", "the kept history names an empty key"))
+}
+
+impl Base {
+    /// Writes or removes the row in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn set_kept(&self, kept: Option<&KeptHistory>) -> Result<(), Error> {
+        self.commit(|txn, before| {
+            match kept {
+                Some(kept) => kept.write(txn.redb)?,
+                None => remove_row(&mut txn.redb.open_table(META).in_table("meta")?, NAME)?,
+            }
+            let meta = Meta { features: before.features.with(Feature::KeptHistory, kept.is_some()), ..*before };
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
+    }
+}

@@ -1,0 +1,298 @@
+//! A flush: writes a frozen memtable to the tables, in one redb transaction.
+//!
+//! Each change becomes an entry in its key's row of `index`, and a row of `history`. The small tables follow, and last
+//! `meta`, with the WAL position that the memtable reaches. A crash before the commit leaves none of this, and the next
+//! start replays the WAL.
+//!
+//! A flush also compacts the keys that it writes (`drop_plan.rs`). The sweep compacts all other keys.
+//!
+//! redb writes each changed page once per commit. So larger memtables, and a cache that fits all dirty pages, write
+//! less per put. Old versions are scattered in `history`, so a dropped version often costs a page of its own.
+//! `benches/README.md` has the bytes written, in the row `written-2m`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::drop_plan::{DropPlan, KeyVersions};
+use super::encoded_value::CompressedValues;
+use super::history_rows::Page;
+use super::{index_rows, value_form};
+use crate::db::read::old_versions::VersionSummary;
+use crate::db::schema::kept_index::IndexTables;
+use crate::db::schema::layout::{self, Row};
+use crate::db::schema::meta::Meta;
+use crate::db::schema::row_count::RowCount;
+use crate::db::schema::small_tables;
+use crate::db::schema::tables::TableId;
+use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::{Feature, FlushReport, KeptHistory, Totals};
+use crate::memtable::PartData;
+use crate::memtable::rows::{RAISE_WRITER, RAISED};
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::history::OldestRetained;
+use crate::model::types::{Revision, RevisionPair};
+
+/// The old versions that a flush may remove from base, per change in the memtable. The limit keeps the flush within its
+/// reserved space. Each put supersedes one version, so flushes alone keep up; the sweep clears any backlog.
+const DROPS_PER_CHANGE: usize = 1;
+/// The old versions that any flush may remove in addition.
+const DROPS_MIN: usize = 1024;
+
+/// The bytes of rows in one append to `history`. They are in memory twice, and redb's own write batch is larger.
+const APPEND_BYTES: usize = 512 << 10;
+
+/// The rows of `index` that wait in memory to be inserted together.
+const FULL_ROWS_MAX: usize = 1024;
+
+/// A revision below all versions, so that compacting at it drops nothing.
+const RETAIN_ALL: Revision = Revision(-1);
+
+/// Whether a flush drops compacted versions, or leaves them to the sweep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Garbage {
+    Drop,
+    Leave,
+}
+
+/// Whether a flush leaves large values in the WAL, or copies them into `history`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LargeValues {
+    Leave,
+    Copy,
+}
+
+/// Writes a memtable without committing. Returns the new `meta`.
+pub(crate) fn write(
+    txn: &BaseTxn<'_>,
+    before: &Meta,
+    part: &PartData,
+    garbage: Garbage,
+    values: LargeValues,
+    precompressed: Option<CompressedValues>,
+) -> Result<(Meta, FlushReport), Error> {
+    assert_continues(before, part);
+    let mut meta = Meta { applied: part.applied, ..*before };
+    if let Some(row) = part.writers.get(&RAISE_WRITER) {
+        meta.features = meta.features.with(Feature::PendingRaise, *row != RAISED);
+    }
+
+    let kept = KeptHistory::store_part(txn.redb, before, part)?;
+    let oldest_retained = match (garbage, &kept) {
+        (Garbage::Leave, _) => OldestRetained::even(RETAIN_ALL),
+        (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),
+        (Garbage::Drop, Some(kept)) => kept.oldest_retained_by_key(part.applied.compacted),
+    };
+
+    let (dropped, report) = write_index(txn, &mut meta, part, &oldest_retained)?;
+
+    failpoint!(FlushHistory, Err);
+    write_history(txn, &mut meta, part, values, precompressed, dropped)?;
+
+    failpoint!(FlushSmall, Err);
+    small_tables::write(txn, &mut meta.sums, part, kept.map(|kept| kept.oldest_retained))?;
+
+    failpoint!(FlushMeta, Err);
+    meta.write(txn.redb)?;
+    Ok((meta, report))
+}
+
+/// The versions that `write_index` has dropped, and that `history` must therefore lack too.
+#[derive(Default)]
+struct DroppedVersions {
+    /// Versions that were in base.
+    removed: Vec<RevisionPair>,
+    /// Versions of the memtable, which are never written.
+    skipped: Vec<RevisionPair>,
+}
+
+/// Writes the memtable to `index`, in key order, and compacts each key at its revision in `oldest_retained`.
+fn write_index(
+    txn: &BaseTxn<'_>,
+    meta: &mut Meta,
+    part: &PartData,
+    oldest_retained: &OldestRetained,
+) -> Result<(DroppedVersions, FlushReport), Error> {
+    let mut writer = IndexWriter {
+        index: IndexTables::open(txn, meta)?,
+        full_rows: Vec::new(),
+        totals: meta.totals,
+        living: RowCount::default(),
+        drops_left: drops_max(part),
+        dropped: DroppedVersions::default(),
+        report: FlushReport::default(),
+    };
+
+    for (key, changes) in &part.keys {
+        writer.write_key(key, changes, oldest_retained.of(key).min(part.applied.compacted))?;
+    }
+
+    let IndexWriter { mut index, full_rows, totals, living, dropped, report, .. } = writer;
+    index.present.insert_sorted(&full_rows)?;
+    txn.count.borrow_mut().add(living);
+    meta.totals = totals;
+    index.close(meta)?;
+    Ok((dropped, report))
+}
+
+/// Removes the dropped versions from `history`, and appends the memtable's changes in revision order.
+fn write_history(
+    txn: &BaseTxn<'_>,
+    meta: &mut Meta,
+    part: &PartData,
+    values: LargeValues,
+    precompressed: Option<CompressedValues>,
+    mut dropped: DroppedVersions,
+) -> Result<(), Error> {
+    let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
+    dropped.removed.sort_unstable();
+    dropped.skipped.sort_unstable();
+
+    // In ascending order, because neighbours share pages.
+    for at in dropped.removed {
+        history.remove_version(at)?;
+    }
+
+    let mut page = Page::last_of(&history.table)?;
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    for pending in value_form::pending_changes(part, values, precompressed) {
+        let is_skipped = dropped.skipped.binary_search(&pending.change.at).is_ok();
+        if !is_skipped {
+            bytes += pending.push_rows(txn, meta, &mut page, &mut rows);
+        }
+        if bytes >= APPEND_BYTES && page.is_settled() {
+            history.append(&rows)?;
+            rows.clear();
+            bytes = 0;
+        }
+    }
+
+    history.append(&rows)?;
+    history.close(&mut meta.sums);
+    Ok(())
+}
+
+/// Writes `index` key by key, and adds up the effects.
+struct IndexWriter<'t> {
+    index: IndexTables<'t>,
+    /// New rows that will never grow, in ascending order. They are inserted together, which packs their pages.
+    full_rows: Vec<Row>,
+    totals: Totals,
+    /// The space reserved for deleting the keys that were created, less that for the keys that were deleted.
+    living: RowCount,
+    /// How many more versions this flush may remove from base.
+    drops_left: usize,
+    dropped: DroppedVersions,
+    report: FlushReport,
+}
+
+impl IndexWriter<'_> {
+    /// Adds the `changes` of a key to its rows, and drops what a compaction at `compacted` deletes.
+    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], compacted: Revision) -> Result<(), Error> {
+        let prefix = layout::key_prefix(key);
+        let in_base = KeyVersions::find(&self.index.present.table, &prefix, compacted, self.drops_left)?;
+        let in_memtable: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
+        let plan = DropPlan::new(&in_memtable, &in_base, compacted, || self.index.has_kept_rows(&prefix))?;
+
+        let newest = in_memtable.last().copied();
+        self.count_bytes(key, in_base.newest, newest, &plan);
+        self.count_living_key(&prefix, in_base.newest, newest);
+
+        let mut gone: Vec<RevisionPair> = plan.remove.iter().map(|version| version.at).collect();
+        gone.sort_unstable();
+        let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
+        let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
+        index_rows::change(&mut self.index.present, &prefix, in_base.rows, &gone, added, &mut self.full_rows)?;
+        if self.full_rows.len() >= small!(FULL_ROWS_MAX, 20) {
+            self.index.present.insert_sorted(&std::mem::take(&mut self.full_rows))?;
+        }
+
+        self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
+        self.dropped.removed.extend(gone);
+        self.dropped.skipped.extend(plan.skip.iter().map(|version| version.at));
+        Ok(())
+    }
+
+    /// Updates the totals and the report. `old` and `new` are the key's newest version before and after the flush.
+    fn count_bytes(&mut self, key: &Bytes, old: Option<VersionSummary>, new: Option<VersionSummary>, plan: &DropPlan) {
+        let bytes = |version: &VersionSummary| key.len() as u64 + version.value_bytes;
+        let Totals { live_bytes: live, dead_bytes: dead } = &mut self.totals;
+
+        // Only a key's newest version can be live, and that version is now in the memtable.
+        if let Some(old) = old
+            && !old.tombstone
+        {
+            *live = live.saturating_sub(bytes(&old));
+            *dead += bytes(&old);
+        }
+        for version in &plan.write {
+            let is_newest = new.is_some_and(|new| new.at == version.at);
+            if is_newest && !version.tombstone {
+                *live += bytes(version);
+            } else {
+                *dead += bytes(version);
+            }
+        }
+        for version in &plan.remove {
+            *dead = dead.saturating_sub(bytes(version));
+        }
+
+        self.report.versions_written += plan.write.len() as u64;
+        self.report.versions_dropped += (plan.skip.len() + plan.remove.len()) as u64;
+    }
+
+    /// Reserves the space for deleting a key that is created, and releases it for a key that is deleted.
+    fn count_living_key(&mut self, prefix: &[u8], old: Option<VersionSummary>, new: Option<VersionSummary>) {
+        let is_put = |newest: Option<VersionSummary>| newest.is_some_and(|version| !version.tombstone);
+        match (is_put(old), is_put(new)) {
+            (false, true) => self.living.add(RowCount::of_living_key(prefix)),
+            (true, false) => self.living.subtract(RowCount::of_living_key(prefix)),
+            _ => {}
+        }
+    }
+}
+
+/// A flush into a copy of base: writes all versions of a memtable, but no small tables. `history` has the versions'
+/// rows of that table, taken from the original.
+pub(crate) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
+    assert_continues(before, part);
+    let mut meta = Meta { applied: part.applied, ..*before };
+
+    write_index(txn, &mut meta, part, &OldestRetained::even(RETAIN_ALL))?;
+
+    let mut table = Rows::open(txn, TableId::History, &meta.sums)?;
+    table.append(history)?;
+    table.close(&mut meta.sums);
+    Ok(meta)
+}
+
+/// The most versions that the flush of this memtable removes from base.
+pub(super) fn drops_max(part: &PartData) -> usize {
+    small!(DROPS_PER_CHANGE * part.changes.len() + DROPS_MIN, 1)
+}
+
+/// Asserts that the memtable is newer than base, and lists each change both by key and in revision order.
+fn assert_continues(before: &Meta, part: &PartData) {
+    let old = &before.applied;
+    let new = &part.applied;
+    assert!(
+        new.position >= old.position,
+        "the memtable ends at WAL position {}, but base is already at {}",
+        new.position,
+        old.position
+    );
+    assert!(new.compacted >= old.compacted, "the memtable has a lower compacted revision than base");
+    if let Some(first) = part.changes.first() {
+        assert!(
+            first.at.main > old.revision,
+            "the memtable begins at revision {}, but base is already at {}",
+            first.at.main,
+            old.revision
+        );
+    }
+
+    let by_key: usize = part.keys.values().map(|changes| changes.len()).sum();
+    assert_eq!(by_key, part.changes.len(), "the memtable lists each change both by key and in revision order");
+}

@@ -1,0 +1,125 @@
+//! Updates the rows of one key in `index`: removes compacted versions, and appends new ones.
+//!
+//! A row contains a run of the key's versions. So removing a version replaces its row, and the row is deleted with its
+//! last version. A new version joins the key's newest row, unless `layout::begins_row` starts another.
+
+use crate::db::Version;
+use crate::db::schema::layout::{self, Row, VersionAt};
+use crate::db::schema::tables::TableId;
+use crate::db::schema::transaction::Rows;
+use crate::model::error::Error;
+use crate::model::types::RevisionPair;
+
+/// Removes the versions `gone` (ascending) from the key with this prefix, and appends `added` (oldest first).
+///
+/// `rows` are the stored rows that this affects, newest first. If versions are added, they must include the key's
+/// newest row. New rows that will never grow are left in `full_rows`, for the caller to pack.
+/// Errors: `Corrupt` if a version in `gone` is in none of the rows; `Io`.
+pub(crate) fn change(
+    index: &mut Rows<'_>,
+    prefix: &[u8],
+    mut rows: Vec<KeyRow>,
+    gone: &[RevisionPair],
+    added: impl Iterator<Item = VersionAt>,
+    full_rows: &mut Vec<Row>,
+) -> Result<(), Error> {
+    if let Some(first) = gone.first() {
+        let removed: usize = rows.iter_mut().map(|row| row.remove(gone)).sum();
+        if removed < gone.len() {
+            return Err(layout::missing(TableId::Index.name(), &layout::index_key(prefix, *first)));
+        }
+    }
+
+    let mut new_rows: Vec<KeyRow> = Vec::new();
+    for version in added {
+        if let Some(newest) = new_rows.last_mut().or_else(|| rows.first_mut())
+            && !newest.versions.is_empty()
+            && !layout::begins_row(&version.1)
+        {
+            newest.versions.push(version);
+            newest.changed = true;
+        } else {
+            new_rows.push(KeyRow::new(version));
+        }
+    }
+
+    // Newest first is the order of the table.
+    if let Some(growing) = new_rows.pop_if(|newest| !newest.ends_in_tombstone()) {
+        growing.write(index, prefix)?;
+    }
+    full_rows.extend(new_rows.iter().rev().filter_map(|row| row.encoded(prefix)));
+    rows.into_iter().try_for_each(|row| row.write(index, prefix))
+}
+
+/// Removes those of the versions `gone` (ascending) that lie in `rows`. Errors: `Corrupt`, `Io`.
+pub(crate) fn remove(
+    index: &mut Rows<'_>,
+    prefix: &[u8],
+    rows: Vec<KeyRow>,
+    gone: &[RevisionPair],
+) -> Result<(), Error> {
+    for mut row in rows {
+        row.remove(gone);
+        row.write(index, prefix)?;
+    }
+    Ok(())
+}
+
+/// A decoded row of `index`, stored or about to be stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyRow {
+    /// The revision pair in the key of the stored row; `None` for a new row.
+    stored_at: Option<RevisionPair>,
+    /// Oldest first.
+    pub(crate) versions: Vec<VersionAt>,
+    changed: bool,
+}
+
+impl KeyRow {
+    /// Verifies and decodes a stored row. Errors: `Corrupt`.
+    pub(crate) fn read(key: &[u8], row: &[u8]) -> Result<KeyRow, Error> {
+        let (_, oldest) = layout::split_index_key(key)?;
+        Ok(KeyRow { stored_at: Some(oldest), versions: layout::versions_of(key, row)?, changed: false })
+    }
+
+    fn new(version: VersionAt) -> KeyRow {
+        KeyRow { stored_at: None, versions: vec![version], changed: true }
+    }
+
+    /// Removes those of the versions `gone` that are in this row. Returns their number.
+    fn remove(&mut self, gone: &[RevisionPair]) -> usize {
+        let before = self.versions.len();
+        self.versions.retain(|(at, _)| gone.binary_search(at).is_err());
+        self.changed |= self.versions.len() < before;
+        before - self.versions.len()
+    }
+
+    /// Stores the row if it has changed, or deletes it if it has no version left.
+    fn write(self, index: &mut Rows<'_>, prefix: &[u8]) -> Result<(), Error> {
+        if !self.changed {
+            return Ok(());
+        }
+
+        // The row's key names its oldest version, so the row moves when that version is removed.
+        let oldest = self.versions.first().map(|(at, _)| *at);
+        if let Some(stored_at) = self.stored_at
+            && Some(stored_at) != oldest
+        {
+            index.remove_known(&layout::index_key(prefix, stored_at))?;
+        }
+
+        self.encoded(prefix).map_or(Ok(()), |(key, row)| index.put(&key, &row))
+    }
+
+    fn ends_in_tombstone(&self) -> bool {
+        matches!(self.versions.last(), Some((_, Version::Tombstone)))
+    }
+
+    /// The row with its key; `None` if it has no version.
+    fn encoded(&self, prefix: &[u8]) -> Option<Row> {
+        let (oldest, _) = self.versions.first()?;
+        let key = layout::index_key(prefix, *oldest);
+        let row = layout::index_row(&key, &self.versions);
+        Some((key, row))
+    }
+}

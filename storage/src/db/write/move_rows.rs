@@ -1,0 +1,305 @@
+//! Moves rows between `index` and `kept_index`; `schema/kept_index.rs` has the rules.
+//!
+//! A move changes no row, so the sums, the counts and a running scrub do not learn of it.
+
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::Arc;
+
+use redb::{ReadableTable, ReadableTableMetadata, Table};
+
+use super::commit_size::commit_bytes;
+use super::sweep::Visit;
+use crate::db::file::errors::InTable;
+use crate::db::read::scan::SEEK_AFTER_ROWS;
+use crate::db::schema::kept_index;
+use crate::db::schema::layout::{self, Row};
+use crate::db::schema::meta::Meta;
+use crate::db::schema::sorted_insert::{insert_sorted, long_run_rows};
+use crate::db::schema::tables::{KEPT_INDEX, TableId};
+use crate::db::schema::transaction::{self, BaseTxn};
+use crate::db::usage::scattered_bytes;
+use crate::db::{Base, Feature, open};
+use crate::fs::FileSystem;
+use crate::model::error::Error;
+use crate::model::types::{Revision, RevisionPair};
+
+/// A move leaves this much of the volume to the commits that free space.
+const RESERVE_BYTES: u64 = 32 << 20;
+/// The bytes of moving rows that are in memory at once.
+const BATCH_BYTES: usize = 512 << 10;
+/// The cache of a merge. Each of its commits changes few pages twice.
+const MERGE_CACHE_BYTES: usize = 32 << 20;
+
+type IndexTable<'t> = Table<'t, &'static [u8], &'static [u8]>;
+
+/// What a step of the sweep knows about its moves before its commit.
+#[derive(Debug)]
+pub(crate) struct MovePlan {
+    /// The disk space that the other work of the step leaves.
+    spare_bytes: u64,
+    file_bytes: u64,
+    /// Changes that are known to end no row, in ascending order. Their keys need no lookup.
+    ending_no_row: Vec<RevisionPair>,
+}
+
+/// The rows that are to move.
+#[derive(Debug, Default)]
+struct Moves {
+    /// In ascending order.
+    runs: Vec<Run>,
+    rows: usize,
+    bytes: u64,
+}
+
+/// The keys of adjacent rows. redb removes a few rows faster one by one, and many as a range.
+#[derive(Debug)]
+enum Run {
+    Short(Vec<Vec<u8>>),
+    Long { first: Vec<u8>, last: Vec<u8>, rows: usize },
+}
+
+impl Run {
+    fn push(&mut self, key: &[u8]) {
+        match self {
+            Run::Short(keys) if keys.len() + 1 < long_run_rows() => keys.push(key.to_vec()),
+            Run::Short(keys) => {
+                *self = Run::Long { rows: keys.len() + 1, first: keys.swap_remove(0), last: key.to_vec() };
+            }
+            Run::Long { last, rows, .. } => {
+                key.clone_into(last);
+                *rows += 1;
+            }
+        }
+    }
+}
+
+impl Moves {
+    /// Adds a row. `is_adjacent` says that it follows the last added row directly.
+    fn add(&mut self, (key, row): (&[u8], &[u8]), is_adjacent: bool) {
+        match self.runs.last_mut() {
+            Some(run) if is_adjacent => run.push(key),
+            _ => self.runs.push(Run::Short(vec![key.to_vec()])),
+        }
+        self.rows += 1;
+        self.bytes += (key.len() + row.len()) as u64;
+    }
+
+    /// The most disk space that the moves take. Each run changes its first and last page. In `target`, it changes at
+    /// most one page for each of its rows, and one more than the stored rows that lie among them. Errors: `Io`.
+    fn worst_bytes(&self, target: &IndexTable<'_>, file_bytes: u64) -> Result<u64, Error> {
+        let mut pages = 2 * self.runs.len();
+        for run in &self.runs {
+            pages += match run {
+                Run::Short(keys) => keys.len(),
+                Run::Long { first, last, rows } => {
+                    let among = target.range::<&[u8]>(first.as_slice()..=last.as_slice()).in_table("index")?;
+                    1 + among.take(*rows).count()
+                }
+            };
+        }
+        Ok(scattered_bytes(pages, file_bytes) + 2 * self.bytes)
+    }
+}
+
+/// Moves the rows of the visited keys that have ended at `upto` to `kept_index`. If space is short, the rows
+/// stay until they expire or a defragmentation moves them. Errors: `Io`, `Corrupt`.
+pub(super) fn move_ended(
+    txn: &BaseTxn<'_>,
+    meta: &mut Meta,
+    visits: &[Visit],
+    upto: Revision,
+    plan: &MovePlan,
+) -> Result<(), Error> {
+    assert!(upto <= meta.moved_upto, "reads below revision {upto} would miss the moved rows");
+    let may_end_row = |visit: &&Visit| plan.ending_no_row.binary_search(&visit.at).is_err();
+    let mut keys: Vec<&[u8]> = visits.iter().filter(may_end_row).map(|visit| visit.key.as_slice()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+
+    let mut index = txn.redb.open_table(TableId::Index.definition()).in_table("index")?;
+    let moves = find_ended(&index, &keys, upto)?;
+    if moves.rows == 0 {
+        return Ok(());
+    }
+
+    let mut kept = txn.redb.open_table(KEPT_INDEX).in_table("index")?;
+    if moves.worst_bytes(&kept, plan.file_bytes)? > plan.spare_bytes {
+        return Ok(());
+    }
+
+    meta.features = meta.features.with(Feature::KeptIndex, true);
+    move_runs(&moves, &mut index, &mut kept)
+}
+
+/// Finds the rows of `keys` (ascending) that have ended at `upto`. A key with a corrupt row keeps all its rows.
+fn find_ended(index: &IndexTable<'_>, keys: &[&[u8]], upto: Revision) -> Result<Moves, Error> {
+    let mut moves = Moves::default();
+    let mut cursor = index.lower_bound(Bound::<&[u8]>::Unbounded).in_table("index")?;
+    let mut next = cursor.next().in_table("index")?;
+    // True while `next` is the row after the last one that moves.
+    let mut is_adjacent = false;
+    let mut rows = Vec::new();
+
+    for key in keys {
+        // Go to the row that a read at `upto` finds. The keys of one step are often neighbours.
+        let prefix = layout::key_prefix(key);
+        let start = layout::index_key(&prefix, RevisionPair::last_of(upto));
+        let mut rows_skipped = 0;
+        while next.as_ref().is_some_and(|(key, _)| key.value() < start.as_slice()) {
+            if rows_skipped == SEEK_AFTER_ROWS {
+                cursor = index.lower_bound(Bound::Included(start.as_slice())).in_table("index")?;
+            }
+            next = cursor.next().in_table("index")?;
+            rows_skipped += 1;
+            is_adjacent = false;
+        }
+
+        rows.clear();
+        while let Some(row) = next.take_if(|(key, _)| key.value().starts_with(&prefix)) {
+            rows.push(row);
+            next = cursor.next().in_table("index")?;
+        }
+
+        // The first row has ended only if it deletes the key. The older ones have ended where it begins.
+        let rows = rows.iter().map(|(key, row)| (key.value(), row.value()));
+        let Some((first_key, first_row)) = rows.clone().next() else { continue };
+        let staying = usize::from(!kept_index::is_deleted_by(first_key, first_row, upto));
+        let is_intact = || rows.clone().all(|(key, row)| layout::unseal("index", key, row).is_ok());
+        if rows.len() == staying || !is_intact() {
+            is_adjacent = false;
+            continue;
+        }
+
+        is_adjacent &= staying == 0;
+        for row in rows.skip(staying) {
+            moves.add(row, is_adjacent);
+            is_adjacent = true;
+        }
+    }
+    Ok(moves)
+}
+
+/// Takes the rows of `moves` out of one table, and inserts them into the other.
+fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) -> Result<(), Error> {
+    let mut batch: Vec<Row> = Vec::new();
+    let mut batch_bytes = 0;
+    let mut rows_moved = 0;
+    let mut insert = |key: &[u8], row: &[u8]| {
+        batch.push((key.to_vec(), row.to_vec()));
+        batch_bytes += key.len() + row.len();
+        rows_moved += 1;
+        if batch_bytes < BATCH_BYTES {
+            return Ok(());
+        }
+        batch_bytes = 0;
+        insert_sorted(to, "index", &std::mem::take(&mut batch))
+    };
+
+    for run in &moves.runs {
+        match run {
+            Run::Short(keys) => {
+                for key in keys {
+                    let row = from.remove(key.as_slice()).in_table("index")?;
+                    insert(key, row.ok_or_else(|| layout::not_found("index", key))?.value())?;
+                }
+            }
+            Run::Long { first, last, .. } => {
+                let range = first.as_slice()..=last.as_slice();
+                for row in from.extract_from_if::<&[u8], _>(range, |_, _| true).in_table("index")? {
+                    let (key, row) = row.in_table("index")?;
+                    insert(key.value(), row.value())?;
+                }
+            }
+        }
+    }
+
+    if rows_moved != moves.rows {
+        return Err(Error::corrupt("index", format!("a lookup finds {rows_moved} of {} rows", moves.rows)));
+    }
+    insert_sorted(to, "index", &batch)
+}
+
+/// Moves all rows of `kept_index` back to `index`, so that release 0.7.0 opens the file. No process may have it open.
+/// Returns the number of rows. After an interruption the file is valid, and another call moves the rest. Errors:
+/// `NoSpace`, `Corrupt`, `Io`.
+pub(crate) fn merge_kept_index(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<u64, Error> {
+    if !open::stored_features(fs, file)?.has(Feature::KeptIndex) {
+        return Ok(0);
+    }
+
+    let base = Base::open(fs, file, MERGE_CACHE_BYTES)?;
+    let mut rows = 0;
+    while base.meta().features.has(Feature::KeptIndex) {
+        rows += base.merge_step().map_err(|error| base.named(error)).inspect_err(|_| base.halt())?;
+    }
+    open::close(base).map(|()| rows)
+}
+
+impl Base {
+    /// Plans the moves of a commit whose other work takes `taken_bytes` of the disk. Errors: `Io`.
+    pub(in crate::db) fn plan_moves(
+        &self,
+        taken_bytes: u64,
+        ending_no_row: Vec<RevisionPair>,
+    ) -> Result<MovePlan, Error> {
+        let spare_bytes = self.free_bytes()?.saturating_sub(taken_bytes + RESERVE_BYTES);
+        Ok(MovePlan { spare_bytes, file_bytes: self.size_bytes(), ending_no_row })
+    }
+
+    /// Moves the first rows of `kept_index` back, in one durable commit. They are the newest of their keys.
+    fn merge_step(&self) -> Result<u64, Error> {
+        let _commit = self.guard.begin_commit()?;
+        let mut meta = *self.meta();
+        let rows = transaction::durably(&self.database, |txn| {
+            let mut index = txn.open_table(TableId::Index.definition()).in_table("index")?;
+            let mut kept = txn.open_table(KEPT_INDEX).in_table("index")?;
+
+            let mut moves = Moves::default();
+            for row in kept.iter().in_table("index")? {
+                let (key, row) = row.in_table("index")?;
+                moves.add((key.value(), row.value()), true);
+                if moves.bytes >= commit_bytes(self.cache_bytes) as u64 {
+                    break;
+                }
+            }
+            let worst = moves.worst_bytes(&index, self.size_bytes())?;
+            open::reserve(&self.fs, &self.file, &self.backend, worst)?;
+            move_runs(&moves, &mut kept, &mut index)?;
+
+            if kept.is_empty().in_table("index")? {
+                meta.features = meta.features.with(Feature::KeptIndex, false);
+                meta.moved_upto = Revision(0);
+            }
+            meta.write(txn).map(|()| moves.rows as u64)
+        })?;
+        *self.meta() = meta;
+        Ok(rows)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn adjacent_rows_need_a_page_each_only_if_stored_rows_lie_among_them() {
+        let database = redb::Builder::new().create_with_backend(InMemoryBackend::new()).unwrap();
+        let txn = database.begin_write().unwrap();
+        let mut target = txn.open_table(KEPT_INDEX).unwrap();
+        for nth in 0..1000 {
+            target.insert(format!("old/{nth:04}").as_bytes(), b"".as_slice()).unwrap();
+        }
+
+        for (prefix, pages) in [("new", 3), ("old", 1002)] {
+            let mut moves = Moves::default();
+            for nth in 0..1000 {
+                moves.add((format!("{prefix}/{nth:04}+").as_bytes(), b""), true);
+            }
+            assert_eq!(moves.worst_bytes(&target, u64::MAX), Ok(scattered_bytes(pages, u64::MAX) + 2 * moves.bytes));
+        }
+    }
+}

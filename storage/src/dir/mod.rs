@@ -1,0 +1,50 @@
+//! The data directory: its entries, its state, and every move of its files.
+//!
+//! [`Entry`] is the table of names, [`locate`] finds the folder with our files, and [`inspect`] says what it contains.
+//! [`Migration`], [`Nesting`], [`HandBack`] and [`Replacement`] move entries. Each can be cut off at any step and run again.
+//!
+//! A directory has one of two [layouts](Layout): our files lie in the directory itself, or in its folder `member/`.
+//!
+//! Each stored format is defined in one module, and has a number and tests that pin its bytes. A release refuses a
+//! newer number. Small marker files, such as `own-member` and `backup-line`, have no number. An older release may treat
+//! a marker that it cannot read as missing, so a marker whose format changes needs a new name.
+
+mod directory;
+mod diverged;
+mod entries;
+mod files;
+mod hand_back;
+mod identity;
+mod layout;
+mod listing;
+mod member_folder;
+mod migration;
+mod names;
+mod nesting;
+mod refusal;
+mod replacement;
+mod start_ban;
+mod state;
+#[cfg(test)]
+mod tests;
+mod value_files;
+mod write_lock;
+
+pub use crate::model::error_kind::HELD;
+pub(crate) use directory::Directory;
+pub use diverged::DivergedFiles;
+pub use entries::Entry;
+pub(crate) use entries::SORT_FILE_PREFIX;
+pub use files::{free_name, move_entries, write_atomic};
+pub use hand_back::HandBack;
+pub(crate) use identity::Identity;
+pub use layout::{Layout, locate};
+pub use listing::{former_member_folder, remains_of_store};
+pub use migration::Migration;
+pub use nesting::{Nesting, NestingOutcome};
+pub(crate) use refusal::Refusal;
+pub use replacement::{ReplacedFiles, Replacement};
+pub use start_ban::StartBan;
+pub use state::{
+    Contents, DirState, EtcdFolder, blocks_restore, directory_id, has_former_names, inspect, inspect_for, is_ours,
+};

@@ -1,0 +1,59 @@
+//! The locks of whoever changes a data directory.
+//!
+//! A lock belongs to a file, not to its name. After `rm lock`, a second process would create another file, lock that, and
+//! write into the same WAL. So a writer also locks the folders of the logs, which nobody can delete without the logs.
+//! The data directory itself cannot serve: its lock is that of moves, which run beside other holders.
+//!
+//! Only the file guards a directory with an external log, or on a file system that locks no folders.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::directory::take_lock;
+use super::entries::Entry;
+use super::files::{exists, is_folder};
+use super::names::log_folder;
+use super::refusal::Refusal;
+use crate::fs::{FileSystem, HeldLock};
+use crate::model::error::Error;
+
+/// The locks on the folders of a single node's log and of a member's. Each follows its folder through a rename.
+#[derive(Debug, Default)]
+pub(super) struct LogLocks {
+    single: Option<Box<dyn HeldLock>>,
+    member: Option<Box<dyn HeldLock>>,
+}
+
+/// Locks the file `lock` and the logs. Drop the logs' locks first, so that whoever gets the file gets them too.
+pub(super) fn lock_for_writes(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    note: &str,
+) -> Result<(Box<dyn HeldLock>, LogLocks), Refusal> {
+    // The file goes first, because it names its holder. But a holder that finds a stranger's lock on a new file gives
+    // the directory up, so a refused caller must not create one.
+    let mut logs = LogLocks::default();
+    if !exists(fs, &Entry::Lock.path(dir)) {
+        logs.take_missing(fs, dir)?;
+    }
+
+    let file = take_lock(fs, dir, note)?;
+    logs.take_missing(fs, dir)?;
+    Ok((file, logs))
+}
+
+impl LogLocks {
+    /// Locks the folders that exist and are not yet held.
+    pub(super) fn take_missing(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Refusal> {
+        for (held, folder) in [(&mut self.single, log_folder(fs, dir)), (&mut self.member, Entry::Raft.path(dir))] {
+            if held.is_some() || !is_folder(fs, &folder) {
+                continue;
+            }
+            *held = fs.lock_dir(&folder).map_err(|error| match error.kind() {
+                ErrorKind::WouldBlock => Refusal::locked_by(dir, &error, &format!("{} is locked", folder.display())),
+                _ => Error::io(format!("lock {}", folder.display()), &error).into(),
+            })?;
+        }
+        Ok(())
+    }
+}

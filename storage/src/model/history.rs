@@ -1,0 +1,114 @@
+//! Kept history, the versions that outlive a compaction: how much of it is kept, and where it has gaps.
+
+use std::time::Duration;
+
+pub use compaction::history::LossCause;
+pub(crate) use compaction::history::{KeptBytes, OldVersions};
+
+use crate::model::clusters::ClusterSkips;
+use crate::model::request::{Key, KeyRange};
+use crate::model::types::Revision;
+
+/// Which compacted versions a keyspace keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryPolicy {
+    /// A version stays this long after it was replaced or deleted.
+    pub retention: Duration,
+    /// The bytes of kept history above which some of it is dropped. `None` means an eighth of the data limit. With
+    /// compressed values it means more, as long as current values and kept history fill at most three quarters of the
+    /// limit.
+    pub bytes_max: Option<u64>,
+    /// Keys with these prefixes have no kept history. `/registry/leases/`, `/registry/masterleases/` and
+    /// `/registry/events/` also stand for these folders of every other Kubernetes cluster in the keyspace.
+    pub skip: Vec<Key>,
+}
+
+impl HistoryPolicy {
+    /// Keeps the compacted versions of all keys for this long, within the default for `bytes_max`.
+    pub fn new(retention: Duration) -> HistoryPolicy {
+        HistoryPolicy { retention, bytes_max: None, skip: Vec::new() }
+    }
+}
+
+/// Keys whose kept history begins above the oldest retained revision: they are skipped, were forgotten, or changed too
+/// much for the available space.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryGap {
+    /// The keys.
+    pub range: KeyRange,
+    /// The lowest revision at which they can be read.
+    pub begins: Revision,
+    /// True if they lost their older versions because they took the most space.
+    pub is_busy: bool,
+    /// True if they lost only replaced versions. Each deletion above the oldest retained revision is still there, with
+    /// its last version.
+    pub keeps_deletions: bool,
+}
+
+impl HistoryGap {
+    /// The gap of skipped or forgotten keys.
+    pub(crate) fn new(range: KeyRange, begins: Revision) -> HistoryGap {
+        HistoryGap { range, begins, is_busy: false, keeps_deletions: false }
+    }
+
+    /// The most valuable versions that the gap lacks.
+    pub(crate) fn lacks(&self) -> OldVersions {
+        if self.keeps_deletions { OldVersions::Replaced } else { OldVersions::Deleted }
+    }
+}
+
+/// The lowest readable revision of each key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OldestRetained {
+    pub(crate) of_all_keys: Revision,
+    pub(crate) gaps: Vec<HistoryGap>,
+    pub(crate) clusters: ClusterSkips,
+}
+
+impl OldestRetained {
+    /// The same revision for all keys.
+    pub(crate) fn even(oldest_retained: Revision) -> OldestRetained {
+        OldestRetained { of_all_keys: oldest_retained, ..OldestRetained::default() }
+    }
+
+    /// The lowest readable revision of a key that is in none of `gaps`.
+    fn without_gaps(&self, key: &[u8]) -> Revision {
+        match self.clusters.folder_of(key) {
+            Some(_) => self.of_all_keys.max(self.clusters.begins),
+            None => self.of_all_keys,
+        }
+    }
+
+    /// The revision below which the key has no kept history at all.
+    pub(crate) fn of(&self, key: &[u8]) -> Revision {
+        let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
+        gaps.map(|gap| gap.begins).fold(self.without_gaps(key), Revision::max)
+    }
+
+    /// The revision from which on the key has all its versions.
+    pub(crate) fn complete_from(&self, key: &[u8]) -> Revision {
+        self.gaps
+            .iter()
+            .filter(|gap| gap.range.contains(key))
+            .map(|gap| gap.begins)
+            .fold(self.without_gaps(key), Revision::max)
+    }
+}
+
+/// Kept history that was dropped before its retention was over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryLoss {
+    /// The keys: one key, a prefix, or all.
+    pub range: KeyRange,
+    /// Their kept history is complete only from this revision on.
+    pub below: Revision,
+    /// The stored bytes that were dropped for their space; 0 for the other causes.
+    pub bytes: u64,
+    /// True if the last versions of deleted keys were dropped, and not only replaced versions.
+    pub has_deletions: bool,
+    /// Why.
+    pub cause: LossCause,
+}

@@ -1,0 +1,439 @@
+//! The state machine of the MVCC store: turns the commands of a logged frame into new versions of keys.
+//!
+//! Apply is a deterministic function of the state and the frame, so the same log always gives the same state. That is
+//! why a replay after a crash, and every member of a cluster, reach the same revisions. Apply reads no clock, no random
+//! numbers and no free space. Its time comes from the frame's header.
+//!
+//! For each command, apply checks the alarms and the caller's permissions, assigns the next revision if a key changes,
+//! and stores the changes in the active memtable (`recent`). It reads the database file, but never writes to it. A
+//! compaction only raises the compacted revision here: `engine/maintain` deletes the old versions later.
+//!
+//! A refused command is an ordinary *outcome*, and changes nothing. Apply itself fails only if the disk fails, if data
+//! is corrupt, or if the log does not continue the state. Such an error ends the keyspace.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `command.rs` | the commands, and their bytes in the WAL |
+//! | `write.rs` | puts and deletions; the version triple |
+//! | `txn.rs` | transactions and their conditions |
+//! | `deferred_reads.rs` | the reads that a caller performs after its write |
+//! | `lease.rs`, `permissions.rs` | leases; RBAC |
+//! | `time.rs` | the times of revisions, and their correction after the clock was set back |
+//!
+//! On a shared log, apply skips a frame that arrives twice or out of order. It also evaluates a frame's conditions
+//! again if another frame came in between. All members must apply a record alike, whatever their release. So to change
+//! how apply treats an existing kind of record, raise `cluster::LOG_VERSION`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::db::SmallTables;
+use crate::memtable::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
+use crate::model::access::{Access, AccessChange, AccessError};
+use crate::model::error::Error;
+use crate::model::history::HistoryGap;
+use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
+use crate::model::request::{AlarmKind, KeyRange};
+use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deferred_reads::{DeferredRead, DeferredReads};
+use crate::mvcc::apply::time::ClockCorrection;
+use crate::mvcc::read::Sources;
+use crate::wal::TERM_WRITER;
+use crate::wal::frame::FrameHeader;
+
+pub(crate) mod branches;
+pub(crate) mod command;
+pub(crate) mod deferred_reads;
+pub(crate) mod deletion_cost;
+mod key_arena;
+pub(crate) mod lease;
+pub(crate) mod overlap;
+pub(crate) mod permissions;
+pub(crate) mod raise;
+pub(crate) mod recovery;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+mod tests;
+pub(crate) mod time;
+pub(crate) mod txn;
+pub(crate) mod value_span;
+mod write;
+
+/// The reply of a command that was not refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Put(PutReply),
+    DeleteRange(DeleteRangeReply),
+    Txn(TxnReply),
+    LeaseGrant(LeaseGrantReply),
+    /// The store's revision, and a flag. For an alarm, the flag says that it was or is raised. For a lease, it says
+    /// that the lease was found. `Forget` replies with the compacted revision, and whether it has raised that.
+    Done(Revision, bool),
+    /// RBAC has refused the command.
+    Refused(AccessError),
+}
+
+/// A command's reply or refusal. Both are deterministic, so every replica agrees on them.
+pub(crate) type Outcome = Result<Reply, Error>;
+
+/// A change to a lease, reported to the lease clock. A lease's `renewed_at` is the WAL position of its last grant,
+/// logged renewal or restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseEvent {
+    /// Granted, with its TTL in seconds and its `renewed_at`.
+    Granted(LeaseId, i64, Position),
+    /// A renewal was logged, with its `renewed_at`.
+    Renewed(LeaseId, Position),
+    /// A new term has given it a new `renewed_at`.
+    Restarted(LeaseId, Position),
+    /// A new term has restarted all leases.
+    TermBegun,
+    /// The leader of this term has logged a checkpoint.
+    Checkpoint,
+    /// The lease's expiry has begun, so it can no longer be renewed.
+    Expiring(LeaseId),
+    /// Revoked or expired.
+    Gone(LeaseId),
+    /// An expiry came too late: the lease had been renewed.
+    ExpiryIgnored(LeaseId),
+}
+
+/// The in-memory state of apply. Keys are stored in `Sources` instead.
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) applied: Applied,
+    pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
+    /// A checksum over the ids and TTLs of `leases`.
+    pub(crate) leases_sum: u64,
+    pub(crate) alarms: BTreeSet<(MemberId, AlarmRow)>,
+    pub(crate) writers: BTreeMap<MemberId, WriterRow>,
+    pub(crate) access: Arc<Access>,
+    last_mark_ms: u64,
+}
+
+/// The results of applying a frame.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    /// One outcome per command; empty if the frame was skipped.
+    pub(crate) outcomes: Vec<Outcome>,
+    /// The changes to leases, in order.
+    pub(crate) leases: Vec<LeaseEvent>,
+    /// The deferred reads of the outcomes, each with the index of its command, in order.
+    pub(crate) deferred: Vec<(usize, Box<DeferredReads>)>,
+    pub(crate) clock: Option<ClockCorrection>,
+}
+
+/// A decoded frame, ready to apply.
+pub(crate) struct Incoming<'a> {
+    pub(crate) header: &'a FrameHeader,
+    pub(crate) position: Position,
+    /// The chained digest up to and including this frame.
+    pub(crate) digest: Digest,
+    pub(crate) commands: &'a [Command],
+    /// The bytes that the frame takes in the log.
+    pub(crate) len: usize,
+}
+
+impl State {
+    /// Applies the next frame of the log. Its changes go into the active memtable, above the published revision, so no
+    /// reader sees them yet.
+    pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
+        self.check_continuity(frame)?;
+        self.begin_frame(sources, frame);
+
+        let mut effects = Effects::default();
+        if self.admit(sources, frame)? {
+            if frame.header.member == TERM_WRITER {
+                self.renew_all_leases(sources, &mut effects.leases);
+            }
+            effects.clock = self.take_time(sources, frame)?;
+            self.apply_commands(sources, frame, &mut effects)?;
+        }
+
+        self.applied.position = frame.position;
+        self.applied.digest = frame.digest;
+        Ok(effects)
+    }
+
+    /// Applies the commands of a frame in order, and adds one outcome for each to `effects`.
+    fn apply_commands(&mut self, sources: &Sources, frame: &Incoming<'_>, effects: &mut Effects) -> Result<(), Error> {
+        // The logged branches of transactions are valid only in the state in which the writer chose them.
+        let branches_are_valid =
+            frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;
+
+        for (index, command) in frame.commands.iter().enumerate() {
+            failpoint!(ApplyCommand, Err);
+            let revision_before = self.applied.revision;
+            let mut reads = Vec::new();
+            let outcome = self.command(sources, command, branches_are_valid, &mut effects.leases, &mut reads);
+            if let Err(error) = &outcome
+                && error.is_final()
+            {
+                return Err(error.clone());
+            }
+
+            if outcome.is_ok()
+                && let Some(deferred) = DeferredReads::new(sources, reads)
+            {
+                effects.deferred.push((index, deferred));
+            }
+            effects.outcomes.push(outcome);
+            if self.applied.revision > revision_before {
+                self.mark(sources);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies one command. Adds its changes to leases to `lease_events`, and its deferred reads to `reads`.
+    fn command(
+        &mut self,
+        sources: &Sources,
+        command: &Command,
+        branches_are_valid: bool,
+        lease_events: &mut Vec<LeaseEvent>,
+        reads: &mut Vec<DeferredRead>,
+    ) -> Outcome {
+        self.check_alarms(command)?;
+
+        match command {
+            Command::OnBehalf(caller, action) => match permissions::verdict(&self.access, sources, caller, action)? {
+                Ok(()) => self.command(sources, action, branches_are_valid, lease_events, reads),
+                Err(refusal) => Ok(Reply::Refused(refusal)),
+            },
+            Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
+            Command::Put(put) => self.put(sources, put, reads),
+            Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),
+            Command::Txn(txn, decided) => {
+                let branches = if branches_are_valid { decided.as_ref() } else { None };
+                self.txn(sources, txn, branches, reads)
+            }
+            Command::Compact(revision) => self.compact(*revision),
+            Command::Forget(range, upto) => self.forget(sources, range, *upto),
+            Command::Raise { compacted, to } => Ok(self.raise(sources, *compacted, *to)),
+            Command::Bump(to) => {
+                self.applied.revision = self.applied.revision.max(Revision(*to));
+                Ok(Reply::Done(self.applied.revision, true))
+            }
+            Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
+            Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
+            Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
+            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, lease_events),
+            Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
+            Command::OutOfSpace(member, raised) => {
+                let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);
+                Ok(Reply::Done(self.applied.revision, *raised || was_raised))
+            }
+        }
+    }
+
+    /// Raises the compacted revision. Reads below it fail from now on, but no version is deleted here.
+    fn compact(&mut self, revision: i64) -> Outcome {
+        let Applied { revision: current, compacted, .. } = self.applied;
+        if revision <= compacted.0 {
+            return Err(Error::Compacted { asked: revision, floor: compacted.0 });
+        }
+        if revision > current.0 {
+            return Err(Error::Future { asked: revision, current: current.0 });
+        }
+
+        self.applied.compacted = Revision(revision);
+        Ok(Reply::Done(current, true))
+    }
+
+    /// Compacts up to `upto` if needed, and ends the kept history of `range` at the compacted revision.
+    fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
+        let compacts = upto > self.applied.compacted.0;
+        if compacts {
+            self.compact(upto)?;
+        }
+        let begins = self.applied.compacted;
+        if !range.is_empty() {
+            sources.active.write().forgotten.push(HistoryGap::new(range.clone(), begins));
+        }
+        Ok(Reply::Done(begins, compacts))
+    }
+
+    /// Tells the active part that a frame begins: a partial flush may end here, and the frame takes space in the WAL.
+    fn begin_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
+        let mut active = sources.active.write();
+        active.record_cut(self.applied);
+        active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
+    }
+
+    /// Checks that the frame has the next position. On a single node, also checks that its writer had this very state.
+    ///
+    /// On a shared log, a different digest means that the writer has diverged. That must not stop the healthy members.
+    /// The writer's commands are still valid, so they are applied, and their conditions are evaluated again.
+    fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
+        let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
+        if frame.position != self.applied.position.next() {
+            return mismatch(format!("expected the frame that follows position {}", self.applied.position));
+        }
+
+        let theirs = frame.header.applied_digest;
+        let ours = self.applied.digest;
+        if self.term() == 0 && frame.header.applied == self.applied.position && theirs != ours {
+            return mismatch(format!(
+                "the frame's writer had digest {theirs:?} at position {}, but this store has {ours:?}",
+                self.applied.position
+            ));
+        }
+        Ok(())
+    }
+
+    /// The generation that has superseded the frame's writer, if any. Such a frame never takes effect.
+    ///
+    /// A writer is superseded by a later generation of its member, or by another writer that used its generation first.
+    pub(crate) fn closer_of(&self, header: &FrameHeader) -> Option<u64> {
+        let last = self.writers.get(&header.member)?;
+        let is_rival = header.generation == last.generation && header.writer != last.writer;
+        (header.generation < last.generation || is_rival).then_some(last.generation)
+    }
+
+    /// Returns true if the frame is the next one of its writer, and records its number. Returns false for a frame to
+    /// skip: a duplicate, or a frame of a superseded writer.
+    ///
+    /// A gap in a writer's numbers is an error on a single node. On a shared log the frame is skipped: an earlier frame
+    /// was lost, or the writer has diverged.
+    fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
+        let header = frame.header;
+        if self.closer_of(header).is_some() {
+            return Ok(false);
+        }
+
+        let last = self.writers.get(&header.member).filter(|last| last.generation == header.generation);
+        let expected = last.map_or(1, |last| last.number + 1);
+        if header.number > expected && self.term() == 0 {
+            let reason =
+                format!("found frame {} of writer {}, but expected frame {expected}", header.number, header.writer);
+            return Err(Error::LogMismatch { position: frame.position, reason });
+        }
+        if header.number != expected {
+            return Ok(false);
+        }
+
+        if expected == 1 && self.term() == 0 {
+            self.restart_leases(sources, header.time_ms);
+        }
+        let row = WriterRow { generation: header.generation, writer: header.writer, number: header.number };
+        self.writers.insert(header.member, row);
+        sources.active.write().writers.insert(header.member, row);
+        Ok(true)
+    }
+
+    /// CORRUPT refuses all commands but changes of alarms and RBAC, and the renewal and expiry of leases. NOSPACE
+    /// refuses the commands that add data.
+    fn check_alarms(&self, command: &Command) -> Result<(), Error> {
+        let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
+        let exempt = matches!(
+            command.action(),
+            Command::ChangeAccess(_)
+                | Command::SetAlarm(..)
+                | Command::OutOfSpace(..)
+                | Command::Raise { .. }
+                | Command::LeaseRenew(_)
+                | Command::LeaseExpire(..)
+        );
+
+        if !exempt && raised(AlarmKind::Corrupt) {
+            return Err(Error::CorruptAlarm);
+        }
+        if command.needs_space() && raised(AlarmKind::NoSpace) {
+            return Err(Error::NoSpace);
+        }
+        Ok(())
+    }
+
+    fn change_access(&mut self, sources: &Sources, change: &AccessChange) -> Reply {
+        let mut access = Access::clone(&self.access);
+        if let Err(refusal) = access.change(change) {
+            return Reply::Refused(refusal);
+        }
+        if access != *self.access {
+            self.access = Arc::new(access);
+            sources.active.write().access = Some(Arc::clone(&self.access));
+        }
+        Reply::Done(self.applied.revision, true)
+    }
+
+    /// Raises or clears an alarm for an operator. Clearing NOSPACE also clears the store's own NOSPACE alarm.
+    fn set_alarm(&mut self, sources: &Sources, member: MemberId, kind: AlarmKind, raised: bool) -> Reply {
+        let mut was_raised = self.set_alarm_row(sources, (member, AlarmRow::Asked(kind)), raised);
+        if !raised && kind == AlarmKind::NoSpace {
+            was_raised |= self.set_alarm_row(sources, (member, AlarmRow::NoSpace), false);
+        }
+        Reply::Done(self.applied.revision, raised || was_raised)
+    }
+
+    /// Returns true if the alarm was raised before.
+    fn set_alarm_row(&mut self, sources: &Sources, alarm: (MemberId, AlarmRow), raised: bool) -> bool {
+        let was_raised = if raised { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
+        if was_raised != raised {
+            sources.active.write().alarms.insert(alarm, raised);
+        }
+        was_raised
+    }
+
+    /// Records which revision the store had at this wall-clock time, at most once a second.
+    fn mark(&mut self, sources: &Sources) {
+        if let Some(time_ms) = self.due_mark_ms() {
+            self.last_mark_ms = time_ms;
+            sources.active.write().marks.insert(time_ms, self.applied.revision);
+        }
+    }
+
+    /// The state that is stored in the database file. A replay of the WAL continues from it.
+    pub(crate) fn new(tables: SmallTables) -> State {
+        let applied = match tables.applied {
+            Applied { position: Position(0), .. } => {
+                Applied { revision: Revision::FIRST, compacted: Revision(-1), ..Applied::default() }
+            }
+            applied => applied,
+        };
+        State {
+            applied,
+            leases_sum: tables.leases.iter().map(|(id, row)| lease::checksum(*id, row.ttl)).sum(),
+            leases: tables.leases,
+            alarms: tables.alarms.into_iter().collect(),
+            writers: tables.writers,
+            access: Arc::new(tables.access),
+            last_mark_ms: tables.last_mark_ms,
+        }
+    }
+
+    /// The last Raft term that began; 0 on a single node.
+    pub(crate) fn term(&self) -> u64 {
+        self.writers.get(&TERM_WRITER).map_or(0, |row| row.generation)
+    }
+
+    /// The alarms raised.
+    pub(crate) fn alarms(&self) -> Vec<Alarm> {
+        let alarms: BTreeSet<Alarm> =
+            self.alarms.iter().map(|(member, alarm)| Alarm { member: *member, kind: alarm.kind() }).collect();
+        alarms.into_iter().collect()
+    }
+
+    /// The alarms that an operator raised.
+    pub(crate) fn alarms_asked_for(&self) -> Vec<Alarm> {
+        let asked = |(member, alarm): &(MemberId, AlarmRow)| match alarm {
+            AlarmRow::Asked(kind) => Some(Alarm { member: *member, kind: *kind }),
+            AlarmRow::NoSpace => None,
+        };
+        self.alarms.iter().filter_map(asked).collect()
+    }
+
+    /// True if this member raised NOSPACE itself.
+    pub(crate) fn is_out_of_space(&self, member: MemberId) -> bool {
+        self.alarms.contains(&(member, AlarmRow::NoSpace))
+    }
+
+    /// Stores the applied state in the active part, just before that part is frozen.
+    pub(crate) fn seal(&self, part: &Arc<crate::memtable::Part>) {
+        part.write().applied = self.applied;
+    }
+}
+
+/// Frames in a log on a disk begin at multiples of this, in bytes.
+const LOG_SECTOR: usize = 512;

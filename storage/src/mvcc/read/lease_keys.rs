@@ -1,0 +1,63 @@
+//! Visits the keys of a lease in steps, so that a lease of any size takes little memory.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::model::error::Error;
+use crate::model::types::LeaseId;
+use crate::mvcc::read::Sources;
+
+/// The rows that one step takes from each source. Few, because a key can be as large as a request.
+const STEP: usize = 64;
+
+impl Sources {
+    /// Two keys that enclose all keys of a lease; `None` if it has none.
+    pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Option<(Bytes, Bytes)>, Error> {
+        let mut keys = self.base.lease_bounds(lease)?;
+        keys.extend(self.parts().flat_map(|part| part.lease_bounds(lease)));
+        Ok(keys.iter().min().cloned().zip(keys.iter().max().cloned()))
+    }
+
+    /// The keys attached to a lease after the last change applied, in key order.
+    pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
+        let mut keys = Vec::new();
+        self.visit_lease_keys(lease, &[], &mut |key| {
+            keys.push(key);
+            Ok(true)
+        })?;
+        Ok(keys)
+    }
+
+    /// Visits the keys attached to a lease, in key order, from `start` on. `visit` returns false to stop, and may
+    /// detach the key that it gets.
+    pub(crate) fn visit_lease_keys(
+        &self,
+        lease: LeaseId,
+        start: &[u8],
+        visit: &mut dyn FnMut(Bytes) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
+        let step = small!(STEP, 1);
+        let mut start = Bytes::copy_from_slice(start);
+        loop {
+            let stored = self.base.lease_keys_from(lease, &start, step + 1)?;
+            let mut rows: BTreeMap<Bytes, bool> = stored.into_iter().map(|key| (key, true)).collect();
+            for part in self.frozen.iter().chain([&self.active]) {
+                rows.extend(part.lease_keys_from(lease, &start, step + 1));
+            }
+
+            // Every source was read at least as far as this row.
+            let next = rows.keys().nth(step).cloned();
+            for (key, _) in rows.into_iter().take(step).filter(|(_, attached)| *attached) {
+                if !visit(key)? {
+                    return Ok(());
+                }
+            }
+
+            match next {
+                Some(next) => start = next,
+                None => return Ok(()),
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The reads for saving a snapshot file: all changes that a compaction leaves, newest first, and their size.
+
+use crate::db::{BackwardReader, ChangeHead, NextVersion};
+use crate::model::change::Change;
+use crate::model::error::Error;
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::read::Sources;
+
+impl Sources {
+    /// Reads the next `max_bytes` or so of changes, newest first, and visits those that a compaction at `compacted`
+    /// leaves. Returns false if there was no change left to read.
+    pub(crate) fn step_back(
+        &self,
+        reader: &mut BackwardReader,
+        (compacted, max_bytes): (Revision, usize),
+        mut visit: impl FnMut(&Change),
+    ) -> Result<bool, Error> {
+        for part in self.parts() {
+            let changes = part.changes_below(reader.below, max_bytes);
+            let Some(oldest) = changes.first() else { continue };
+            reader.below = oldest.at;
+            for change in changes.iter().rev() {
+                let head =
+                    ChangeHead { key: &change.key, at: change.at, is_tombstone: change.is_tombstone(), next: None };
+                if self.outlives(head, compacted)? {
+                    visit(change);
+                }
+            }
+            return Ok(true);
+        }
+        reader.step(&self.base, max_bytes, |head| self.outlives(head, compacted), visit)
+    }
+
+    /// True if a change survives a compaction at `compacted`: it is no older than that revision, or it is the put that
+    /// a read at that revision sees.
+    fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
+        let seen = RevisionPair::last_of(compacted);
+        Ok(match change.next {
+            _ if change.at.main >= compacted || self.base.swept() >= compacted => true,
+            _ if change.is_tombstone => false,
+            Some(NextVersion::At(next)) => next > compacted,
+            Some(NextVersion::NoneUpTo(reached)) if reached >= compacted => true,
+            Some(NextVersion::NoneUpTo(reached)) if reached >= self.base.applied().revision => {
+                self.parts().all(|part| part.get(change.key, seen).is_none())
+            }
+            _ => self.get(change.key, seen)?.is_some_and(|found| found.revision_pair() == change.at),
+        })
+    }
+
+    /// Upper bounds for the contents of a snapshot file. Reads `index` only if old versions are more than 3 % of the
+    /// data.
+    pub(crate) fn sizes(&self, compacted: Revision) -> StoredSizes {
+        let base = &self.base;
+        let mut sizes =
+            StoredSizes { versions: base.changes_stored(), data_bytes: base.data_bytes(), marks: base.marks_stored() };
+        if base.kept().is_some() && base.swept() < compacted && base.old_data_bytes() > sizes.data_bytes / 32 {
+            // The sizes are upper bounds, and the snapshot's own reads report corruption.
+            let (versions, bytes) = base.hidden_by(compacted).unwrap_or_default();
+            sizes.versions = sizes.versions.saturating_sub(versions);
+            sizes.data_bytes = sizes.data_bytes.saturating_sub(bytes);
+        }
+        for part in self.parts().map(|part| part.read()) {
+            sizes.versions += part.changes.len() as u64;
+            sizes.data_bytes += part.changes.iter().map(|change| change.data_bytes() as u64).sum::<u64>();
+            sizes.marks += part.marks.len() as u64;
+        }
+        sizes
+    }
+}
+
+/// Upper bounds for the data that can be read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredSizes {
+    pub(crate) versions: u64,
+    /// The bytes of keys and values.
+    pub(crate) data_bytes: u64,
+    pub(crate) marks: u64,
+}

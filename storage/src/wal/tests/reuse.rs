@@ -1,0 +1,229 @@
+//! Segments made of files that were segments before: what those held never comes back, and is no obstacle.
+
+use std::sync::Arc;
+
+use super::{
+    Bench, DATA, ID, SEGMENT, check_image, contents, dir, file, open, read_all, release_all, segments, spares, trim_all,
+};
+use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op};
+use crate::fs::{FileSystem, OpenMode, SimFs};
+use crate::model::types::Position;
+use crate::wal::{AppendError, LocalLog, Log};
+
+/// A log that has nothing but its last segment and spare files, filled with frames of this length; so is what the next ones will lie over.
+pub(super) fn used(len: usize) -> Bench {
+    let mut bench = Bench::new();
+    while segments(&bench.disk).len() < 6 {
+        bench.append(len).unwrap();
+    }
+    let end = bench.log.end();
+    trim_all(&mut bench.log, end).unwrap();
+    assert_eq!((spares(&bench.disk), segments(&bench.disk).len()), (5, 1));
+    bench
+}
+
+/// Appends frames of a length until the last segment is one that was used before and has a frame.
+pub(super) fn append_until_used(bench: &mut Bench, len: usize) {
+    let before = segments(&bench.disk).len();
+    while segments(&bench.disk).len() == before {
+        bench.append(len).unwrap();
+    }
+    assert_ne!(number_of_use(bench), 1);
+}
+
+fn number_of_use(bench: &Bench) -> u8 {
+    bench.disk.contents(segments(&bench.disk).last().unwrap()).unwrap()[12]
+}
+
+#[test]
+fn a_log_that_goes_on_and_is_trimmed_makes_no_new_files() {
+    let mut bench = used(3000);
+    let (files, bytes) = (bench.disk.files().len(), bench.log.size_bytes());
+    bench.disk.set_capacity(bytes);
+    bench.disk.reset_counts();
+    for number in 17..200 {
+        bench.append(3000).unwrap();
+        trim_all(&mut bench.log, Position(number)).unwrap();
+    }
+    assert_eq!((bench.disk.files().len(), bench.log.size_bytes()), (files, bytes));
+    assert!(number_of_use(&bench) > 10);
+    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+}
+
+#[test]
+fn every_subset_of_a_frames_sectors_over_old_frames_opens_and_loses_nothing() {
+    let mut tried = 0;
+    for old in [700, 1500, 3000] {
+        for len in [300, 1500, 3000, 4500] {
+            let mut bench = used(old);
+            append_until_used(&mut bench, old);
+            let before = bench.disk.crash(CrashStyle::KeepNone, 0);
+            let acknowledged = bench.acknowledged.clone();
+            bench.append(len).unwrap();
+            let active = segments(&bench.disk).pop().unwrap();
+            let (was, whole) = (before.contents(&active).unwrap(), bench.disk.contents(&active).unwrap());
+            let differs = |at: &usize| was[*at..at + 512] != whole[*at..at + 512];
+            let sectors: Vec<usize> = (0..whole.len()).step_by(512).filter(differs).collect();
+            assert_eq!(sectors.len(), bench.acknowledged.last().unwrap().len().div_ceil(DATA));
+            for subset in 0..1_u32 << sectors.len() {
+                let image = before.crash(CrashStyle::KeepNone, 0);
+                for (_, at) in sectors.iter().enumerate().filter(|(number, _)| subset & (1 << number) != 0) {
+                    image.damage(&active, *at as u64, &whole[*at..at + 512]).unwrap();
+                }
+                let log = check_image(&image, &acknowledged);
+                let complete = subset + 1 == 1 << sectors.len();
+                assert_eq!(log.recovery().cut.is_some(), subset != 0 && !complete);
+                tried += 1;
+            }
+        }
+    }
+    println!("{tried} subsets of sectors tried");
+    assert!(tried > 2500);
+}
+
+#[test]
+fn a_power_cut_before_any_operation_on_used_files_loses_nothing_acknowledged() {
+    let mut tried = 0;
+    for nth in 1.. {
+        let mut bench = used(3000);
+        bench.disk.inject(Fault::new(FaultKind::Freeze, nth));
+        for number in 17..50 {
+            let len = [10, 2000, 5000, 511, 9000][number % 5];
+            let appended = bench.append(len).is_ok();
+            if !appended || (number % 3 == 0 && trim_all(&mut bench.log, Position(number as u64 - 2)).is_err()) {
+                break;
+            }
+        }
+        for seed in 0..20 {
+            let style = [CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::KeepNone, CrashStyle::HeaderBytes];
+            let image = bench.disk.crash(style[seed % 4], seed as u64);
+            let log = check_image(&image, &bench.acknowledged);
+            assert!(log.first() >= bench.log.first(), "a trimmed segment came back");
+            let bytes: usize = contents(&image).iter().map(|(_, bytes)| bytes.len()).sum();
+            assert_eq!(bytes as u64, log.size_bytes());
+            tried += 1;
+        }
+        if !bench.disk.is_frozen() {
+            break;
+        }
+    }
+    println!("{tried} images opened");
+    assert!(tried > 800);
+}
+
+#[test]
+fn a_flipped_bit_in_a_used_segment_is_corrupt_and_in_a_spare_file_harmless() {
+    let mut bench = used(700);
+    append_until_used(&mut bench, 700);
+    let (active, spare) = (segments(&bench.disk).pop().unwrap(), bench.disk.files().remove(0));
+    assert_eq!(spare.extension().unwrap(), "new");
+    for byte in (0..SEGMENT).step_by(37) {
+        let damaged = bench.disk.restart();
+        damaged.flip_bit(&active, byte * 8 + byte % 8).unwrap();
+        open(&damaged).expect_err("a flipped bit is noticed");
+        let damaged = bench.disk.restart();
+        damaged.flip_bit(&spare, byte * 8 + byte % 8).unwrap();
+        check_image(&damaged, &bench.acknowledged);
+    }
+}
+
+#[test]
+fn the_next_start_uses_the_files_as_well_and_removes_what_is_none() {
+    let mut bench = used(3000);
+    let (files, others) = (bench.disk.files().len(), [dir().join("0000000000000900.new"), dir().join("notes.new")]);
+    for other in &others {
+        bench.disk.open(other, OpenMode::CreateNew).unwrap().allocate(0, SEGMENT).unwrap();
+    }
+    bench.log = open(&bench.disk).unwrap();
+    assert_eq!(bench.disk.files().len(), files + 1);
+    assert!(bench.disk.contents(&others[1]).is_some(), "it is not the log's");
+    append_until_used(&mut bench, 3000);
+    check_image(&bench.disk, &bench.acknowledged);
+}
+
+#[test]
+fn files_that_are_kept_are_given_back_when_asked_for_or_in_the_way() {
+    let mut bench = used(3000);
+    release_all(&mut bench.log, Position(17), bench.digest).unwrap();
+    assert_eq!((spares(&bench.disk), bench.log.size_bytes()), (0, SEGMENT));
+    // They are too short for this frame, and the disk has room for one such segment.
+    let mut bench = used(3000);
+    bench.disk.set_capacity(bench.log.size_bytes());
+    assert!(bench.append(2 * SEGMENT as usize).is_ok());
+    assert!(spares(&bench.disk) < 4);
+    assert_eq!(bench.append(9 * SEGMENT as usize), Err(AppendError::Full));
+    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged[..17]);
+}
+
+#[test]
+fn a_log_keeps_no_more_files_than_it_may() {
+    let mut bench = Bench::with(&[3000; 120]);
+    let before = bench.log.size_bytes();
+    trim_all(&mut bench.log, Position(121)).unwrap();
+    assert!(before > 30 * SEGMENT && bench.log.size_bytes() == 24 * SEGMENT);
+}
+
+#[test]
+fn a_log_keeps_more_files_for_more_changes_in_memory() {
+    for (recent_mib, kept) in [(1, 24), (64, 24), (96, 36), (128, 48)] {
+        let bench = Bench::with(&[3000; 200]);
+        let mut log = bench.log.reusing_for(recent_mib << 20);
+        trim_all(&mut log, Position(201)).unwrap();
+        assert_eq!(log.size_bytes(), kept * SEGMENT, "{recent_mib} MiB");
+    }
+}
+
+#[test]
+fn an_error_on_the_way_to_a_used_file_is_final_and_loses_nothing_acknowledged() {
+    for op in [Op::Open, Op::Write, Op::Sync, Op::Rename, Op::SyncDir] {
+        let mut bench = used(3000);
+        // Now the last segment is full.
+        assert!(bench.append(3000).is_ok() && bench.append(3000).is_ok());
+        bench.disk.inject(Fault::new(FaultKind::Io, 1).on(op));
+        let answer = bench.append(3000);
+        assert!(matches!(answer, Err(AppendError::Final(_))), "{op:?}: {answer:?}");
+        check_image(&bench.disk.crash(CrashStyle::Sectors, 1), &bench.acknowledged);
+        check_image(&bench.disk.restart(), &bench.acknowledged);
+    }
+}
+
+/// A log of format 1 with these frames: each sector a tag and 511 bytes, zeros behind them.
+fn of_format_1(frames: &[Vec<u8>]) -> SimFs {
+    let disk = SimFs::new();
+    let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
+    drop(LocalLog::create(fs, dir(), ID, SEGMENT).unwrap());
+    let mut header = disk.contents(file(1)).unwrap()[..56].to_vec();
+    (header[8], header[10], header[12]) = (1, 0, 0);
+    header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
+    disk.damage(file(1), 0, &header).unwrap();
+    let mut at = 4096;
+    for frame in frames {
+        for (number, chunk) in frame.chunks(511).enumerate() {
+            let sector = [&[if number == 0 { 0xa5 } else { 0x5a }], chunk].concat();
+            disk.damage(file(1), at, &sector).unwrap();
+            at += 512;
+        }
+    }
+    disk
+}
+
+#[test]
+fn a_log_of_format_1_is_read_cut_and_continued_and_its_files_are_not_used_again() {
+    let lengths = [700, 3000, 0, 1500];
+    let frames = Bench::with(&lengths).acknowledged;
+    let mut log = check_image(&of_format_1(&frames), &frames);
+    assert_eq!(read_all(&mut log).len(), 5);
+    let disk = of_format_1(&frames);
+    let last = 4096 + 512 * frames[..3].iter().map(|frame| frame.len().div_ceil(511) as u64).sum::<u64>();
+    disk.zero(file(1), last + 512, 512).unwrap();
+    let mut bench = Bench { log: open(&disk).unwrap(), disk, digest: Default::default(), acknowledged: Vec::new() };
+    assert_eq!(bench.log.recovery().cut, Some((Position(4), 4 * 512)));
+    bench.acknowledged = frames[..3].to_vec();
+    bench.digest = bench.log.recovery().digest;
+    (0..9).for_each(|_| assert!(bench.append(3000).is_ok()));
+    assert_eq!(segments(&bench.disk).len(), 4);
+    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+    trim_all(&mut bench.log, Position(13)).unwrap();
+    assert_eq!((spares(&bench.disk), segments(&bench.disk).len()), (2, 1));
+    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+}
